@@ -101,20 +101,20 @@ fn each_rule_for_several_files_can_fail() {
         ),
         (
             wrong_effects,
-            &[("src/engine/namesrv/config/mod.rs", "\"a\" unread: T = 1, None, Start, \"\";")],
+            &[("src/engine/namesrv/config/keys.rs", "\"a\" unread: T = 1, None, Start, \"\";")],
             &[
-                ("src/engine/namesrv/config/mod.rs", "\"a\" used: T = 1, None, Live, \"\";"),
+                ("src/engine/namesrv/config/keys.rs", "\"a\" used: T = 1, None, Live, \"\";"),
                 ("src/engine/namesrv/x.rs", "f(config.used)"),
             ],
         ),
         (
             wrong_effects,
             &[
-                ("src/engine/namesrv/config/mod.rs", "\"a\" used: T = 1, None, Never, \"\";"),
+                ("src/engine/namesrv/config/keys.rs", "\"a\" used: T = 1, None, Never, \"\";"),
                 ("src/engine/namesrv/x.rs", "f(config.used)"),
             ],
             &[
-                ("src/engine/namesrv/config/mod.rs", "\"a\" unused: T = 1, None, Never, \"\";"),
+                ("src/engine/namesrv/config/keys.rs", "\"a\" unused: T = 1, None, Never, \"\";"),
                 ("src/engine/namesrv/x.rs", "config.unused = 1;"),
             ],
         ),

@@ -9,9 +9,8 @@ use crate::sources::{Source, check_all, name_len, root};
 /// for this table, because its own configuration has fields with the same names. The text is empty
 /// if there is no such module.
 const KEY_TABLES: &[(&str, &str)] = &[
-    ("src/engine/broker/config/mod.rs", "namesrv"),
-    ("src/engine/broker/config/added.rs", "namesrv"),
-    ("src/engine/namesrv/config/mod.rs", "broker"),
+    ("src/engine/broker/config/keys.rs", "namesrv"),
+    ("src/engine/namesrv/config/keys.rs", "broker"),
     ("src/engine/remoting/tls/settings.rs", ""),
 ];
 

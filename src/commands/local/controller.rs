@@ -67,7 +67,7 @@ impl Command for Controller {
         let loaded = options.load_controller()?;
         warn(cli, &loaded.warnings);
         if self.print {
-            return cli.out.text(loaded.keys.to_text().trim_end());
+            return cli.out.text(loaded.config.optional_keys_to_text().trim_end());
         }
         cli.serve(async {
             let node = ControllerNode::start(&loaded).await?;

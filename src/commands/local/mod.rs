@@ -10,6 +10,7 @@ pub(crate) mod outage;
 pub(crate) mod proxy;
 pub mod ps;
 pub mod ready;
+mod released;
 pub(crate) mod run;
 pub mod shutdown;
 pub mod standalone;

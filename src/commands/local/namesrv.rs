@@ -118,9 +118,9 @@ fn beside(node: &NamesrvNode) -> GlobalArgs {
 
 /// Prints the configuration that results from `options`.
 fn print(cli: &Cli, options: &NamesrvOptions) -> CommandResult {
-    let (config, added, warnings) = options.load_all()?;
+    let (config, warnings) = options.checked()?;
     warn(cli, &warnings);
-    cli.out.text((config.to_text() + &added.to_text()).trim_end())
+    cli.out.text(config.to_text().trim_end())
 }
 
 const READ_ONLY: &str = "under systemd, allow the directory with `systemctl edit rmq`: add \

@@ -22,7 +22,7 @@ use crate::commands::cli::stopping::Stopping;
 use crate::commands::toolkit::apply::SetupArgs;
 use crate::engine::cluster::state::UpOptions;
 use crate::engine::cluster::{ClusterError, Place, UpView};
-use crate::engine::node::Role;
+use crate::engine::node::NodeKind;
 use crate::engine::node::state_dir::THROWAWAY_VARIABLE;
 
 /// Ports for clusters: below those that systems give to outgoing connections.
@@ -112,7 +112,7 @@ impl Run {
         stopping: &mut Stopping,
     ) -> CommandResult<i32> {
         let failed = |error| CommandError::failed("the command cannot be watched").because(error);
-        let broker = view.cluster.nodes.iter().find(|node| node.role == Role::Broker);
+        let broker = view.cluster.nodes.iter().find(|node| node.kind() == NodeKind::Broker);
         let Some((program, arguments)) = self.words.split_first() else { return Ok(0) };
         let mut command = tokio::process::Command::new(program);
         command.args(arguments).env("NAMESRV_ADDR", &view.cluster.namesrv);

@@ -10,8 +10,10 @@ use crate::commands::cli::command::Command;
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::output::progress;
-use crate::engine::node::controller::NODE_NAME;
-use crate::engine::node::{NodeRecord, Role};
+
+use crate::engine::node::{NodeKind, NodeRecord};
+
+pub use super::released::{Nodes, stop_all};
 
 /// Maximum time to wait for a server to stop. A broker flushes its store first.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -29,15 +31,6 @@ pub struct Shutdown {
 
 /// Which nodes to stop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum Nodes {
-    Broker,
-    Namesrv,
-    All,
-    Proxy,
-}
-
-/// Like [`Nodes`], which is released and gets no further variant.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Servers {
     Broker,
     Namesrv,
@@ -47,19 +40,23 @@ pub(crate) enum Servers {
 }
 
 impl Servers {
-    fn of(node: &NodeRecord) -> Self {
-        match node.role {
-            Role::Broker => Self::Broker,
-            Role::Proxy => Self::Proxy,
-            Role::Namesrv if node.name == NODE_NAME => Self::Controller,
-            Role::Namesrv => Self::Namesrv,
+    /// Brokers stop before their name servers, so that they can unregister.
+    fn kinds(self) -> &'static [NodeKind] {
+        match self {
+            Self::All => {
+                &[NodeKind::Proxy, NodeKind::Broker, NodeKind::Controller, NodeKind::Namesrv]
+            }
+            Self::Broker => &[NodeKind::Broker],
+            Self::Namesrv => &[NodeKind::Namesrv],
+            Self::Proxy => &[NodeKind::Proxy],
+            Self::Controller => &[NodeKind::Controller],
         }
     }
+}
 
-    /// The name of Apache's script.
-    fn script(self) -> String {
-        format!("mq{self:?}").to_lowercase()
-    }
+/// The name of Apache's script.
+fn script(kind: NodeKind) -> String {
+    format!("mq{}", kind.name())
 }
 
 impl Command for Shutdown {
@@ -71,35 +68,17 @@ impl Command for Shutdown {
     }
 }
 
-/// Stops all servers that `which` selects, and waits until their processes have ended.
-pub fn stop_all(cli: &Cli, which: Nodes) -> CommandResult {
-    let which = match which {
-        Nodes::Broker => Servers::Broker,
-        Nodes::Namesrv => Servers::Namesrv,
-        Nodes::All => Servers::All,
-        Nodes::Proxy => Servers::Proxy,
-    };
-    stop_servers(cli, which)
-}
-
 pub(crate) fn stop_servers(cli: &Cli, which: Servers) -> CommandResult {
-    // Brokers stop before their name servers, so that they can unregister.
-    let kinds = match which {
-        Servers::All => {
-            &[Servers::Proxy, Servers::Broker, Servers::Controller, Servers::Namesrv][..]
-        }
-        _ => &[which],
-    };
     let mut stopped = 0;
-    for kind in kinds {
+    for kind in which.kinds() {
         let mut nodes = running()?;
-        nodes.retain(|node| Servers::of(node) == *kind);
-        let is_rare = matches!(kind, Servers::Proxy | Servers::Controller);
-        if nodes.is_empty() && (!is_rare || which == *kind) {
-            cli.out.text(&format!("No {} running.", kind.script()))?;
+        nodes.retain(|node| node.kind() == *kind);
+        let is_rare = matches!(kind, NodeKind::Proxy | NodeKind::Controller);
+        if nodes.is_empty() && (!is_rare || which != Servers::All) {
+            cli.out.text(&format!("No {} running.", script(*kind)))?;
         }
         stopped += nodes.len();
-        stop(cli, &kind.script(), &nodes)?;
+        stop(cli, &script(*kind), &nodes)?;
     }
     if stopped == 0 { Err(CommandError::told(Kind::NotFound)) } else { Ok(()) }
 }

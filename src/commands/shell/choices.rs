@@ -3,7 +3,7 @@
 
 use crate::commands::compat::mqadmin::table as mqadmin;
 use crate::engine::cluster::Topology;
-use crate::engine::doctor::rules::RULES;
+use crate::engine::doctor::catalog::RULES;
 use crate::engine::node::settings::{broker_keys, namesrv_keys, values_of};
 
 const PERMISSIONS: &[&str] = &["DENY", "PUB", "SUB", "PUB|SUB"];

@@ -17,7 +17,7 @@ use crate::engine::protocol::headers::clients::ProducerGroupHeader;
 use crate::engine::protocol::headers::groups::GetBrokerConsumeStatsHeader;
 use crate::engine::protocol::headers::own::ALL_DAMAGE_FIGURES;
 use crate::engine::protocol::names::GroupName;
-use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::remoting::frame::Request;
 use crate::engine::util::properties;
 
@@ -33,11 +33,11 @@ pub enum Cleaning {
 }
 
 impl Cleaning {
-    fn code(self) -> RequestCode {
+    fn code(self) -> RequestKind {
         match self {
-            Self::ExpiredConsumeQueues => RequestCode::CleanExpiredConsumeQueue,
-            Self::ExpiredCommitLog => RequestCode::DeleteExpiredCommitLog,
-            Self::UnusedTopics => RequestCode::CleanUnusedTopic,
+            Self::ExpiredConsumeQueues => RequestKind::CleanExpiredConsumeQueue,
+            Self::ExpiredCommitLog => RequestKind::DeleteExpiredCommitLog,
+            Self::UnusedTopics => RequestKind::CleanUnusedTopic,
         }
     }
 }
@@ -53,7 +53,7 @@ impl Admin {
         let rows = for_all(brokers, |broker| {
             let admin = self.clone();
             async move {
-                let request = Request::bare(RequestCode::GetBrokerConfig);
+                let request = Request::of(RequestKind::GetBrokerConfig);
                 let name = Some(&broker.name).filter(|name| !name.is_empty());
                 let answer = admin.session().ask(&broker.address, name, &request).await;
                 let (config, error) = match answer {
@@ -79,7 +79,7 @@ impl Admin {
     /// Returns the settings of the broker at `address`.
     pub(crate) async fn settings_at(&self, address: &str) -> Result<Vec<properties::Property>> {
         let answer =
-            self.session().ask(address, None, &Request::bare(RequestCode::GetBrokerConfig)).await?;
+            self.session().ask(address, None, &Request::of(RequestKind::GetBrokerConfig)).await?;
         Ok(properties::parse(&String::from_utf8_lossy(answer.body())))
     }
 
@@ -100,7 +100,7 @@ impl Admin {
         let figures = for_all(brokers, |broker| {
             let admin = self.clone();
             async move {
-                let mut request = Request::bare(RequestCode::GetBrokerRuntimeInfo);
+                let mut request = Request::of(RequestKind::GetBrokerRuntimeInfo);
                 field.inspect(|field| request.fields.set(*field, true.to_string()));
                 let figures = admin
                     .body_of::<KvTable>(&broker.address, None, &request, admin.timeout())
@@ -134,31 +134,31 @@ impl Admin {
 
     /// Tells each of `brokers` to delete old files or queues.
     pub async fn clean(&self, brokers: &[BrokerAt], what: Cleaning) -> Vec<Outcome> {
-        self.change_each(brokers, Request::bare(what.code())).await
+        self.change_each(brokers, Request::of(what.code())).await
     }
 
     /// Returns the health of the broker at `address`, with the progress of the check of its store.
     pub(crate) async fn health_report(&self, address: &str) -> Result<HealthReport> {
-        let mut request = Request::bare(RequestCode::GetBrokerRuntimeInfo);
+        let mut request = Request::of(RequestKind::GetBrokerRuntimeInfo);
         request.fields.set(ALL_DAMAGE_FIGURES, "true".to_owned());
         let figures: KvTable = self.body_of(address, None, &request, self.timeout()).await?;
         HealthReport::from_figures(&figures.table)
-            .map_err(|error| ClientError::bad_answer(request.code, address, error))
+            .map_err(|error| ClientError::bad_answer(request.kind(), address, error))
     }
 
     /// Starts a check for damage on each of `brokers`.
     pub(crate) async fn scrub(&self, brokers: &[BrokerAt]) -> Vec<Outcome> {
-        self.change_each(brokers, Request::bare(RequestCode::ScrubStore)).await
+        self.change_each(brokers, Request::of(RequestKind::ScrubStore)).await
     }
 
     /// Makes each of `brokers` give up the messages that wait for a repair.
     pub(crate) async fn skip_damaged(&self, brokers: &[BrokerAt]) -> Vec<Outcome> {
-        self.change_each(brokers, Request::bare(RequestCode::SkipDamaged)).await
+        self.change_each(brokers, Request::of(RequestKind::SkipDamaged)).await
     }
 
     /// Returns all producers that are connected to the broker at `address`.
     pub async fn producers_of(&self, address: &str) -> Result<ProducerTable> {
-        let request = Request::bare(RequestCode::GetAllProducerInfo);
+        let request = Request::of(RequestKind::GetAllProducerInfo);
         self.body_of(address, None, &request, self.timeout()).await
     }
 
@@ -169,7 +169,7 @@ impl Admin {
         group: &GroupName,
     ) -> Result<ProducerConnection> {
         let header = ProducerGroupHeader { producer_group: group.clone() };
-        let request = Request::new(RequestCode::GetProducerConnectionList, &header);
+        let request = Request::with_header(RequestKind::GetProducerConnectionList, &header);
         match self.body_of(address, None, &request, self.timeout()).await {
             Err(ClientError::Broker { remark, .. }) if remark.ends_with("not exist") => {
                 Ok(ProducerConnection::default())
@@ -187,11 +187,11 @@ impl Admin {
         timeout: Duration,
     ) -> Result<ConsumeStatsList> {
         let header = GetBrokerConsumeStatsHeader { is_order: ordered_only };
-        let request = Request::new(RequestCode::GetBrokerConsumeStats, &header);
+        let request = Request::with_header(RequestKind::GetBrokerConsumeStats, &header);
         self.body_of(address, None, &request, timeout).await
     }
 }
 
 fn setting_change(key: &str, value: &str) -> Request {
-    Request::bare(RequestCode::UpdateBrokerConfig).with_body(properties::line(key, value))
+    Request::of(RequestKind::UpdateBrokerConfig).with_body(properties::line(key, value))
 }

@@ -11,7 +11,7 @@ use crate::engine::protocol::bodies::health::PairHealth;
 use crate::engine::protocol::bodies::lists::KvTable;
 use crate::engine::protocol::bodies::route::MASTER_ID;
 use crate::engine::protocol::names::BrokerName;
-use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::remoting::frame::Request;
 use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::generics::CollectSorted;
@@ -102,7 +102,7 @@ impl Admin {
         address: &str,
         broker: Option<&BrokerName>,
     ) -> Result<BTreeMap<String, String>> {
-        let request = Request::bare(RequestCode::GetBrokerRuntimeInfo);
+        let request = Request::of(RequestKind::GetBrokerRuntimeInfo);
         let table: KvTable = self.body_of(address, broker, &request, self.timeout()).await?;
         Ok(table.table)
     }

@@ -12,8 +12,8 @@ use crate::engine::protocol::headers::members::{
 };
 use crate::engine::protocol::names::BrokerName;
 use crate::engine::protocol::request::ext::Header;
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::connection::CallError;
 use crate::engine::remoting::frame::Request;
 
@@ -26,7 +26,7 @@ impl Admin {
     /// Lets `to` lead `group`, or its most complete follower. Returns the new leader.
     pub async fn transfer_leader(&self, group: &BrokerName, to: Option<&str>) -> Result<String> {
         let header = TransferLeaderHeader { transferee_id: to.map(str::to_owned) };
-        let code = RequestCode::TransferLeader;
+        let code = RequestKind::TransferLeader;
         let answer: TransferLeaderReply = self.ask_leader(group, code, &header).await?;
         Ok(answer.leader)
     }
@@ -38,13 +38,13 @@ impl Admin {
         group: &BrokerName,
         change: &ChangeMembersHeader,
     ) -> Result<ChangeMembersReply> {
-        self.ask_leader(group, RequestCode::ChangeGroupMembers, change).await
+        self.ask_leader(group, RequestKind::ChangeGroupMembers, change).await
     }
 
     /// Tells the member at `address` not to wait for the members `lost` after a power cut.
     pub async fn declare_lost(&self, address: &str, lost: &[String]) -> Result<()> {
         let header = ChangeMembersHeader { lost: Some(lost.join(",")), ..Default::default() };
-        let request = Request::new(RequestCode::ChangeGroupMembers, &header);
+        let request = Request::with_header(RequestKind::ChangeGroupMembers, &header);
         self.session().ask(address, None, &request).await.map(drop)
     }
 
@@ -52,7 +52,7 @@ impl Admin {
     async fn ask_leader<'h, A: for<'a> Header<'a>>(
         &self,
         group: &BrokerName,
-        code: RequestCode,
+        code: RequestKind,
         header: &impl Header<'h>,
     ) -> Result<A> {
         let deadline = Instant::now() + PATIENCE;
@@ -71,14 +71,15 @@ impl Admin {
     async fn ask_any_member<'h, A: for<'a> Header<'a>>(
         &self,
         group: &BrokerName,
-        code: RequestCode,
+        code: RequestKind,
         header: &impl Header<'h>,
     ) -> Result<A> {
         // Each member passes the request on to the leader, so the group may lack a master.
         let members = self.for_side_question().view().await?.named(group).present();
         let address = members.first().map(|member| &member.address);
         let address = address.ok_or_else(|| ClientError::NoBroker { broker: group.clone() })?;
-        let answer = self.session().ask(address, Some(group), &Request::new(code, header)).await?;
+        let answer =
+            self.session().ask(address, Some(group), &Request::with_header(code, header)).await?;
         answer.header().map_err(unreadable(code, address))
     }
 }

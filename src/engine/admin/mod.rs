@@ -95,14 +95,14 @@ impl Admin {
         let (answer, address) = self.session.namesrv.call(request).await?;
         match answer.response_code() {
             ResponseCode::Success => Ok((answer, address)),
-            _ => Err(ClientError::refused(request.code, &answer, &address, None)),
+            _ => Err(ClientError::refused(request.kind(), &answer, &address, None)),
         }
     }
 
     /// Sends a request to one of the name servers, and decodes the body of the answer.
     async fn body_of_namesrv<B: Body>(&self, request: &Request) -> Result<B> {
         let (answer, address) = self.ask_namesrv(request).await?;
-        B::decode(answer.body()).map_err(unreadable_body(request.code, &address))
+        B::decode(answer.body()).map_err(unreadable_body(request.kind(), &address))
     }
 
     /// Sends a request to a broker, and decodes the body of the answer.
@@ -114,7 +114,7 @@ impl Admin {
         timeout: Duration,
     ) -> Result<B> {
         let body = Box::pin(self.whole_body(address, broker, request, timeout)).await?;
-        B::decode(&body).map_err(unreadable_body(request.code, address))
+        B::decode(&body).map_err(unreadable_body(request.kind(), address))
     }
 
     async fn whole_body(
@@ -124,7 +124,7 @@ impl Admin {
         request: &Request,
         timeout: Duration,
     ) -> Result<Bytes> {
-        if let Some(paging) = Paging::of(request.code)
+        if let Some(paging) = Paging::of(request.kind())
             && self.session.config.credentials.is_some()
             && self.abilities(address).await?.lists_in_pages()
         {

@@ -19,8 +19,8 @@ use crate::engine::protocol::headers::register::{
     AddWritePermReply, BrokerNameHeader, WipeWritePermReply,
 };
 use crate::engine::protocol::names::BrokerName;
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Request;
 use crate::engine::util::properties;
 
@@ -35,19 +35,19 @@ impl Admin {
             key: Some(key.to_owned()),
             value: Some(value.to_owned()),
         };
-        self.change_name_servers(Request::new(RequestCode::PutKvConfig, &header)).await
+        self.change_name_servers(Request::with_header(RequestKind::PutKvConfig, &header)).await
     }
 
     /// Deletes `key` in `namespace` on every name server.
     pub async fn kv_delete(&self, namespace: &str, key: &str) -> Vec<Outcome> {
         let header = KvConfigKeyHeader { namespace: namespace.to_owned(), key: key.to_owned() };
-        self.change_name_servers(Request::new(RequestCode::DeleteKvConfig, &header)).await
+        self.change_name_servers(Request::with_header(RequestKind::DeleteKvConfig, &header)).await
     }
 
     /// Returns the value of `key` in `namespace`, or `None` if there is none.
     pub async fn kv_get(&self, namespace: &str, key: &str) -> Result<Option<String>> {
         let header = KvConfigKeyHeader { namespace: namespace.to_owned(), key: key.to_owned() };
-        let request = Request::new(RequestCode::GetKvConfig, &header);
+        let request = Request::with_header(RequestKind::GetKvConfig, &header);
         match self.ask_namesrv(&request).await {
             Ok((answer, _)) => {
                 Ok(answer.header::<GetKvConfigReply>().ok().and_then(|reply| reply.value))
@@ -65,19 +65,19 @@ impl Admin {
         key: &str,
     ) -> Result<Option<String>> {
         let header = KvConfigKeyHeader { namespace: namespace.to_owned(), key: key.to_owned() };
-        let request = Request::new(RequestCode::GetKvConfig, &header);
+        let request = Request::with_header(RequestKind::GetKvConfig, &header);
         let Some(answer) =
             none_on(ResponseCode::QueryNotFound, self.session.ask(address, None, &request).await)?
         else {
             return Ok(None);
         };
-        Ok(answer.header::<GetKvConfigReply>().map_err(unreadable(request.code, address))?.value)
+        Ok(answer.header::<GetKvConfigReply>().map_err(unreadable(request.kind(), address))?.value)
     }
 
     /// Returns all keys and values in `namespace` (request code 219).
     pub async fn kv_list(&self, namespace: &str) -> Result<BTreeMap<String, String>> {
         let header = KvNamespaceHeader { namespace: namespace.to_owned() };
-        let request = Request::new(RequestCode::GetKvListByNamespace, &header);
+        let request = Request::with_header(RequestKind::GetKvListByNamespace, &header);
         match self.body_of_namesrv::<KvTable>(&request).await {
             Ok(table) => Ok(table.table),
             Err(error) if error.response_code() == Some(ResponseCode::QueryNotFound) => {
@@ -89,7 +89,7 @@ impl Admin {
 
     /// Returns the settings of every name server.
     pub async fn namesrv_configs(&self) -> Vec<NamesrvConfigRow> {
-        let request = Request::bare(RequestCode::GetNamesrvConfig);
+        let request = Request::of(RequestKind::GetNamesrvConfig);
         let answers = self.ask_each_namesrv(request).await;
         answers
             .into_iter()
@@ -111,7 +111,7 @@ impl Admin {
     /// Sets `key` on every name server.
     pub async fn namesrv_config_set(&self, key: &str, value: &str) -> Vec<Outcome> {
         let text = properties::line(key, value);
-        self.change_name_servers(Request::bare(RequestCode::UpdateNamesrvConfig).with_body(text))
+        self.change_name_servers(Request::of(RequestKind::UpdateNamesrvConfig).with_body(text))
             .await
     }
 
@@ -120,10 +120,10 @@ impl Admin {
     pub async fn write_perm(&self, broker: &BrokerName, writable: bool) -> Vec<WritePermRow> {
         let header = BrokerNameHeader { broker_name: broker.clone() };
         let code = match writable {
-            true => RequestCode::AddWritePermOfBroker,
-            false => RequestCode::WipeWritePermOfBroker,
+            true => RequestKind::AddWritePermOfBroker,
+            false => RequestKind::WipeWritePermOfBroker,
         };
-        let answers = self.ask_each_namesrv(Request::new(code, &header)).await;
+        let answers = self.ask_each_namesrv(Request::with_header(code, &header)).await;
         let mut rows: Vec<WritePermRow> = answers
             .into_iter()
             .map(|(address, answer)| {

@@ -10,13 +10,13 @@ use crate::engine::client::error::{ClientError, Result};
 use crate::engine::client::session::route::fetch_route;
 use crate::engine::protocol::bodies::route::{ClusterInfo, MASTER_ID, TopicRouteData};
 use crate::engine::protocol::names::TopicName;
-use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::remoting::frame::Request;
 
 impl Admin {
     /// Returns all brokers and clusters that the name server knows.
     pub async fn cluster_info(&self) -> Result<ClusterInfo> {
-        self.body_of_namesrv(&Request::bare(RequestCode::GetBrokerClusterInfo)).await
+        self.body_of_namesrv(&Request::of(RequestKind::GetBrokerClusterInfo)).await
     }
 
     /// Fetches the route of `topic` from the name server.

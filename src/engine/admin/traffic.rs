@@ -8,8 +8,8 @@ use crate::engine::client::error::{ClientError, Result, none_on};
 use crate::engine::protocol::bodies::stats::BrokerStatsData;
 use crate::engine::protocol::headers::admin::ViewBrokerStatsHeader;
 use crate::engine::protocol::names::{GroupName, TopicName, is_group_topic};
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Request;
 
 /// Name of the statistic of stored messages; the key is a topic.
@@ -34,7 +34,7 @@ impl Admin {
     ) -> Result<Option<BrokerStatsData>> {
         let header =
             ViewBrokerStatsHeader { stats_name: name.to_owned(), stats_key: key.to_owned() };
-        let request = Request::new(RequestCode::ViewBrokerStatsData, &header);
+        let request = Request::with_header(RequestKind::ViewBrokerStatsData, &header);
         let outcome = self.body_of(address, None, &request, self.timeout()).await;
         match outcome {
             Err(error) if error.is_refused() => Err(error),

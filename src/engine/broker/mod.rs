@@ -32,7 +32,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use self::acl::{Acl, Users};
-use self::config::live::{CurrentConfig, LiveConfig};
+use self::config::live::LiveConfig;
 use self::filter::filters::Filters;
 use self::parts::appends::Appender;
 use self::parts::catalog::Topics;
@@ -57,6 +57,7 @@ use self::parts::waiting::lanes::BlockingLanes;
 use self::parts::waiting::long_poll::LongPolls;
 use self::parts::waiting::oneway::OnewayBacklogs;
 use self::stats::Stats;
+use crate::engine::broker::config::keys::BrokerConfig;
 use crate::engine::broker::parts::audit::Audit;
 use crate::engine::broker::parts::limiters::Limiters;
 use crate::engine::broker::stats::paces::Paces;
@@ -68,6 +69,7 @@ use crate::engine::remoting::limits::room::Room;
 use crate::engine::remoting::tls::ServerTls;
 use crate::engine::replication::acknowledged::Acknowledged;
 use crate::engine::store::Store;
+use crate::engine::util::config_keys::running::Current;
 
 /// A running broker: its store and its tables. Request handlers get a reference to it.
 pub struct Broker {
@@ -179,8 +181,8 @@ impl Broker {
     }
 
     /// The current configuration.
-    pub fn config(&self) -> CurrentConfig {
-        self.live_config.current()
+    pub(crate) fn settings(&self) -> Current<BrokerConfig> {
+        self.live_config.in_use()
     }
 
     /// The member of a group that this broker is. Tests stop it to simulate a crash.

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use tokio::sync::mpsc::UnboundedSender;
 
 use super::acl::{Acl, Editor};
-use super::config::added::BrokerSettings;
 use super::config::start_error::StartError;
 use super::parts::catalog::Topics;
 use super::parts::catalog::groups::Groups;
@@ -21,6 +20,7 @@ use super::parts::tables::master_copy::CopiedProgress;
 use super::parts::tables::opening::OpenedTables;
 use super::parts::tables::sharing::{SharedTables, Watcher};
 use super::parts::tables::{FlushLog, Table, Tables};
+use crate::engine::broker::config::added::BrokerSettings;
 use crate::engine::consensus::local::{Scope, Work};
 use crate::engine::protocol::bodies::survey::{Loss, LossCause};
 use crate::engine::protocol::bodies::users::UserInfo;
@@ -57,7 +57,8 @@ impl MemberTables {
         settings: &BrokerSettings,
         to_do: UnboundedSender<Work>,
     ) -> Result<Self, StartError> {
-        let opened = OpenedTables::open(disk, settings, &settings.added, Wake::default())?;
+        let settings = &settings.whole();
+        let opened = OpenedTables::open(disk, settings, Wake::default())?;
         Ok(Self { opened, changes: Arc::new(Changes::new(to_do, group_timing(settings))) })
     }
 

@@ -7,6 +7,7 @@ use crate::engine::protocol::name_rules::NameError;
 use crate::engine::protocol::names::{BrokerName, MessageQueue, TopicName};
 use crate::engine::protocol::request::availability::Availability;
 use crate::engine::protocol::request::ext::FieldError;
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::address_server::FetchError;
@@ -82,7 +83,7 @@ pub enum ClientError {
         known: Vec<String>,
     },
     /// A server answered with a code other than success.
-    #[error("{address} refused {}: {code}{}", request_name(*request), after_colon(remark))]
+    #[error("{address} refused {}: {code}{}", request_name(RequestKind::from(*request)), after_colon(remark))]
     Broker {
         /// The rejected request.
         request: RequestCode,
@@ -99,7 +100,7 @@ pub enum ClientError {
     #[error(transparent)]
     Remoting(#[from] CallError),
     /// The response of a server cannot be decoded.
-    #[error("the answer of {address} to {} cannot be read: {problem}", request_name(*request))]
+    #[error("the answer of {address} to {} cannot be read: {problem}", request_name(RequestKind::from(*request)))]
     BadAnswer {
         /// The request.
         request: RequestCode,
@@ -234,17 +235,18 @@ impl ClientError {
     /// Whether the server lacks a request that all name servers or all brokers have.
     pub(crate) fn is_from_proxy(&self) -> bool {
         let Self::Broker { request, .. } = self else { return false };
-        self.is_unsupported() && request.availability() == Availability::Everywhere
+        self.is_unsupported()
+            && RequestKind::from(*request).availability() == Availability::Everywhere
     }
 
     /// Creates the error for a request that the server at `address` cannot handle.
     pub(in crate::engine) fn unsupported(
-        request: RequestCode,
+        request: RequestKind,
         address: &str,
         remark: String,
     ) -> Self {
         Self::Broker {
-            request,
+            request: request.to_code(),
             code: ResponseCode::RequestCodeNotSupported,
             remark,
             broker: None,
@@ -263,7 +265,7 @@ impl ClientError {
 
     /// Creates the error for an unexpected response code.
     pub(in crate::engine) fn refused(
-        request: RequestCode,
+        request: RequestKind,
         answer: &Frame,
         address: &str,
         broker: Option<&BrokerName>,
@@ -276,7 +278,7 @@ impl ClientError {
             remark = format!("{}; {}", remark.trim(), request.advice());
         }
         Self::Broker {
-            request,
+            request: request.to_code(),
             code: answer.response_code(),
             remark,
             broker: broker.cloned(),
@@ -286,17 +288,21 @@ impl ClientError {
 
     /// Creates the error for a response that cannot be decoded.
     pub(in crate::engine) fn bad_answer(
-        request: RequestCode,
+        request: RequestKind,
         address: &str,
         problem: impl std::fmt::Display,
     ) -> Self {
-        Self::BadAnswer { request, address: address.to_owned(), problem: problem.to_string() }
+        Self::BadAnswer {
+            request: request.to_code(),
+            address: address.to_owned(),
+            problem: problem.to_string(),
+        }
     }
 }
 
 /// Converts an error in a response header into a [`ClientError`] that names request and server.
 pub(in crate::engine) fn unreadable(
-    request: RequestCode,
+    request: RequestKind,
     address: &str,
 ) -> impl Fn(FieldError) -> ClientError + '_ {
     move |error| ClientError::bad_answer(request, address, error)
@@ -304,7 +310,7 @@ pub(in crate::engine) fn unreadable(
 
 /// Converts an error in a response body into a [`ClientError`] that names request and server.
 pub(in crate::engine) fn unreadable_body(
-    request: RequestCode,
+    request: RequestKind,
     address: &str,
 ) -> impl Fn(BodyError) -> ClientError + '_ {
     move |error| ClientError::bad_answer(request, address, error)
@@ -329,9 +335,9 @@ fn list_or_none(names: &[String]) -> String {
 }
 
 /// Names a request; one that rmq sends but does not serve has only a number.
-fn request_name(request: RequestCode) -> String {
+fn request_name(request: RequestKind) -> String {
     match request {
-        RequestCode::Unknown(code) if !request.is_known() => format!("request {code}"),
+        RequestKind::Other(code) => format!("request {code}"),
         known => known.name().to_owned(),
     }
 }

@@ -12,4 +12,8 @@ pub mod trace;
 pub(crate) use crate::engine::remoting::budget::RequestBudget;
 pub use crate::engine::remoting::tls;
 
-pub use self::released::*;
+#[doc(hidden)]
+pub use self::released::{
+    config, namespace, namesrv, outgoing, process_queue, producer, pull, push, route, subscription,
+    transaction,
+};

@@ -15,7 +15,7 @@ use super::plan::{Plan, PlannedNode};
 use super::state::system;
 use super::{ClusterError, Clusters, NodeState, NodeView};
 use crate::engine::node::host::process::ProcessId;
-use crate::engine::node::{NodeRecord, Role, state_dir};
+use crate::engine::node::{NodeKind, NodeRecord, state_dir};
 use crate::engine::util::text::versioned;
 use crate::engine::util::{properties, text_file};
 
@@ -85,7 +85,7 @@ impl Clusters {
         let errors = log.try_clone().map_err(|error| system("open", &node.log, error))?;
         // In a process group of its own, the node does not receive the signals of this terminal.
         let mut child = Command::new(&binary)
-            .arg(node.role.to_string())
+            .arg(node.kind().name())
             .arg("-c")
             .arg(&node.config)
             .env(state_dir::RUN_DIR_VARIABLE, self.run_dir.path())
@@ -168,7 +168,7 @@ impl Clusters {
 impl Plan {
     /// Whether all brokers will require an account. The user can have added the setting to their files.
     pub(crate) fn requires_accounts(&self) -> bool {
-        self.of_role(Role::Broker).all(|broker| {
+        self.of_kind(NodeKind::Broker).all(|broker| {
             let planned = properties::parse(&broker.config_text);
             // A new broker has no file, and one with an unreadable file does not start.
             let file = properties::read(&broker.config);
@@ -180,8 +180,7 @@ impl Plan {
         })
     }
 
-    /// The nodes of `role`.
-    pub fn of_role(&self, role: Role) -> impl Iterator<Item = &PlannedNode> {
-        self.nodes.iter().filter(move |node| node.role == role)
+    pub(super) fn of_kind(&self, kind: NodeKind) -> impl Iterator<Item = &PlannedNode> {
+        self.nodes.iter().filter(move |node| node.kind() == kind)
     }
 }

@@ -13,12 +13,12 @@ use super::plan::{Plan, PlannedNode};
 use super::spec::Spec;
 use super::state::{UpOptions, UpRequest, mark_foreign_directories};
 use super::{ClusterError, ClusterView, Clusters, DownView, NodeState, NodeView, Place, UpView};
-use crate::engine::node::Role;
+use crate::engine::node::NodeKind;
 use crate::engine::node::host::ports;
 use crate::engine::node::host::process::ProcessId;
 use crate::engine::protocol::bodies::route::MASTER_ID;
 use crate::engine::protocol::headers::register::BrokerNameHeader;
-use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::remoting::client::Client;
 use crate::engine::remoting::connection::NoRequests;
 use crate::engine::remoting::frame::Request;
@@ -104,9 +104,9 @@ impl Clusters {
         let spec = self.find(place)?;
         let plan = Plan::new(&spec)?;
         let mut done = Stopped::default();
-        for role in [Role::Broker, Role::Namesrv] {
+        for kind in [NodeKind::Broker, NodeKind::Namesrv] {
             let running = self.running()?;
-            let nodes = plan.of_role(role);
+            let nodes = plan.of_kind(kind);
             let nodes = nodes.filter_map(|node| {
                 self.process_of(&plan, node, &running).map(|(process, _)| (node, process))
             });
@@ -202,7 +202,7 @@ impl Clusters {
     ) -> Result<NodeView, ClusterError> {
         self.stop(place, node).await?;
         let view = self.start(place, node).await?;
-        if view.role == Role::Namesrv {
+        if view.kind() == NodeKind::Namesrv {
             self.wait_for_routes(&Plan::new(&self.find(place)?)?, &view).await?;
         }
         Ok(view)
@@ -257,10 +257,10 @@ impl Clusters {
         launched: &mut Vec<(&'p PlannedNode, Launched)>,
     ) -> Result<(), ClusterError> {
         let client = plan.client(Arc::new(NoRequests))?;
-        let wave_of = |node: &PlannedNode| match (node.role, node.broker_id) {
-            (Role::Namesrv, _) => 0,
-            (Role::Broker, None | Some(MASTER_ID)) => 1,
-            (Role::Broker, Some(_)) | (Role::Proxy, _) => 2,
+        let wave_of = |node: &PlannedNode| match (node.kind(), node.broker_id) {
+            (NodeKind::Namesrv | NodeKind::Controller, _) => 0,
+            (NodeKind::Broker, None | Some(MASTER_ID)) => 1,
+            (NodeKind::Broker, Some(_)) | (NodeKind::Proxy, _) => 2,
         };
         for wave in 0..=2 {
             for node in absent.iter().filter(|node| wave_of(node) == wave) {
@@ -342,8 +342,8 @@ fn dropped_brokers(known: &Spec, plan: &Plan) -> BTreeSet<String> {
 async fn forget_brokers(client: &Client, plan: &Plan, names: &BTreeSet<String>) {
     for name in names {
         let header = BrokerNameHeader { broker_name: name.as_str().into() };
-        let request = Request::new(RequestCode::ForgetBroker, &header);
-        for namesrv in plan.of_role(Role::Namesrv) {
+        let request = Request::with_header(RequestKind::ForgetBroker, &header);
+        for namesrv in plan.of_kind(NodeKind::Namesrv) {
             if let Err(error) = client.call(&namesrv.address, &request, FORGET_PATIENCE).await {
                 tracing::warn!(%error, broker = name, "a name server still expects a removed broker");
             }

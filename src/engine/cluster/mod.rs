@@ -13,6 +13,7 @@ pub mod logs;
 pub(crate) mod pairs;
 pub mod plan;
 pub mod ready;
+mod released;
 pub mod seats;
 pub(crate) mod secure;
 pub(crate) mod shape;

@@ -10,7 +10,7 @@ use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::five::controller::SyncStates;
 use crate::engine::protocol::names::BrokerName;
 use crate::engine::protocol::request::controller::GET_SYNC_STATES;
-use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::remoting::client::Client;
 use crate::engine::remoting::frame::Request;
 
@@ -69,7 +69,7 @@ pub(super) async fn sync_gap(
     timeout: Duration,
 ) -> Option<String> {
     let names = vec![BrokerName::from(name)];
-    let request = Request::bare(RequestCode::Unknown(GET_SYNC_STATES)).with_body(names.encode());
+    let request = Request::of(RequestKind::Other(GET_SYNC_STATES)).with_body(names.encode());
     let states = match client.call(controller, &request, timeout).await {
         Ok(answer) => SyncStates::decode(answer.body()),
         Err(error) => return Some(error.to_string()),

@@ -14,7 +14,7 @@ use super::ClusterError;
 use super::seats::Seat;
 use super::spec::{DEFAULT_BASE_PORT, PORT_STEP, PlanError, Spec, Topology};
 use crate::engine::node::settings::{is_broker_key, is_namesrv_key};
-use crate::engine::node::{CONSOLE_PORT, NodeRecord, Role, run_dir};
+use crate::engine::node::{CONSOLE_PORT, NodeKind, NodeRecord, Role, run_dir};
 use crate::engine::protocol::bodies::topic_config::PERM_WRITE;
 use crate::engine::remoting::client::Client;
 use crate::engine::remoting::connection::Router;
@@ -172,6 +172,10 @@ impl Plan {
 }
 
 impl PlannedNode {
+    pub(super) fn kind(&self) -> NodeKind {
+        self.role.kind_of(&self.node)
+    }
+
     /// The address that the node listens on for one of its ports.
     pub(super) fn listen_address(&self, port: u16) -> SocketAddr {
         SocketAddr::new(self.bind, port)
@@ -184,7 +188,7 @@ impl PlannedNode {
 
     /// The address of the controller in this node, if it is a name server with one.
     pub(super) fn controller(&self) -> Option<String> {
-        let planned = self.ports.get(1).filter(|_| self.role == Role::Namesrv)?;
+        let planned = self.ports.get(1).filter(|_| self.kind() == NodeKind::Namesrv)?;
         Some(run_dir::reachable(self.listen_address(planned.port)).to_string())
     }
 
@@ -226,7 +230,7 @@ fn namesrv_node(spec: &Spec, index: usize) -> Result<PlannedNode, PlanError> {
     }
     let bind = lines.bind()?;
     Ok(PlannedNode {
-        role: Role::Namesrv,
+        role: NodeKind::Namesrv.role(),
         broker_name: None,
         broker_id: None,
         address: run_dir::reachable(SocketAddr::new(bind, port)).to_string(),
@@ -258,7 +262,7 @@ fn broker_node(
     let address = format!("{}:{port}", lines.get("brokerIP1").unwrap_or(LOOPBACK));
     Ok(PlannedNode {
         node: seat.node.clone(),
-        role: Role::Broker,
+        role: NodeKind::Broker.role(),
         broker_name: Some(seat.broker_name.clone()),
         broker_id: seat.broker_id,
         address,

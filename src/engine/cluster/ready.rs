@@ -11,7 +11,7 @@ use super::logs::last_lines;
 use super::pairs::{CONTROLLER_MODE, is_on, sync_gap};
 use super::plan::{Plan, PlannedNode};
 use super::{ClusterError, Clusters, NodeState, NodeView};
-use crate::engine::node::Role;
+use crate::engine::node::NodeKind;
 use crate::engine::node::health::{self, Seat};
 use crate::engine::protocol::bodies::topic_config::PERM_WRITE;
 use crate::engine::remoting::client::Client;
@@ -98,14 +98,15 @@ impl Clusters {
         if let Some(broker) = &node.broker_name {
             // A group may need the members that are started next to elect a leader.
             let is_down = |other| self.process_of(plan, other, &running).is_none();
-            let lacks_members = node.broker_id.is_none() && plan.of_role(Role::Broker).any(is_down);
+            let lacks_members =
+                node.broker_id.is_none() && plan.of_kind(NodeKind::Broker).any(is_down);
             let seat = Seat {
                 broker,
                 id: node.broker_id,
                 address: &node.address,
                 writable: node.writable && !lacks_members && !is_drained(node),
             };
-            for namesrv in plan.of_role(Role::Namesrv) {
+            for namesrv in plan.of_kind(NodeKind::Namesrv) {
                 let gap = health::registration_gap(client, &namesrv.address, &seat, PROBE).await;
                 if gap.is_some() {
                     return Ok(gap);

@@ -2,7 +2,8 @@
 //! folder with configuration files. Performs no I/O.
 
 use super::spec::{ConfFile, PORT_STEP, PlanError, Spec, Topology};
-use crate::engine::broker::config::{BrokerConfig, BrokerRole};
+use crate::engine::broker::config::BrokerRole;
+use crate::engine::broker::config::keys::BrokerConfig;
 use crate::engine::util::config_keys::ConfigValue;
 
 /// A broker of the cluster.

@@ -6,8 +6,8 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::engine::broker::config::added::BrokerSettings;
-use crate::engine::namesrv::config::{AddedKeys, NamesrvConfig};
+use crate::engine::broker::config::keys::BrokerConfig;
+use crate::engine::namesrv::config::keys::NamesrvConfig;
 use crate::engine::node::settings::{is_broker_key, is_namesrv_key};
 use crate::engine::remoting::tls::TlsSettings;
 use crate::engine::util::config_keys::SetError;
@@ -317,11 +317,8 @@ fn check_settings(settings: &[(String, String)]) -> Result<(), PlanError> {
 
 /// Checks that the nodes that know the key accept the value, and that there are such nodes.
 fn check_value(key: &str, value: &str) -> Result<(), PlanError> {
-    let results = [
-        BrokerSettings::default().set(key, value),
-        NamesrvConfig::default().set(key, value),
-        AddedKeys::default().set(key, value),
-    ];
+    let results =
+        [BrokerConfig::default().set(key, value), NamesrvConfig::default().set(key, value)];
     for result in &results {
         if let Err(SetError::Invalid { key: known, found }) = result {
             let (expected, found) = (known.expected.to_owned(), found.clone());
@@ -329,7 +326,7 @@ fn check_value(key: &str, value: &str) -> Result<(), PlanError> {
         }
     }
     if !is_broker_key(key) && !is_namesrv_key(key) {
-        let meant = nearest(key, BrokerSettings::key_names().chain(NamesrvConfig::key_names()));
+        let meant = nearest(key, BrokerConfig::key_names().chain(NamesrvConfig::key_names()));
         return Err(PlanError::UnknownKey { key: key.to_owned(), meant: meant.map(str::to_owned) });
     }
     Ok(())

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use serde::Serialize;
 
-use crate::engine::node::Role;
+use crate::engine::node::{NodeKind, Role};
 
 /// State of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, schemars::JsonSchema)]
@@ -42,6 +42,12 @@ pub struct NodeView {
     pub config: PathBuf,
     /// Path of the log.
     pub log: PathBuf,
+}
+
+impl NodeView {
+    pub(crate) fn kind(&self) -> NodeKind {
+        self.role.kind_of(&self.node)
+    }
 }
 
 /// A local cluster.

@@ -16,8 +16,8 @@ use super::network::dead_leader::until_refused;
 use super::peers::{Dial, Peer, Request, Response};
 use super::types::{Change, MemberId, Piece};
 use crate::engine::protocol::request::ext::FieldList;
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::client::Client;
 use crate::engine::remoting::connection::{CallError, Connection, Router};
 use crate::engine::remoting::frame::{self, Frame, Reply};
@@ -34,7 +34,7 @@ pub(crate) const CLIENT_ADDRESS: &str = "clientAddress";
 pub(crate) fn for_broker(request: &frame::Request) -> frame::Request {
     // The body is a frame without its length.
     let inner = request.encode(0, false).split_off(4);
-    frame::Request::bare(RequestCode::Unknown(CLIENT_REQUEST)).with_body(inner)
+    frame::Request::of(RequestKind::Other(CLIENT_REQUEST)).with_body(inner)
 }
 
 /// Sends requests to other members.
@@ -78,7 +78,7 @@ pub(crate) async fn call(
     timeout: Duration,
 ) -> io::Result<Response> {
     let (head, pieces) = encode(request)?;
-    let mut request = frame::Request::bare(RequestCode::Unknown(GROUP_REQUEST)).with_body(head);
+    let mut request = frame::Request::of(RequestKind::Other(GROUP_REQUEST)).with_body(head);
     request.fields = fields;
     let answer = client.call_with_slices(address, &request, pieces, timeout).await;
     let answer = answer.map_err(|error| match error {

@@ -20,19 +20,45 @@ use crate::engine::protocol::names::{BrokerName, ClientId, GroupName, MessageQue
 use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::generics::CollectSorted;
 
+pub use super::released::Facts;
+
 /// State of a cluster.
 #[derive(Debug, Default)]
-pub struct Facts {
+pub(crate) struct ClusterFacts {
     /// The name servers, in the order given.
     pub name_servers: Vec<NameServer>,
     /// All brokers that any name server knows, sorted by cluster, name and id.
     pub brokers: Vec<Broker>,
     /// All consumer groups of users.
     pub groups: Vec<Group>,
+    /// The progress, losses and members of each of them.
+    pub group_states: BTreeMap<GroupName, GroupState>,
+    pub policies: Vec<(BrokerAt, PoliciesOnBroker)>,
+    /// Brokers that are gone without unregistering.
+    pub vanished: Vec<AbsentBroker>,
+    /// Brokers that have unregistered a moment ago.
+    pub stopped: Vec<AbsentBroker>,
+    /// Masters that have unregistered, however long ago.
+    pub stopped_masters: Vec<AbsentBroker>,
+    /// Brokers that are empty and about to be removed.
+    pub retired: Vec<BrokerName>,
+    /// Whether a name server knows about those kinds.
+    pub is_remembered: bool,
+    /// From all name servers, so a name can be repeated.
+    pub shared_names: Vec<SharedName>,
+    /// The masters that create no consumer group by themselves, each with the groups that it has.
+    pub closed_masters: Vec<(BrokerAt, BTreeSet<GroupName>)>,
+    /// The masters of each cluster that has several, or one that has missed a change.
+    pub clusters: Vec<Masters>,
+    pub overdue: Vec<Overdue>,
+    /// When the certificates of the name servers expire, by address.
+    pub certificates: Vec<(String, TimestampMs)>,
+    /// What could not be found out from servers that answer.
+    pub gaps: BTreeSet<String>,
 }
 
 /// One name server.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct NameServer {
     /// `host:port` as given.
     pub address: String,
@@ -41,7 +67,7 @@ pub struct NameServer {
 }
 
 /// What a name server knows.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Known {
     /// Whether the address of the name server is a loopback address.
     pub is_here: bool,
@@ -54,7 +80,7 @@ pub struct Known {
 }
 
 /// One broker.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Broker {
     /// Cluster, name, id and address.
     pub at: BrokerAt,
@@ -63,7 +89,7 @@ pub struct Broker {
 }
 
 /// What a broker returned. Data that it refused to return is empty.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Told {
     /// Runtime information (request code 28).
     pub figures: Figures,
@@ -88,7 +114,7 @@ pub struct Told {
 }
 
 /// Runtime information with Apache's names as keys.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Figures(pub BTreeMap<String, String>);
 
 /// Ends of the commit logs of a master and its slave, in bytes.
@@ -101,7 +127,7 @@ pub struct Replica {
 }
 
 /// One consumer group.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Group {
     /// Name of the group.
     pub group: GroupName,
@@ -180,7 +206,7 @@ impl Broker {
     }
 }
 
-impl Facts {
+impl ClusterFacts {
     /// The brokers that answered, with what they returned.
     pub fn told(&self) -> impl Iterator<Item = (&Broker, &Told)> {
         self.brokers.iter().filter_map(|broker| Some((broker, broker.told.as_ref().ok()?)))
@@ -191,7 +217,7 @@ impl Facts {
         self.told().filter(|(broker, _)| broker.is_master())
     }
 
-    /// The brokers that answered, with their health. An unreadable report is a gap ([`AddedFacts::gaps`]).
+    /// The brokers that answered, with their health. An unreadable report is a gap ([`ClusterFacts::gaps`]).
     pub(super) fn health(&self) -> impl Iterator<Item = (&Broker, HealthReport)> {
         self.told().filter_map(|(broker, told)| {
             Some((broker, HealthReport::from_figures(&told.figures.0).ok()?))
@@ -218,32 +244,4 @@ impl Facts {
             self.masters().flat_map(|(_, told)| told.topics.keys()).collect_sorted();
         [self.name_servers.len(), self.brokers.len(), topics.len(), self.groups.len()]
     }
-}
-
-/// The facts for which [`Facts`], which programs can build field by field, has no place.
-#[derive(Debug, Default)]
-pub(super) struct AddedFacts {
-    pub groups: BTreeMap<GroupName, GroupState>,
-    pub policies: Vec<(BrokerAt, PoliciesOnBroker)>,
-    /// Brokers that are gone without unregistering.
-    pub vanished: Vec<AbsentBroker>,
-    /// Brokers that have unregistered a moment ago.
-    pub stopped: Vec<AbsentBroker>,
-    /// Masters that have unregistered, however long ago.
-    pub stopped_masters: Vec<AbsentBroker>,
-    /// Brokers that are empty and about to be removed.
-    pub retired: Vec<BrokerName>,
-    /// Whether a name server knows about those kinds.
-    pub is_remembered: bool,
-    /// From all name servers, so a name can be repeated.
-    pub shared_names: Vec<SharedName>,
-    /// The masters that create no consumer group by themselves, each with the groups that it has.
-    pub closed_masters: Vec<(BrokerAt, BTreeSet<GroupName>)>,
-    /// The masters of each cluster that has several, or one that has missed a change.
-    pub clusters: Vec<Masters>,
-    pub overdue: Vec<Overdue>,
-    /// When the certificates of the name servers expire, by address.
-    pub certificates: Vec<(String, TimestampMs)>,
-    /// What could not be found out from servers that answer.
-    pub gaps: BTreeSet<String>,
 }

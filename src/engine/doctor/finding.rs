@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use serde::Serialize;
 
-use super::rule::{Hit, OTHER_FIX, Rule, Severity};
+use super::rule::{ClusterRule, Hit, OTHER_FIX, Severity};
 use crate::engine::util::text::escaping::quoted;
 
 /// A problem that a rule found.
@@ -30,7 +30,7 @@ pub struct Finding {
 
 impl Finding {
     /// Creates the finding for `hit` and fills the names into the fix of `rule`.
-    pub fn new(rule: &Rule, hit: Hit) -> Self {
+    pub(crate) fn of(rule: &ClusterRule, hit: Hit) -> Self {
         let names = Names(&hit.names);
         let template = names.values(OTHER_FIX).next().unwrap_or(rule.fix);
         let parts = template.split('`').enumerate().map(|(at, part)| match at % 2 {
@@ -39,7 +39,7 @@ impl Finding {
         });
         let fix = Vec::from_iter(parts).join("`");
         let Hit { severity, place, found, .. } = hit;
-        let Rule { code, title, cause, .. } = rule;
+        let ClusterRule { code, title, cause, .. } = rule;
         Self { severity, code, place, found, fix, title, cause }
     }
 }

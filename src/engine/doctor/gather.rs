@@ -7,22 +7,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::checks;
-use super::facts::{Broker, Facts, Figures, Known, NameServer, Replica, Told};
+use super::facts::{Broker, ClusterFacts, Figures, Known, NameServer, Replica, Told};
 use super::gather_groups::{self, Examiner};
 use crate::engine::admin::cluster::{group_place, log_end};
-use crate::engine::admin::groups::survey::Survey;
 use crate::engine::admin::servers::BrokerAt;
 use crate::engine::admin::servers::outcome::Failure;
 use crate::engine::admin::toolkit::masters::{Detail, Masters};
 use crate::engine::admin::{Admin, Gap, for_all};
 use crate::engine::client::error::{ClientError, Result};
-use crate::engine::doctor::facts::AddedFacts;
 use crate::engine::protocol::bodies::health::HealthReport;
 use crate::engine::protocol::bodies::survey::AbsentBroker;
 use crate::engine::protocol::bodies::topic_config::PERM_WRITE;
 use crate::engine::protocol::name_rules::CHECK_MAX_TIME_TOPIC;
 use crate::engine::protocol::names::{BrokerName, DEAD_LETTER_TOPIC_PREFIX, GroupName, TopicName};
-use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::generics::{CollectSorted, SortIndirect};
 
@@ -38,7 +36,7 @@ pub(super) async fn gather(
     admin: &Admin,
     seen: &[AbsentBroker],
     examiner: Examiner<'_>,
-) -> Result<(Facts, AddedFacts)> {
+) -> Result<ClusterFacts> {
     let mut name_servers = name_servers(admin).await?;
     let known = name_servers.iter().filter_map(|server| server.known.as_ref().ok());
     let brokers: BTreeSet<BrokerAt> =
@@ -61,16 +59,30 @@ pub(super) async fn gather(
             broker.told.iter_mut().for_each(|told| told.replica = Some(replica));
         }
     }
-    let mut facts = Facts { name_servers, brokers, groups };
+    let mut facts = ClusterFacts {
+        name_servers,
+        brokers,
+        groups,
+        group_states: survey.groups,
+        ..ClusterFacts::default()
+    };
     add_new_routes(admin, &mut facts).await;
+    let masters = Vec::from_iter(facts.masters().map(|(broker, _)| broker.at.clone()));
+    facts.policies = admin.policies(&masters).await;
+    facts.closed_masters = closed_masters(admin, &facts).await;
+    add_clusters(admin, &mut facts, examiner).await;
     // Last, so that it includes a broker that was stopped during the examination.
-    let added = added_facts(admin, &facts, survey, seen, examiner).await;
-    Ok((facts, added))
+    add_absences(admin, &mut facts, seen).await;
+    let mut gaps = admin.take_gaps().gaps;
+    gaps.extend(survey.gaps);
+    gaps.extend(facts.group_states.values().filter_map(|group| group.gap.clone()));
+    facts.gaps = gaps_to_report(&facts, gaps);
+    Ok(facts)
 }
 
 /// Asks the name servers again for the topics that they lacked. A consumer that starts during the
 /// examination creates its retry topic between the answers of two servers.
-async fn add_new_routes(admin: &Admin, facts: &mut Facts) {
+async fn add_new_routes(admin: &Admin, facts: &mut ClusterFacts) {
     for _ in 0..LOOKS {
         if checks::topics::unrouted(facts).is_empty()
             && checks::name_servers::topics_differ(facts).is_empty()
@@ -90,66 +102,42 @@ async fn add_new_routes(admin: &Admin, facts: &mut Facts) {
     }
 }
 
-async fn added_facts(
-    admin: &Admin,
-    facts: &Facts,
-    survey: Survey,
-    seen: &[AbsentBroker],
-    examiner: Examiner<'_>,
-) -> AddedFacts {
-    let masters = Vec::from_iter(
-        facts.told().map(|(broker, _)| broker.at.clone()).filter(BrokerAt::is_master),
-    );
-    let mut added = AddedFacts {
-        groups: survey.groups,
-        policies: admin.policies(&masters).await,
-        closed_masters: closed_masters(admin, facts).await,
-        ..AddedFacts::default()
-    };
-    add_clusters(admin, facts, examiner, &mut added).await;
+/// Adds what the name servers remember about brokers.
+async fn add_absences(admin: &Admin, facts: &mut ClusterFacts, seen: &[AbsentBroker]) {
+    let mut vanished = Vec::new();
     for (address, answer) in admin.survey_name_servers().await {
         let Some(own) = admin.or_gap(answer).flatten() else { continue };
-        added.is_remembered = true;
+        facts.is_remembered = true;
         if own.has_forgotten {
             admin.note_gap(&forgotten_by(&address));
         }
-        added.vanished.extend(own.vanished);
-        added.stopped.extend(own.stopped);
-        added.stopped_masters.extend(own.stopped_masters);
-        added.retired.extend(own.retired);
-        added.shared_names.extend(own.shared_names);
-        added.certificates.extend(own.certificate_expires.map(|time| (address, time)));
+        vanished.extend(own.vanished);
+        facts.stopped.extend(own.stopped);
+        facts.stopped_masters.extend(own.stopped_masters);
+        facts.retired.extend(own.retired);
+        facts.shared_names.extend(own.shared_names);
+        facts.certificates.extend(own.certificate_expires.map(|time| (address, time)));
     }
-    if !added.is_remembered {
+    if !facts.is_remembered {
         let is_of_cluster = |old: &&AbsentBroker| {
             facts.brokers.iter().any(|broker| broker.at.cluster == old.cluster)
         };
-        added.vanished = seen.iter().filter(is_of_cluster).cloned().collect();
+        vanished = seen.iter().filter(is_of_cluster).cloned().collect();
     }
-    added.vanished.retain(|absent| {
+    vanished.retain(|absent| {
         !facts.told().any(|(Broker { at, .. }, told)| {
             // A group with failover knows its members itself.
             absent.is_replaced_by(&at.name, at.id, &at.address)
                 || (at.name == absent.name && group_place(&told.figures.0).is_some())
         })
     });
-    added.vanished.order_by_key(AbsentBroker::label);
-    added.vanished.dedup_by_key(|absent| absent.label());
-
-    let mut gaps = admin.take_gaps().gaps;
-    gaps.extend(survey.gaps);
-    gaps.extend(added.groups.values().filter_map(|group| group.gap.clone()));
-    added.gaps = gaps_to_report(facts, gaps);
-    added
+    vanished.order_by_key(AbsentBroker::label);
+    vanished.dedup_by_key(|absent| absent.label());
+    facts.vanished = vanished;
 }
 
-/// See [`AddedFacts::clusters`].
-async fn add_clusters(
-    admin: &Admin,
-    facts: &Facts,
-    examiner: Examiner<'_>,
-    added: &mut AddedFacts,
-) {
+/// See [`ClusterFacts::clusters`].
+async fn add_clusters(admin: &Admin, facts: &mut ClusterFacts, examiner: Examiner<'_>) {
     let detail = match examiner {
         Examiner::Command => Detail::WithRights,
         // The console examines all the time, so it fetches no secrets.
@@ -157,7 +145,7 @@ async fn add_clusters(
     };
     let mut clusters = BTreeMap::<_, BTreeMap<_, _>>::new();
     for (Broker { at, .. }, _) in facts.masters() {
-        clusters.entry(&at.cluster).or_default().insert(&at.name, at.clone());
+        clusters.entry(at.cluster.clone()).or_default().insert(at.name.clone(), at.clone());
     }
     let notes = admin.or_gap(admin.missed_changes().await).unwrap_or_default();
     for masters in clusters.into_values() {
@@ -171,14 +159,17 @@ async fn add_clusters(
             reading => reading,
         };
         if let Some(masters) = admin.or_gap(reading) {
-            added.overdue.extend(admin.or_gap(masters.overdue(admin).await).into_iter().flatten());
-            added.clusters.push(masters);
+            facts.overdue.extend(admin.or_gap(masters.overdue(admin).await).into_iter().flatten());
+            facts.clusters.push(masters);
         }
     }
 }
 
-/// See [`AddedFacts::closed_masters`].
-async fn closed_masters(admin: &Admin, facts: &Facts) -> Vec<(BrokerAt, BTreeSet<GroupName>)> {
+/// See [`ClusterFacts::closed_masters`].
+async fn closed_masters(
+    admin: &Admin,
+    facts: &ClusterFacts,
+) -> Vec<(BrokerAt, BTreeSet<GroupName>)> {
     let mut closed = Vec::new();
     for (Broker { at, .. }, told) in facts.masters() {
         if told.config.get("autoCreateSubscriptionGroup").is_some_and(|value| value == "false")
@@ -192,7 +183,7 @@ async fn closed_masters(admin: &Admin, facts: &Facts) -> Vec<(BrokerAt, BTreeSet
 
 /// The causes of `gaps`, and the health reports that cannot be read. A server that has failed
 /// altogether is a finding of its own, so its gaps are left out.
-pub(super) fn gaps_to_report(facts: &Facts, gaps: Vec<Gap>) -> BTreeSet<String> {
+pub(super) fn gaps_to_report(facts: &ClusterFacts, gaps: Vec<Gap>) -> BTreeSet<String> {
     let mut causes = BTreeSet::new();
     for Gap { subject, failure } in gaps {
         if !subject.is_some_and(|address| facts.has_failed(&address)) {
@@ -201,7 +192,7 @@ pub(super) fn gaps_to_report(facts: &Facts, gaps: Vec<Gap>) -> BTreeSet<String> 
     }
     for (broker, told) in facts.told() {
         if let Err(error) = HealthReport::from_figures(&told.figures.0) {
-            let code = RequestCode::GetBrokerRuntimeInfo;
+            let code = RequestKind::GetBrokerRuntimeInfo;
             causes.insert(
                 ClientError::bad_answer(code, &broker.at.address, error.reason).to_string(),
             );

@@ -1,24 +1,26 @@
 //! Finds problems in a running cluster, explains them and suggests fixes.
 //!
-//! All facts are collected once and in parallel ([`facts::Facts`]). The rules ([`rules::RULES`])
+//! All facts are collected once and in parallel (`facts::ClusterFacts`). The rules (`catalog::RULES`)
 //! are pure functions of these facts. The module has no state.
 
+pub(crate) mod catalog;
 mod checks;
 pub mod facts;
 pub mod finding;
 mod gather;
 mod gather_groups;
+mod released;
 pub mod route;
 pub mod rule;
-pub mod rules;
 
 use std::collections::BTreeSet;
 
-use facts::Facts;
+use catalog::RULES;
+use facts::ClusterFacts;
 use finding::Finding;
 pub(crate) use gather_groups::Examiner;
-use rule::Rule;
-use rules::RULES;
+pub use released::{examine, rules};
+use rule::ClusterRule;
 
 use crate::engine::admin::Admin;
 use crate::engine::admin::servers::BrokerAt;
@@ -26,7 +28,6 @@ use crate::engine::protocol::names::BrokerName;
 
 use crate::engine::client::error::Result;
 use crate::engine::client::session::config::ClientConfig;
-use crate::engine::doctor::facts::AddedFacts;
 use crate::engine::protocol::bodies::survey::AbsentBroker;
 use crate::engine::util::generics::{CollectSorted, SortIndirect};
 
@@ -36,16 +37,6 @@ pub struct Examination {
     pub findings: Vec<Finding>,
     /// Numbers of examined name servers, brokers, topics and groups.
     pub counts: [usize; 4],
-}
-
-/// Examines the cluster behind `admin` with the rules that `wanted` selects.
-///
-/// # Errors
-/// No name server answers.
-pub async fn examine(admin: &Admin, wanted: impl Fn(&Rule) -> bool) -> Result<Examination> {
-    Ok(check_up(admin.session().config.clone(), wanted, Ok(Vec::new()), Examiner::Command)
-        .await?
-        .examination)
 }
 
 /// An examination, and the brokers that it has met.
@@ -58,10 +49,11 @@ pub(crate) struct Checkup {
     pub(crate) seen: Vec<AbsentBroker>,
 }
 
-/// Like [`examine`]. `seen` is from an earlier call, or says why that result cannot be read.
+/// Examines a cluster with the rules that `wanted` selects. Fails if no name server answers.
+/// `seen` is from an earlier call, or says why that result cannot be read.
 pub(crate) async fn check_up(
     config: ClientConfig,
-    wanted: impl Fn(&Rule) -> bool,
+    wanted: impl Fn(&ClusterRule) -> bool,
     seen: std::result::Result<Vec<AbsentBroker>, String>,
     examiner: Examiner<'_>,
 ) -> Result<Checkup> {
@@ -73,41 +65,35 @@ pub(crate) async fn check_up(
     if let Examiner::Background { budget, .. } = examiner {
         admin.session().client.limit_to(budget.clone());
     }
-    let (facts, mut added) = gather::gather(&admin, seen, examiner).await?;
+    let mut facts = gather::gather(&admin, seen, examiner).await?;
     // The list matters only behind name servers that remember no brokers.
-    if !added.is_remembered {
-        added.gaps.extend(unreadable.cloned());
+    if !facts.is_remembered {
+        facts.gaps.extend(unreadable.cloned());
     }
-    let examination =
-        Examination { findings: findings(&facts, &added, wanted), counts: facts.counts() };
+    let examination = Examination { findings: findings(&facts, wanted), counts: facts.counts() };
     let present = facts.told().map(|(broker, told)| {
         let BrokerAt { cluster, name, id, address } = broker.at.clone();
         AbsentBroker { cluster, name, id, address, since: told.asked.1 }
     });
-    let absent = if facts.brokers.is_empty() { seen } else { &added.vanished };
-    let seen = present.chain(absent.iter().cloned()).filter(|_| !added.is_remembered).collect();
+    let absent = if facts.brokers.is_empty() { seen } else { &facts.vanished };
+    let seen = present.chain(absent.iter().cloned()).filter(|_| !facts.is_remembered).collect();
     let mut restarting: BTreeSet<_> =
-        added.stopped_masters.into_iter().map(|master| master.name).collect_sorted();
-    restarting.retain(|name| added.stopped.iter().any(|node| node.name == *name));
-    Ok(Checkup { examination, vanished: added.vanished, restarting, seen })
+        facts.stopped_masters.into_iter().map(|master| master.name).collect_sorted();
+    restarting.retain(|name| facts.stopped.iter().any(|node| node.name == *name));
+    Ok(Checkup { examination, vanished: facts.vanished, restarting, seen })
 }
 
 /// Applies the selected rules to `facts`.
-fn findings(facts: &Facts, added: &AddedFacts, wanted: impl Fn(&Rule) -> bool) -> Vec<Finding> {
+fn findings(facts: &ClusterFacts, wanted: impl Fn(&ClusterRule) -> bool) -> Vec<Finding> {
     let mut found: Vec<Finding> = Vec::new();
     for rule in RULES.iter().filter(|rule| wanted(rule)) {
         let mut hits = (rule.check)(facts);
-        hits.extend(
-            rules::ADDED_CHECKS
-                .iter()
-                .filter(|(code, _)| *code == rule.code)
-                .flat_map(|(_, check)| check(facts, added)),
-        );
-        hits.retain(|hit| !checks::groups::is_false_alarm(rule.code, hit, added));
-        hits.iter_mut().for_each(|hit| checks::absences::allow_for_restart(rule.code, hit, added));
-        checks::absences::allow_for_retirement(rule.code, &mut hits, added);
+
+        hits.retain(|hit| !checks::groups::is_false_alarm(rule.code, hit, facts));
+        hits.iter_mut().for_each(|hit| checks::absences::allow_for_restart(rule.code, hit, facts));
+        checks::absences::allow_for_retirement(rule.code, &mut hits, facts);
         hits.order_by(|a, b| (a.severity, &a.place).cmp(&(b.severity, &b.place)));
-        found.extend(hits.into_iter().map(|hit| Finding::new(rule, hit)));
+        found.extend(hits.into_iter().map(|hit| Finding::of(rule, hit)));
     }
     let mut found = without_consequences(found);
     found.order_by_key(|finding| finding.severity);
@@ -117,7 +103,7 @@ fn findings(facts: &Facts, added: &AddedFacts, wanted: impl Fn(&Rule) -> bool) -
 /// Removes the findings that another finding at the same place explains.
 fn without_consequences(found: Vec<Finding>) -> Vec<Finding> {
     let is_explained = |finding: &Finding| {
-        let row = rules::CONSEQUENCES.iter().find(|(code, _)| *code == finding.code);
+        let row = catalog::CONSEQUENCES.iter().find(|(code, _)| *code == finding.code);
         row.is_some_and(|(_, causes)| {
             found.iter().any(|other| {
                 causes.contains(&other.code)

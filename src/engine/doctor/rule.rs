@@ -4,10 +4,12 @@ use std::fmt;
 
 use serde::Serialize;
 
-use super::facts::Facts;
+use super::facts::ClusterFacts;
+
+pub use super::released::Rule;
 
 /// A rule finds one kind of problem.
-pub struct Rule {
+pub(crate) struct ClusterRule {
     /// Name of the rule for users and scripts.
     pub code: &'static str,
     /// Short description of the problem.
@@ -17,7 +19,7 @@ pub struct Rule {
     /// Commands or actions that solve the problem.
     pub fix: &'static str,
     /// Finds the places that have the problem.
-    pub check: fn(&Facts) -> Vec<Hit>,
+    pub check: fn(&ClusterFacts) -> Vec<Hit>,
 }
 
 /// Severity of a problem; the most severe one is the smallest.

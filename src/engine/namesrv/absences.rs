@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::PathBuf;
 
-use super::config::NamesrvConfig;
 use super::routes::Routes;
+use crate::engine::namesrv::config::keys::NamesrvConfig;
 use crate::engine::protocol::bodies::absence::{Absence, AbsentMaster};
 use crate::engine::protocol::name_rules::hides_messages;
 use parking_lot::Mutex;

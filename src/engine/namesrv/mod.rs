@@ -25,7 +25,6 @@ use std::time::{Duration, Instant};
 
 use answers::Answers;
 use bytes::Bytes;
-use config::{AddedKeys, NamesrvConfig};
 use http::NamesrvHttp;
 use kv::KvConfig;
 use parking_lot::{Mutex, RwLock};
@@ -35,6 +34,7 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 
 use crate::engine::namesrv::absences::{Absences, Leaving};
+use crate::engine::namesrv::config::keys::NamesrvConfig;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::json::fastjson::Form;
 use crate::engine::protocol::names::TopicName;
@@ -84,7 +84,7 @@ pub struct NameServer {
     absences: Absences,
     certificate: Certificate,
     config: RunningConfig<NamesrvConfig>,
-    added: RunningConfig<AddedKeys>,
+
     /// Number of registrations with long lists of topics.
     long_registrations: AtomicU64,
     /// Connections on which brokers have registered.
@@ -113,15 +113,11 @@ pub struct Running {
 
 impl NameServer {
     /// Creates a name server that does not listen yet.
-    pub fn new(config: NamesrvConfig) -> io::Result<Arc<Self>> {
-        Self::with_keys(config, AddedKeys::default())
-    }
-
-    pub(crate) fn with_keys(config: NamesrvConfig, added: AddedKeys) -> io::Result<Arc<Self>> {
+    pub(crate) fn of(config: NamesrvConfig) -> io::Result<Arc<Self>> {
         Ok(Arc::new(Self {
             routes: RwLock::default(),
             answers: Default::default(),
-            added: RunningConfig::new(added),
+
             absences: Absences::load(&config),
             certificate: Certificate::default(),
             kv: KvConfig::load(config.kv_config_path.clone())?,
@@ -143,21 +139,13 @@ impl NameServer {
         spawn(expiry::run(self.clone()))
     }
 
-    /// Starts a name server that listens on the addresses in `config`.
-    pub async fn start(config: NamesrvConfig) -> Result<Running, StartError> {
-        Self::start_with(config, AddedKeys::default())
-    }
-
-    /// Call it on a runtime.
-    pub(crate) fn start_with(
-        config: NamesrvConfig,
-        added: AddedKeys,
-    ) -> Result<Running, StartError> {
+    /// Starts a name server that listens on the addresses in `config`. Call it on a runtime.
+    pub(crate) fn listen(config: NamesrvConfig) -> Result<Running, StartError> {
         let addresses = config.addresses()?;
         let idle = u64::try_from(config.server_channel_max_idle_time_seconds).unwrap_or(0).max(1);
         let tls = ServerTls::open(config.tls.clone().with_file()?)?;
-        let balancers = added.trusted_balancers.clone().map(Arc::new);
-        let state = Self::with_keys(config, added).map_err(StartError::KvConfig)?;
+        let balancers = config.trusted_balancers.clone().map(Arc::new);
+        let state = Self::of(config).map_err(StartError::KvConfig)?;
         drop(state.certificate.0.set(tls.clone()));
         let router = state.router();
         let idle_limit = Duration::from_secs(idle);
@@ -174,7 +162,7 @@ impl NameServer {
 
     /// Whether routes are still withheld after the start, because brokers may be missing in them.
     fn waits_for_brokers(&self) -> bool {
-        let keys = self.added.current();
+        let keys = self.config.current();
         let seconds = u64::try_from(keys.wait_seconds_for_service).unwrap_or(0);
         keys.need_wait_for_service && self.started.elapsed() < Duration::from_secs(seconds)
     }
@@ -188,7 +176,7 @@ impl NameServer {
         version: i32,
     ) -> Option<Bytes> {
         // Apache's local proxy passes the order on to SDKs, which place message groups by it.
-        let is_like_apache = version >= VERSION_5 || self.added.current().route_order_of_apache;
+        let is_like_apache = version >= VERSION_5 || self.config.current().route_order_of_apache;
         let answers = &self.answers[usize::from(is_like_apache)];
         let (generation, mut route, is_for_caller) = {
             let routes = self.routes.read();

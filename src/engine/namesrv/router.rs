@@ -4,13 +4,12 @@ use std::sync::Arc;
 
 use super::routes::ConnectionId;
 use super::{NameServer, config, handlers, kv};
+use crate::engine::protocol::request::kinds::{Execution, RequestKind, for_each_kind};
 use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::protocol::request::table::{Execution, RequestCode, and_added};
 use crate::engine::remoting::connection::{Connection, Router};
 use crate::engine::remoting::frame::{Frame, Reply};
 use crate::engine::remoting::http::HttpService;
 use crate::engine::util::generics::spawn_blocking;
-use crate::for_each_request;
 
 /// Maximum size in bytes of a request that accesses files: a key with its value, or some settings.
 const MAX_ADMIN_LEN: usize = 1024 * 1024;
@@ -19,9 +18,9 @@ macro_rules! dispatch {
     ([$server:ident $connection:ident $request:ident]
         $($code:literal $name:ident $apache:literal $execution:ident
         namesrv [$($n:tt)*] broker [$($b:tt)*] client [$($c:tt)*];)*) => {
-        match $request.request_code() {
-            $( RequestCode::$name => dispatch!(@call [$($n)*] $server $connection $request), )*
-            RequestCode::Unknown(code) => Reply::not_supported(code),
+        match $request.request_kind() {
+            $( RequestKind::$name => dispatch!(@call [$($n)*] $server $connection $request), )*
+            RequestKind::Other(code) => Reply::not_supported(code),
         }
     };
     (@call [-] $server:ident $connection:ident $request:ident) => {
@@ -34,19 +33,19 @@ macro_rules! dispatch {
 
 /// Whether a request changes routes or settings, or extends the time for which a broker counts as
 /// alive.
-fn is_write(code: RequestCode) -> bool {
+fn is_write(code: RequestKind) -> bool {
     matches!(
         code,
-        RequestCode::RegisterBroker
-            | RequestCode::UnregisterBroker
-            | RequestCode::ForgetBroker
-            | RequestCode::QueryDataVersion
-            | RequestCode::WipeWritePermOfBroker
-            | RequestCode::AddWritePermOfBroker
-            | RequestCode::DeleteTopicInNamesrv
-            | RequestCode::PutKvConfig
-            | RequestCode::DeleteKvConfig
-            | RequestCode::UpdateNamesrvConfig
+        RequestKind::RegisterBroker
+            | RequestKind::UnregisterBroker
+            | RequestKind::ForgetBroker
+            | RequestKind::QueryDataVersion
+            | RequestKind::WipeWritePermOfBroker
+            | RequestKind::AddWritePermOfBroker
+            | RequestKind::DeleteTopicInNamesrv
+            | RequestKind::PutKvConfig
+            | RequestKind::DeleteKvConfig
+            | RequestKind::UpdateNamesrvConfig
     )
 }
 
@@ -54,12 +53,12 @@ fn answer(server: &NameServer, connection: &Arc<Connection>, request: &Frame) ->
     let peer = connection.peer().ip().to_canonical();
     let may_write =
         || server.config.current().write_allow_list.as_ref().is_none_or(|list| list.contains(peer));
-    if is_write(request.request_code()) && !may_write() {
+    if is_write(request.request_kind()) && !may_write() {
         tracing::warn!(code = request.code, %peer, "request rejected: not in writeAllowList");
         let remark = format!("{peer} is not in writeAllowList of this name server");
         return Reply::refuse(ResponseCode::NoPermission, remark);
     }
-    for_each_request!(and_added dispatch server connection request)
+    for_each_kind!(dispatch server connection request)
 }
 
 /// Handles the requests that a name server receives.
@@ -73,7 +72,7 @@ impl Router for NamesrvRouter {
     fn handle(&self, connection: &Arc<Connection>, frames: &mut Vec<Frame>) {
         let may_be_long = |_: &Frame| true;
         connection.hand_over(frames, may_be_long, |request| {
-            match request.request_code().execution() {
+            match request.request_kind().execution() {
                 Execution::Admin => self.handle_aside(connection, request),
                 _ => connection.reply(&request, &answer(&self.server, connection, &request)),
             }

@@ -5,11 +5,10 @@ use std::sync::Arc;
 
 use super::host::signals::StopSignals;
 use super::proxy::{Proxy, process};
-use super::run_dir::{self, Announcement, Registration};
+use super::run_dir::{self, Registration, StartedNode};
 use super::settings::Warning;
-use super::{BrokerOptions, Role, StartError, introduction, joining};
-use crate::engine::broker::config::BrokerConfig;
-use crate::engine::broker::config::added::BrokerSettings;
+use super::{BrokerOptions, NodeKind, StartError, introduction, joining};
+use crate::engine::broker::config::keys::BrokerConfig;
 use crate::engine::broker::{self, Broker};
 use crate::engine::store::{OsDisk, StoreError};
 use crate::engine::util::holder::{self, Holder};
@@ -28,10 +27,10 @@ pub struct BrokerNode {
 impl BrokerNode {
     /// Starts the broker and registers it in the run directory.
     pub async fn start(options: &BrokerOptions) -> Result<Self, StartError> {
-        let (config, settings, mut warnings) = options.accepted_in_full()?;
+        let (config, settings, mut warnings) = options.checked()?;
         let mut signals = StopSignals::new().map_err(|error| StartError::Role(error.into()))?;
         refuse_used_store(config.root())?;
-        let may_wait_for_group = config.added.enable_controller_mode;
+        let may_wait_for_group = config.enable_controller_mode;
         let broker = tokio::select! {
             biased;
             started = start_broker(config, options.config.clone()) => started?,
@@ -42,9 +41,9 @@ impl BrokerNode {
         };
         let proxy = process::beside(&broker).await?;
         joining::begin(&broker);
-        let config = broker.config();
-        let record = run_dir::announce(Announcement {
-            role: Role::Broker,
+        let config = broker.settings();
+        let record = run_dir::register(StartedNode {
+            kind: NodeKind::Broker,
             name: config.broker_name.clone(),
             broker_id: Some(config.broker_id),
             address: config.broker_address(),
@@ -121,10 +120,10 @@ impl BrokerNode {
 }
 
 async fn start_broker(
-    config: BrokerSettings,
+    config: BrokerConfig,
     file: Option<PathBuf>,
 ) -> Result<Arc<Broker>, StartError> {
-    Broker::start_with(Arc::new(OsDisk), config, file, None).await.map_err(explain)
+    Broker::launch(Arc::new(OsDisk), config, file, None).await.map_err(explain)
 }
 
 /// `The broker[broker-a, 127.0.0.1:10911] boot success. ...`

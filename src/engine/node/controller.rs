@@ -5,30 +5,27 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
 use super::host::signals::StopSignals;
-use super::run_dir::{self, Announcement, Registration};
+use super::run_dir::{self, Registration, StartedNode};
 use super::settings::Warning;
-use super::{Role, StartError};
+use super::{NodeKind, StartError};
 use crate::engine::controller::{self, Controller, ControllerSettings};
 use crate::engine::namesrv::config::controllers::Controllers;
-use crate::engine::namesrv::config::{AddedKeys, NamesrvConfig, user_home};
+use crate::engine::namesrv::config::keys::NamesrvConfig;
+use crate::engine::namesrv::config::user_home;
 use crate::engine::remoting::tls::ServerTls;
 use crate::engine::util::addresses::listening::bindable;
-
-/// Name in the run record of a controller, whose role is that of a name server.
-pub(crate) const NODE_NAME: &str = "controller";
 
 /// `port` overrides the configuration. The error says what is wrong with the keys.
 pub(super) fn settings(
     config: &NamesrvConfig,
-    keys: &AddedKeys,
     port: Option<u16>,
 ) -> Result<ControllerSettings, String> {
-    let Controllers { peers, own_id, own_port, group } = Controllers::read(keys)?;
+    let Controllers { peers, own_id, own_port, group } = Controllers::read(config)?;
     let bind = &config.bind_address;
     let bind: IpAddr =
         bind.parse().map_err(|_| format!("bindAddress must be an IP address, found `{bind}`"))?;
-    let default_store = || user_home().join(format!("{}Controller", keys.controller_type));
-    let store: PathBuf = keys.controller_store_path.clone().unwrap_or_else(default_store);
+    let default_store = || user_home().join(format!("{}Controller", config.controller_type));
+    let store: PathBuf = config.controller_store_path.clone().unwrap_or_else(default_store);
     Ok(ControllerSettings {
         listen: SocketAddr::new(bindable(bind), port.unwrap_or(own_port)),
         // The files of Apache's controller stay beside it.
@@ -37,16 +34,15 @@ pub(super) fn settings(
         group,
         own_id,
         peers,
-        config_text: keys.to_text(),
+        config_text: config.optional_keys_to_text(),
     })
 }
 
 pub(super) async fn start(
     config: &NamesrvConfig,
-    keys: &AddedKeys,
     port: Option<u16>,
 ) -> Result<Controller, StartError> {
-    let settings = settings(config, keys, port).map_err(StartError::UnknownKeys)?;
+    let settings = settings(config, port).map_err(StartError::UnknownKeys)?;
     let tls = config.tls.clone().with_file().and_then(ServerTls::open);
     let tls = tls.map_err(|error| StartError::Role(error.into()))?;
     let address = settings.listen;
@@ -67,7 +63,6 @@ pub(crate) struct ControllerNode {
 /// The configuration of a controller, with the file that it comes from.
 pub(crate) struct ControllerConfig {
     pub config: NamesrvConfig,
-    pub keys: AddedKeys,
     pub file: Option<PathBuf>,
     pub port: Option<u16>,
     pub warnings: Vec<Warning>,
@@ -77,10 +72,10 @@ impl ControllerNode {
     /// Starts the controller and registers it in the run directory.
     pub(crate) async fn start(loaded: &ControllerConfig) -> Result<Self, StartError> {
         let signals = StopSignals::new().map_err(|error| StartError::Role(error.into()))?;
-        let controller = start(&loaded.config, &loaded.keys, loaded.port).await?;
-        let record = run_dir::announce(Announcement {
-            role: Role::Namesrv,
-            name: NODE_NAME.to_owned(),
+        let controller = start(&loaded.config, loaded.port).await?;
+        let record = run_dir::register(StartedNode {
+            kind: NodeKind::Controller,
+            name: NodeKind::Controller.name().to_owned(),
             broker_id: None,
             address: run_dir::reachable(controller.local_addr()).to_string(),
             listens: vec![controller.local_addr().to_string()],
@@ -101,15 +96,15 @@ impl ControllerNode {
 
 #[cfg(test)]
 mod tests {
-    use super::{AddedKeys, NamesrvConfig, settings};
+    use super::{NamesrvConfig, settings};
     use crate::engine::util::properties::parse;
 
     fn port_and_folder(text: &str) -> Result<(u16, String), String> {
-        let mut keys = AddedKeys::default();
+        let mut config = NamesrvConfig::default();
         for line in parse(&format!("controllerStorePath=/c\n{text}")) {
-            keys.set(&line.key, &line.value).unwrap();
+            config.set(&line.key, &line.value).unwrap();
         }
-        let found = settings(&NamesrvConfig::default(), &keys, None)?;
+        let found = settings(&config, None)?;
         Ok((found.listen.port(), found.dir.display().to_string()))
     }
 

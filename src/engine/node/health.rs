@@ -9,8 +9,8 @@ use tokio::net::TcpStream;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::route::{ClusterInfo, MASTER_ID, TopicRouteData};
 use crate::engine::protocol::bodies::topic_config::PERM_WRITE;
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::address_server::get;
 use crate::engine::remoting::client::Client;
 use crate::engine::remoting::frame::Request;
@@ -62,7 +62,7 @@ pub async fn registration_gap(
     who: &Seat<'_>,
     patience: Duration,
 ) -> Option<String> {
-    let request = Request::bare(RequestCode::GetBrokerClusterInfo);
+    let request = Request::of(RequestKind::GetBrokerClusterInfo);
     let info: ClusterInfo = match ask(client, namesrv, &request, patience).await {
         Ok(info) => info,
         Err(problem) => return Some(problem),
@@ -120,7 +120,7 @@ async fn ask<B: Body>(
         return Err(format!(
             "{namesrv} answers {} to {}: {remark}",
             answer.code,
-            request.code.name()
+            request.kind().name()
         ));
     }
     B::decode(answer.body()).map_err(|error| format!("{namesrv} answers {error}"))

@@ -4,7 +4,8 @@
 use super::proxy::process::port_lines;
 use super::settings::Warning;
 use super::settings::provenance::{Setting, Source};
-use crate::engine::broker::config::{self, BrokerConfig};
+use crate::engine::broker::config;
+use crate::engine::broker::config::keys::BrokerConfig;
 use crate::engine::util::addresses::odd_address::OddAddress;
 use crate::engine::util::platform;
 
@@ -113,7 +114,7 @@ fn mib(bytes: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::warnings;
-    use crate::engine::broker::config::BrokerConfig;
+    use crate::engine::broker::config::keys::BrokerConfig;
 
     #[test]
     fn addresses_that_others_cannot_use_are_warned_of() {

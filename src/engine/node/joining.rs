@@ -62,7 +62,7 @@ async fn run(broker: Weak<Broker>) {
     let began = Instant::now();
     let mut logged = None;
     while let Some(broker) = broker.upgrade().filter(|broker| broker.is_joining()) {
-        if !broker.config().is_slave() {
+        if !broker.settings().is_slave() {
             match attempt(&broker, began.elapsed()).await {
                 Ok(()) => broker.end_join().await,
                 Err(NotJoined::Ever(cause)) => {
@@ -86,10 +86,10 @@ async fn run(broker: Weak<Broker>) {
 }
 
 async fn attempt(broker: &Broker, waited: Duration) -> Result<(), NotJoined> {
-    let config = broker.config();
+    let config = broker.settings();
     let has_name_servers = config.fetch_namesrv_addr_by_address_server
         || config.namesrv_addr.as_ref().is_some_and(|list| !list.trim().is_empty());
-    if !has_name_servers || !broker.live_config.added().auto_join_cluster {
+    if !has_name_servers || !broker.settings().auto_join_cluster {
         return Ok(());
     }
     let mut name_servers = broker.registration.status();
@@ -134,7 +134,7 @@ async fn join(
     if !has_others {
         return Ok(());
     }
-    if !broker.config().enable_dleger_commit_log {
+    if !broker.settings().enable_dleger_commit_log {
         refuse_beside_longer_slave(admin, broker, &own, &nodes).await?;
     }
     let name = own.name.clone();

@@ -11,6 +11,7 @@ pub mod namesrv;
 pub mod offline_store;
 #[doc(hidden)]
 pub mod proxy;
+mod released;
 pub mod run_dir;
 pub mod settings;
 pub mod standalone;
@@ -20,12 +21,9 @@ mod throwaway;
 /// The SQL92 expressions of brokers, for commands that filter messages themselves.
 pub(crate) use crate::engine::broker::filter::Expression as SqlExpression;
 
-use std::fmt;
 use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
-
-use serde::{Deserialize, Serialize};
 
 use crate::engine::util::holder::{self, Holder, held_by};
 
@@ -34,41 +32,31 @@ pub use self::settings::broker_options::BrokerOptions;
 pub use crate::engine::remoting::http;
 pub use broker::BrokerNode;
 pub use namesrv::{CONSOLE_PORT, NamesrvNode, NamesrvOptions};
+pub use released::Role;
 pub use run_dir::{NodeRecord, RunDir};
 pub use standalone::{StandaloneNode, StandaloneOptions};
 pub use throwaway::ThrowawayBroker;
 
-/// What a node is.
-#[derive(
-    Clone,
-    Copy,
-    Debug,
-    PartialEq,
-    Eq,
-    PartialOrd,
-    Ord,
-    Hash,
-    Serialize,
-    schemars::JsonSchema,
-    Deserialize,
-)]
-#[serde(rename_all = "lowercase")]
-pub enum Role {
-    /// A name server.
+/// What a process serves.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum NodeKind {
+    /// A name server, with or without a controller beside it.
     Namesrv,
-    /// A broker, master or slave.
+    /// A controller without a name server.
+    Controller,
     Broker,
-    /// A proxy.
     Proxy,
 }
 
-impl fmt::Display for Role {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Role::Namesrv => "namesrv",
-            Role::Broker => "broker",
-            Role::Proxy => "proxy",
-        })
+impl NodeKind {
+    /// The command of rmq that starts such a node.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Namesrv => "namesrv",
+            Self::Controller => "controller",
+            Self::Broker => "broker",
+            Self::Proxy => "proxy",
+        }
     }
 }
 

@@ -10,16 +10,16 @@ use tokio::net::TcpListener;
 use super::controller::{self, ControllerConfig};
 use super::host::ports;
 use super::host::signals::StopSignals;
-use super::run_dir::{self, Announcement, Registration};
+use super::run_dir::{self, Registration, StartedNode};
 use super::settings::java_properties::Pairs;
 use super::settings::{self, Warning};
-use super::{Role, StartError};
+use super::{NodeKind, StartError};
 use crate::engine::controller::Controller;
-use crate::engine::namesrv::config::{AddedKeys, NamesrvConfig};
+use crate::engine::namesrv::config::keys::NamesrvConfig;
 use crate::engine::namesrv::{self, NameServer, Running};
 use crate::engine::remoting::tls::Mode;
 use crate::engine::store::release_free_memory;
-use crate::engine::util::config_keys::{SetError, apache};
+use crate::engine::util::config_keys::apache;
 use crate::engine::util::generics::spawn_blocking;
 use crate::engine::util::properties;
 
@@ -47,13 +47,8 @@ pub struct NamesrvOptions {
 
 impl NamesrvOptions {
     /// Returns the configuration, which `-p` prints with `to_text`, and its warnings.
-    pub fn load(&self) -> Result<(NamesrvConfig, Vec<Warning>), StartError> {
-        self.load_all().map(|(config, _, warnings)| (config, warnings))
-    }
-
-    /// Like [`NamesrvOptions::load`], with the added keys.
-    pub(crate) fn load_all(&self) -> Result<(NamesrvConfig, AddedKeys, Vec<Warning>), StartError> {
-        let (mut config, mut added) = (NamesrvConfig::default(), AddedKeys::default());
+    pub(crate) fn checked(&self) -> Result<(NamesrvConfig, Vec<Warning>), StartError> {
+        let mut config = NamesrvConfig::default();
         if let Some(path) = &self.config {
             config.config_store_path.clone_from(path);
         }
@@ -62,13 +57,9 @@ impl NamesrvOptions {
         defaults.retain(|(key, _)| file.is_none() || key != "configStorePath");
         let (given, literal) = settings::gather_with_warnings(&defaults, file, &self.settings)?;
         settings::check_supported(&given, &apache::NAMESRV, false)?;
-        let own = NamesrvConfig::key_names().chain(AddedKeys::key_names());
-        let (_, warnings) = settings::apply_all(given, own, &apache::NAMESRV, |key, value| {
-            match added.set(key, value) {
-                Err(SetError::Unknown) => config.set(key, value),
-                known => known,
-            }
-        })?;
+        let own = NamesrvConfig::key_names();
+        let (_, warnings) =
+            settings::apply_all(given, own, &apache::NAMESRV, |key, value| config.set(key, value))?;
         if let Some(port) = self.port {
             config.listen_port = port;
         }
@@ -83,17 +74,17 @@ impl NamesrvOptions {
             .map(|warning| warning.with_value_in_force(value))
             .collect();
         settings::refuse_warnings(self.strict, &warnings)?;
-        if added.enable_controller_in_namesrv {
-            controller::settings(&config, &added, None).map_err(StartError::UnknownKeys)?;
+        if config.enable_controller_in_namesrv {
+            controller::settings(&config, None).map_err(StartError::UnknownKeys)?;
         }
-        Ok((config, added, warnings))
+        Ok((config, warnings))
     }
 
     /// The configuration of a controller that runs without a name server. `port` is then its own.
     pub(crate) fn load_controller(&self) -> Result<ControllerConfig, StartError> {
-        let (config, keys, warnings) = self.load_all()?;
-        controller::settings(&config, &keys, self.port).map_err(StartError::UnknownKeys)?;
-        Ok(ControllerConfig { config, keys, file: self.config.clone(), port: self.port, warnings })
+        let (config, warnings) = self.checked()?;
+        controller::settings(&config, self.port).map_err(StartError::UnknownKeys)?;
+        Ok(ControllerConfig { config, file: self.config.clone(), port: self.port, warnings })
     }
 }
 
@@ -113,7 +104,7 @@ pub struct NamesrvNode {
 impl NamesrvNode {
     /// Starts the name server and registers it in the run directory.
     pub async fn start(options: &NamesrvOptions) -> Result<Self, StartError> {
-        let (config, added, warnings) = options.load_all()?;
+        let (config, warnings) = options.checked()?;
         let signals = StopSignals::new().map_err(|error| StartError::Role(error.into()))?;
         let kv_path = config.kv_config_path.clone();
         let insists_on_tls = config.tls.mode() == Mode::Enforcing;
@@ -123,12 +114,11 @@ impl NamesrvNode {
                 StartError::listen("consolePort", (Ipv4Addr::LOCALHOST, port).into(), source)
             })?),
         };
-        let controller = match added.enable_controller_in_namesrv {
-            true => Some(controller::start(&config, &added, None).await?),
+        let controller = match config.enable_controller_in_namesrv {
+            true => Some(controller::start(&config, None).await?),
             false => None,
         };
-        let running =
-            NameServer::start_with(config, added).map_err(|error| explain(error, kv_path))?;
+        let running = NameServer::listen(config).map_err(|error| explain(error, kv_path))?;
         let mut listens = vec![running.local_addr().to_string()];
         listens.extend(controller.as_ref().map(|own| own.local_addr().to_string()));
         let mut banner = Vec::new();
@@ -136,8 +126,8 @@ impl NamesrvNode {
             banner.push(format!("load config properties file OK, {}", path.display()));
         }
         banner.push("The Name Server boot success. serializeType=JSON".to_owned());
-        let record = run_dir::announce(Announcement {
-            role: Role::Namesrv,
+        let record = run_dir::register(StartedNode {
+            kind: NodeKind::Namesrv,
             name: "namesrv".to_owned(),
             broker_id: None,
             address: run_dir::reachable(running.local_addr()).to_string(),

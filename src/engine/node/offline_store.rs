@@ -5,7 +5,12 @@
 
 use std::path::PathBuf;
 
-pub use crate::engine::store::inspect::*;
+pub use crate::engine::store::inspect::{
+    ConvertReport, DumpFilter, DumpedEntry, DumpedMessage, DumpedRecord, DumpedTime, DumpedUnit,
+    Finding, Inspector, MessagePlace, OnProgress, RebuildReport, Repair, RepairReport, Severity,
+    StoreSizes, Summary, VerifyReport, convert, dledger_log, unconverted_log,
+};
+pub(crate) use crate::engine::store::inspect::{HandOverReport, MessageCount};
 
 use super::{BrokerOptions, StartError};
 use crate::engine::broker::hand_over_light_queues;
@@ -108,7 +113,7 @@ impl StoreOptions {
         settings.push(("storePathRootDir".to_owned(), self.dir.display().to_string()));
         let options =
             BrokerOptions { config: self.config.clone(), settings, ..BrokerOptions::default() };
-        let mut config = options.load()?.0.store_config();
+        let mut config = options.checked()?.0.store_config();
         if self.config.is_none() {
             self.take_sizes(&mut config)?;
         }

@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
+use super::NodeKind;
 use crate::engine::node::host::process::ProcessId;
 use crate::engine::node::{Role, state_dir};
 use crate::engine::util::clock::TimestampMs;
@@ -20,6 +21,8 @@ use crate::engine::util::generics::SortIndirect;
 use crate::engine::util::text::INPUT_LOG;
 use crate::engine::util::text::versioned;
 use crate::engine::util::text_file;
+
+pub use super::released::{Announcement, announce};
 
 /// The run record of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -47,6 +50,12 @@ pub struct NodeRecord {
     pub console: Option<String>,
     /// When the node had started.
     pub started_at: TimestampMs,
+}
+
+impl NodeRecord {
+    pub(crate) fn kind(&self) -> NodeKind {
+        self.role.kind_of(&self.name)
+    }
 }
 
 /// The directory of the records.
@@ -82,9 +91,8 @@ impl Drop for Registration {
 
 /// What a node registers after its start.
 #[derive(Clone, Debug)]
-pub struct Announcement<'a> {
-    /// Whether the node is a name server or a broker.
-    pub role: Role,
+pub(crate) struct StartedNode<'a> {
+    pub kind: NodeKind,
     /// `brokerName`; `namesrv` for a name server.
     pub name: String,
     /// `brokerId`; `None` for a name server.
@@ -103,11 +111,11 @@ pub struct Announcement<'a> {
 
 /// Registers this process in the run directory that the environment selects. If this fails, logs a
 /// warning: the node works, but `rmq shutdown` does not find it.
-pub fn announce(node: Announcement<'_>) -> Option<Registration> {
+pub(crate) fn register(node: StartedNode<'_>) -> Option<Registration> {
     let run = RunDir::default();
     let absolute = |path: &Path| std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
     let record = NodeRecord {
-        role: node.role,
+        role: node.kind.role(),
         process: ProcessId::own()?,
         name: node.name,
         broker_id: node.broker_id,

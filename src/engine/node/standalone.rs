@@ -17,14 +17,14 @@ use super::broker::{explain, refuse_used_store};
 use super::host::container;
 use super::host::signals::StopSignals;
 use super::proxy::{Proxy, process};
-use super::run_dir::{self, Announcement, Registration};
+use super::run_dir::{self, Registration, StartedNode};
 use super::settings::Warning;
-use super::{BrokerOptions, NamesrvOptions, Role, StartError};
+use super::{BrokerOptions, NamesrvOptions, NodeKind, StartError};
 use crate::engine::broker::Broker;
-use crate::engine::broker::config::added::BrokerSettings;
+use crate::engine::broker::config::keys::BrokerConfig;
 use crate::engine::broker::config::start_error::listen_address;
 use crate::engine::namesrv::NameServer;
-use crate::engine::namesrv::config::{AddedKeys, NamesrvConfig};
+use crate::engine::namesrv::config::keys::NamesrvConfig;
 use crate::engine::remoting::connection::{Connection, Router};
 use crate::engine::remoting::frame::Frame;
 use crate::engine::remoting::http::{Answering, HttpService, is_grpc};
@@ -62,9 +62,9 @@ pub struct StandaloneOptions {
 
 /// The checked configuration of a server that does not run yet.
 pub struct Prepared {
-    broker: BrokerSettings,
+    broker: BrokerConfig,
     namesrv: NamesrvConfig,
-    added: AddedKeys,
+
     file: Option<PathBuf>,
     warnings: Vec<Warning>,
     address: SocketAddr,
@@ -73,13 +73,9 @@ pub struct Prepared {
 impl StandaloneOptions {
     /// Reads and checks the configuration.
     pub fn prepare(&self) -> Result<Prepared, StartError> {
-        let own = |key: &str| BrokerSettings::key_names().any(|known| known == key);
-        let only_namesrv = |key: &str| {
-            !own(key)
-                && NamesrvConfig::key_names()
-                    .chain(AddedKeys::key_names())
-                    .any(|known| known == key)
-        };
+        let own = |key: &str| BrokerConfig::key_names().any(|known| known == key);
+        let only_namesrv =
+            |key: &str| !own(key) && NamesrvConfig::key_names().any(|known| known == key);
         let (for_namesrv, mut settings): (Vec<_>, Vec<_>) =
             self.settings.iter().cloned().partition(|(key, _)| only_namesrv(key));
         let mut defaults = vec![("brokerName".to_owned(), BROKER.to_owned())];
@@ -101,7 +97,7 @@ impl StandaloneOptions {
             advertise: None,
             strict: self.strict,
         };
-        let (mut broker, _, warnings) = broker.accepted_in_full()?;
+        let (mut broker, _, warnings) = broker.checked()?;
         let address = listen_address(&broker, broker.listen_port).map_err(explain)?;
         let address = run_dir::reachable(address);
         broker.namesrv_addr = Some(address.to_string());
@@ -113,10 +109,10 @@ impl StandaloneOptions {
             strict: self.strict,
             ..NamesrvOptions::default()
         };
-        let (mut namesrv, added, _) = namesrv.load_all()?;
+        let (mut namesrv, _) = namesrv.checked()?;
         namesrv.config_store_path = changes;
         namesrv.kv_config_path = directory.join("kvConfig.json");
-        Ok(Prepared { broker, namesrv, added, file: self.config.clone(), warnings, address })
+        Ok(Prepared { broker, namesrv, file: self.config.clone(), warnings, address })
     }
 
     /// The addresses for clients. By default, these are the addresses that they use already, except behind
@@ -162,9 +158,9 @@ impl Prepared {
         if !is_registered_within(&broker, REGISTRATION).await {
             tracing::warn!("the broker has not reached its own name server yet");
         }
-        let config = broker.config();
-        let record = run_dir::announce(Announcement {
-            role: Role::Broker,
+        let config = broker.settings();
+        let record = run_dir::register(StartedNode {
+            kind: NodeKind::Broker,
             name: config.broker_name.clone(),
             broker_id: Some(config.broker_id),
             address: self.address.to_string(),
@@ -183,7 +179,7 @@ impl Prepared {
     ) -> Result<(Arc<Broker>, Beside), StartError> {
         refuse_used_store(self.broker.root())?;
         let kv_path = self.namesrv.kv_config_path.clone();
-        let name_server = NameServer::with_keys(self.namesrv.clone(), self.added.clone())
+        let name_server = NameServer::of(self.namesrv.clone())
             .map_err(|source| StartError::File { path: kv_path, source })?;
         let share = |broker: Arc<dyn Router>| -> Arc<dyn Router> {
             let http = broker.http().map(|broker| -> Arc<dyn HttpService> {
@@ -191,12 +187,8 @@ impl Prepared {
             });
             Arc::new(SharedPort { name_server: name_server.router(), broker, http })
         };
-        let broker = Broker::start_with(
-            Arc::new(OsDisk),
-            self.broker.clone(),
-            self.file.clone(),
-            Some(&share),
-        );
+        let broker =
+            Broker::launch(Arc::new(OsDisk), self.broker.clone(), self.file.clone(), Some(&share));
         let broker = broker.await.map_err(explain)?;
         if let Some(console) = &console {
             broker.console.get_or_init(|| console.clone());
@@ -250,7 +242,7 @@ impl StandaloneNode {
 
     /// Directory of all files.
     pub fn directory(&self) -> PathBuf {
-        self.broker.config().root().to_owned()
+        self.broker.settings().root().to_owned()
     }
 
     /// Serves until SIGTERM or SIGINT, then stops cleanly. Returns the name of the signal.
@@ -271,7 +263,7 @@ struct SharedPort {
 
 impl Router for SharedPort {
     fn handle(&self, connection: &Arc<Connection>, frames: &mut Vec<Frame>) {
-        let is_for_name_server = |frame: &mut Frame| frame.request_code().is_for_name_servers();
+        let is_for_name_server = |frame: &mut Frame| frame.request_kind().is_for_name_servers();
         let mut others: Vec<Frame> = frames.extract_if(.., is_for_name_server).collect();
         if !others.is_empty() {
             self.name_server.handle(connection, &mut others);

@@ -2,7 +2,6 @@
 //! I/O.
 
 pub(crate) mod light;
-pub(crate) mod lite_calls;
 pub mod message;
 pub mod names;
 pub mod request;

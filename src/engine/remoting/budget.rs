@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::frame::Frame;
-use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::protocol::version::VERSION_5;
 
 /// Cost of a request: 25 requests a second.
@@ -37,15 +37,15 @@ impl RequestBudget {
     pub(super) fn note_answer(
         &self,
         address: &str,
-        request: RequestCode,
+        request: RequestKind,
         answer: &Frame,
         took: Duration,
     ) {
         let is_heavy = match request {
             // The broker compares each group with each offset.
-            RequestCode::GetBrokerConsumeStats => true,
+            RequestKind::GetBrokerConsumeStats => true,
             // Apache 5 visits every slot of its timer wheel.
-            RequestCode::GetBrokerRuntimeInfo => answer.version >= VERSION_5,
+            RequestKind::GetBrokerRuntimeInfo => answer.version >= VERSION_5,
             _ => false,
         };
         if is_heavy {

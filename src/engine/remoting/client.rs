@@ -24,8 +24,8 @@ use super::connection::{CallError, Connection, NoRequests, Router};
 use super::frame::{Frame, Request};
 use super::tls::ClientTls;
 use crate::engine::protocol::request::ext::{Header, Spelling};
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::protocol::request::signature::{ACCESS_KEY, BROWSER, Credentials, SIGNATURE};
-use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::protocol::version::Language;
 use crate::engine::remoting::frame::{Head, HeaderForm};
 use crate::engine::util::generics::spawn;
@@ -139,11 +139,11 @@ impl Hearing {
         }
     }
 
-    fn note(&self, address: &str, request: RequestCode, result: &Result<Frame, CallError>) {
+    fn note(&self, address: &str, request: RequestKind, result: &Result<Frame, CallError>) {
         let silence = match result {
             Ok(_) => None,
             // The broker waits for a consumer.
-            Err(_) if request == RequestCode::GetConsumerRunningInfo => return,
+            Err(_) if request == RequestKind::GetConsumerRunningInfo => return,
             Err(CallError::Timeout { after, .. }) => Some(*after),
             Err(CallError::Connect { source, .. }) if source.kind() == io::ErrorKind::TimedOut => {
                 Some(self.usual.min(CONNECT_TIMEOUT))
@@ -266,10 +266,10 @@ impl Client {
         let began = Instant::now();
         let result = self.call_with_slices(address, request, Vec::new(), timeout).await;
         if let Some(heard) = self.heard.get() {
-            heard.note(address, request.code, &result);
+            heard.note(address, request.kind(), &result);
         }
         if let (Some(budget), Ok(answer)) = (self.budget.get(), &result) {
-            budget.note_answer(address, request.code, answer, began.elapsed());
+            budget.note_answer(address, request.kind(), answer, began.elapsed());
         }
         result
     }
@@ -344,19 +344,19 @@ impl Client {
         result.map_err(|error| as_called(error, address, timeout))
     }
 
-    /// Like [`Client::call`] with [`Request::short`]. Unless the request is signed, its header is encoded in place, in
+    /// Like [`Client::call`] with [`Request::with_short_header`]. Unless the request is signed, its header is encoded in place, in
     /// the binary form.
     pub(crate) async fn call_short<'h>(
         &self,
         address: &str,
-        (code, header, body): (RequestCode, &(impl Header<'h> + Sync), &Bytes),
+        (code, header, body): (RequestKind, &(impl Header<'h> + Sync), &Bytes),
         timeout: Duration,
     ) -> Result<Frame, CallError> {
         let open = self.peers.lock().get(address).and_then(|peer| peer.try_lock().ok()?.live());
         let Some(connection) = open.filter(|_| self.credentials.is_none()) else {
             return Box::pin(self.call(
                 address,
-                &Request::short(code, header).with_body(body.clone()),
+                &Request::with_short_header(code, header).with_body(body.clone()),
                 timeout,
             ))
             .await;
@@ -534,7 +534,7 @@ mod tests {
     use tokio::net::TcpListener;
 
     use super::{Client, Duration, Request, SILENCE};
-    use crate::engine::protocol::request::table::RequestCode;
+    use crate::engine::protocol::request::kinds::RequestKind;
 
     #[tokio::test]
     async fn a_node_replaces_a_connection_whose_calls_keep_timing_out() {
@@ -543,7 +543,7 @@ mod tests {
             (silent.local_addr().unwrap().to_string(), Client::between_nodes(None, None));
         let connection =
             async || client.connection(&address, Duration::from_secs(90)).await.unwrap().id();
-        let (first, request) = (connection().await, Request::bare(RequestCode::HeartBeat));
+        let (first, request) = (connection().await, Request::of(RequestKind::HeartBeat));
         tokio::time::pause();
         for _ in 0..3 {
             assert_eq!(connection().await, first);
@@ -563,7 +563,7 @@ mod tests {
         client.ask_silent_ones_once(usual);
         for _ in 0..3 {
             let result =
-                client.call(&address, &Request::bare(RequestCode::HeartBeat), usual * 1000).await;
+                client.call(&address, &Request::of(RequestKind::HeartBeat), usual * 1000).await;
             assert!(
                 matches!(result, Err(super::CallError::Timeout { after, .. }) if after == usual)
             );

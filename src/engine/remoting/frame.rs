@@ -22,6 +22,7 @@ use crate::engine::protocol::request::ext::{
     FieldError, FieldList, FieldSink, Fields, Header, Spelling,
 };
 use crate::engine::protocol::request::json_pairs::for_each_pair;
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::protocol::version::{CURRENT_VERSION, Language};
@@ -262,8 +263,8 @@ impl Frame {
     }
 
     /// The code of a request.
-    pub fn request_code(&self) -> RequestCode {
-        RequestCode::from(self.code)
+    pub(crate) fn request_kind(&self) -> RequestKind {
+        RequestKind::from(self.code)
     }
 
     /// The code of an answer.
@@ -491,20 +492,29 @@ pub struct Request {
 
 impl Request {
     /// A request with a typed header and no body.
-    pub fn new<'a>(code: RequestCode, header: &impl Header<'a>) -> Self {
-        Self { fields: header.to_list(), ..Self::bare(code) }
+    pub(crate) fn with_header<'a>(kind: RequestKind, header: &impl Header<'a>) -> Self {
+        Self { fields: header.to_list(), ..Self::of(kind) }
     }
 
     /// A request whose header fields have short names (310, 320).
-    pub fn short<'a>(code: RequestCode, header: &impl Header<'a>) -> Self {
+    pub(crate) fn with_short_header<'a>(kind: RequestKind, header: &impl Header<'a>) -> Self {
         let mut fields = FieldList::default();
         header.write(Spelling::Short, &mut fields);
-        Self { fields, ..Self::bare(code) }
+        Self { fields, ..Self::of(kind) }
     }
 
     /// A request without header fields.
-    pub fn bare(code: RequestCode) -> Self {
-        Self { code, fields: FieldList::default(), body: Bytes::new(), language: Language::Java }
+    pub(crate) fn of(kind: RequestKind) -> Self {
+        Self {
+            code: kind.to_code(),
+            fields: FieldList::default(),
+            body: Bytes::new(),
+            language: Language::Java,
+        }
+    }
+
+    pub(crate) fn kind(&self) -> RequestKind {
+        self.code.into()
     }
 
     /// This request with a body.

@@ -2,6 +2,7 @@
 //! connections that servers and clients use.
 
 pub mod frame;
+mod released;
 
 #[cfg_attr(not(rmq_internals), doc(hidden))]
 pub mod socket;

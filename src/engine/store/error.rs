@@ -98,10 +98,27 @@ pub enum StoreError {
     },
 }
 
-/// The errors that came after version 0.1.0. Programs can match [`StoreError`] in full, so a new error
-/// is a variant here, and becomes the source of a [`StoreError::Io`].
-#[derive(Debug, thiserror::Error)]
-pub(super) enum Fault {
+/// What has gone wrong. Code that decides about a [`StoreError`] matches this.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum StoreErrorKind<'e> {
+    /// The operating system has reported an error for the operation `what`.
+    Io {
+        what: &'static str,
+        source: &'e io::Error,
+    },
+    Unavailable(Unavailable),
+    /// The files are locked, incomplete or of another size, or a flush has failed.
+    UnusableFiles,
+    /// The store is closed, or one of its threads has panicked.
+    Stopped,
+    InvalidSetting,
+    /// No record begins at the offset.
+    NoRecord,
+}
+
+/// A state of the store in which it cannot answer a read.
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+pub(crate) enum Unavailable {
     #[error("the commit log is damaged at offset {0}, and waits for a repair (see `rmq doctor`)")]
     AwaitsRepair(PhysicalOffset),
     #[error("the consume queue is being rebuilt from the commit log")]
@@ -118,38 +135,65 @@ pub(super) enum Fault {
     Removed,
 }
 
-impl Fault {
-    /// The error of a read in `path`.
+impl Unavailable {
+    /// The error of a read in `path`. The variants of [`StoreError`] are frozen, so the state travels as
+    /// a source, where only [`StoreError::kind`] looks for it.
     pub fn reading(self, path: &Path) -> StoreError {
         StoreError::Io { what: "read", path: path.to_owned(), source: io::Error::other(self) }
     }
 }
 
 impl StoreError {
+    pub(crate) fn kind(&self) -> StoreErrorKind<'_> {
+        match self {
+            Self::Io { what, source, .. } => {
+                match source.get_ref().and_then(|inner| inner.downcast_ref()) {
+                    Some(state) => StoreErrorKind::Unavailable(*state),
+                    None => StoreErrorKind::Io { what, source },
+                }
+            }
+            Self::InUse { .. }
+            | Self::NoStore { .. }
+            | Self::FileSize { .. }
+            | Self::Stray { .. }
+            | Self::Gap { .. }
+            | Self::Poisoned { .. } => StoreErrorKind::UnusableFiles,
+            Self::Panicked { .. } | Self::Closed => StoreErrorKind::Stopped,
+            Self::Setting { .. } => StoreErrorKind::InvalidSetting,
+            Self::Record { .. } => StoreErrorKind::NoRecord,
+        }
+    }
+
     /// Whether a file is missing, short or unreadable. False if the process only lacks a resource.
     pub(super) fn is_damaged_file(&self) -> bool {
-        use io::ErrorKind::{NotFound, UnexpectedEof};
-        matches!(self, Self::Io { source, .. } if matches!(source.kind(), NotFound | UnexpectedEof) || source.raw_os_error() == Some(nix::libc::EIO))
+        let StoreErrorKind::Io { source, .. } = self.kind() else { return false };
+        matches!(source.kind(), io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof)
+            || source.raw_os_error() == Some(nix::libc::EIO)
     }
 
     pub(super) fn is_light_unit(&self) -> bool {
-        let Self::Io { source, .. } = self else { return false };
-        matches!(source.get_ref().and_then(|fault| fault.downcast_ref()), Some(Fault::LightUnit))
+        matches!(self.kind(), StoreErrorKind::Unavailable(Unavailable::LightUnit))
     }
 
     /// Whether a flush to disk failed. If a folder could not even be opened for it, nothing is lost.
     pub(super) fn is_failed_flush(&self) -> bool {
-        matches!(self, Self::Io { what: FLUSH, source, .. } if !matches!(source.raw_os_error(), Some(nix::libc::EMFILE | nix::libc::ENFILE)))
+        let StoreErrorKind::Io { what: FLUSH, source } = self.kind() else { return false };
+        !matches!(source.raw_os_error(), Some(nix::libc::EMFILE | nix::libc::ENFILE))
     }
 
     /// The error text for clients: contains no paths of this machine.
     pub fn without_paths(&self) -> String {
-        match self {
-            Self::Io { what, source, .. } => format!("cannot {what} a file of the store: {source}"),
-            Self::Panicked { .. } | Self::Closed | Self::Setting { .. } | Self::Record { .. } => {
+        match self.kind() {
+            StoreErrorKind::Io { what, source } => {
+                format!("cannot {what} a file of the store: {source}")
+            }
+            StoreErrorKind::Unavailable(state) => {
+                format!("cannot read a file of the store: {state}")
+            }
+            StoreErrorKind::Stopped | StoreErrorKind::InvalidSetting | StoreErrorKind::NoRecord => {
                 self.to_string()
             }
-            _ => {
+            StoreErrorKind::UnusableFiles => {
                 "the files of the store are not usable; the log of the broker names them".to_owned()
             }
         }
@@ -157,7 +201,7 @@ impl StoreError {
 
     /// Whether a write failed because the disk or a quota is full.
     pub fn is_no_space(&self) -> bool {
-        matches!(self, Self::Io { source, .. } if is_no_space(source))
+        matches!(self.kind(), StoreErrorKind::Io { source, .. } if is_no_space(source))
     }
 }
 

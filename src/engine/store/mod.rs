@@ -80,6 +80,7 @@ pub use cleaning::Cleaned;
 pub use config::{FlushMode, StoreConfig, share_of_memory};
 pub use disk::{DirEntry, Disk, DiskFile, DiskLock, DiskSpace, LockOutcome, OsDisk};
 pub use error::StoreError;
+pub(crate) use error::StoreErrorKind;
 pub use layout::{
     ABORT_FILE, CHECKPOINT_FILE, CONSUME_QUEUE_DIR, ExtUnit, INDEX_DIR, KeyHashes, Kind, UNIT_LEN,
     Unit, UnitTag, key_hash, key_hashes, tags_hash,

@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::error::Fault;
+use super::error::Unavailable;
 use super::purge_reach::{NotedQueue, Reach, reach};
 use super::queues::fit::{Target, UnitReader};
 use super::{Queue, Store, StoreError};
@@ -147,7 +147,7 @@ impl Store {
         for purger in Purger::ALL {
             let notes = self.new_notes(purger);
             if !notes.is_empty() && !self.queues_reach_notes(purger) {
-                result = Err(Fault::QueuesBehind.reading(self.queues.files.root()));
+                result = Err(Unavailable::QueuesBehind.reading(self.queues.files.root()));
             }
             // The newest note leaves little to do for the older ones.
             for offset in notes.clone().rev().map(QueueOffset) {

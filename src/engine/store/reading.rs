@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 
-use super::error::Fault;
+use super::error::Unavailable;
 use super::log::read_ahead::ask;
 use super::log::records::{Records, Stored, is_lost_record};
 use super::read::queue_reader::{Obstacle, QueueReader};
@@ -53,7 +53,7 @@ impl Store {
     ) -> Result<ReadResult, StoreError> {
         if self.queues.are_incomplete.load(Ordering::Acquire) && offset > self.max_offset(topic, id)
         {
-            return Err(Fault::Rebuilding.reading(self.queues.files.root()));
+            return Err(Unavailable::Rebuilding.reading(self.queues.files.root()));
         }
         let Some(queue) = self.find_queue(topic, id) else { return Ok(ReadResult::no_queue()) };
         let mut result = self.mending(&queue, |reader| {
@@ -116,7 +116,7 @@ impl Store {
                 }
             }
         }
-        Err(Fault::Rebuilding.reading(self.queues.files.root()))
+        Err(Unavailable::Rebuilding.reading(self.queues.files.root()))
     }
 
     /// Reads and checks at most `max` units of a queue from `offset` on, all from one file. Empty if the queue
@@ -157,7 +157,7 @@ impl Store {
             (Stored::Record(bytes), _) => Ok(Some(bytes)),
             (Stored::Unclear(what), _) => Err(StoreError::Record { offset, what }),
             (Stored::Damaged, _) => {
-                Err(Fault::AwaitsRepair(offset).reading(self.log.segments.dir()))
+                Err(Unavailable::AwaitsRepair(offset).reading(self.log.segments.dir()))
             }
         }
     }
@@ -210,7 +210,7 @@ impl Store {
         };
         match query::by_key(record_at, index, key, max, begin, end) {
             Ok(found) if max > 0 && found.records.is_empty() && index.is_behind() => {
-                (found, Some(Fault::IndexBehind.reading(&self.config().root_dir)))
+                (found, Some(Unavailable::IndexBehind.reading(&self.config().root_dir)))
             }
             Ok(found) => (found, failure.into_inner()),
             Err(error) => (IndexQuery::default(), Some(error)),

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::error::{Fault, IoContext};
+use super::error::{IoContext, Unavailable};
 use super::mending::Mender;
 use super::{Rescued, Store, StoreError, UNIT_LEN, Unit};
 use crate::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset, TopicName};
@@ -116,7 +116,11 @@ impl Store {
     pub(super) fn await_queues(&self) -> Result<(), StoreError> {
         let is_done = !self.is_damaged(self.dispatched_to())
             && self.wait_for_dispatch(Duration::from_secs(60));
-        if is_done { Ok(()) } else { Err(Fault::Rebuilding.reading(self.queues.files.root())) }
+        if is_done {
+            Ok(())
+        } else {
+            Err(Unavailable::Rebuilding.reading(self.queues.files.root()))
+        }
     }
 
     /// The end of each queue that has ever had a message.

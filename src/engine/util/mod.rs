@@ -21,6 +21,7 @@ pub mod monitor;
 pub mod platform;
 #[cfg_attr(not(rmq_internals), doc(hidden))]
 pub mod properties;
+pub(crate) mod released;
 pub(crate) mod text;
 #[cfg_attr(not(rmq_internals), doc(hidden))]
 pub mod text_file;

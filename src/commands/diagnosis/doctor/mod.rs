@@ -13,9 +13,9 @@ use crate::commands::cli::values::counted;
 use crate::commands::diagnosis::doctor::seen::SeenBrokers;
 use crate::commands::output::view::{Column, View};
 use crate::engine::admin::groups::trouble::standstills::Standstills;
+use crate::engine::doctor::catalog::{self, RULES};
 use crate::engine::doctor::finding::Finding;
-use crate::engine::doctor::rule::{Rule, Severity};
-use crate::engine::doctor::rules::{self, RULES};
+use crate::engine::doctor::rule::{ClusterRule, Severity};
 use crate::engine::doctor::{Checkup, Examiner, check_up};
 
 /// The rule whose findings mean neither that the cluster is well nor that it has a problem.
@@ -104,7 +104,7 @@ impl Command for Doctor {
 
 pub(crate) fn fetch(
     cli: &Cli,
-    wanted: &dyn Fn(&Rule) -> bool,
+    wanted: &dyn Fn(&ClusterRule) -> bool,
     examiner: Examiner<'_>,
 ) -> CommandResult<Checkup> {
     let config = cli.client_config()?;
@@ -114,12 +114,12 @@ pub(crate) fn fetch(
 }
 
 impl Doctor {
-    fn chosen(&self) -> CommandResult<Vec<&'static Rule>> {
+    fn chosen(&self) -> CommandResult<Vec<&'static ClusterRule>> {
         if self.rules.is_empty() {
             return Ok(RULES.iter().collect());
         }
         let named = |code: &String| {
-            rules::named(code).ok_or_else(|| {
+            catalog::named(code).ok_or_else(|| {
                 CommandError::not_found(format!("unknown rule `{code}`"))
                     .hint("rmq doctor --list-rules")
             })
@@ -129,8 +129,8 @@ impl Doctor {
 }
 
 /// Formats a rule with its cause and fix.
-fn explanation(rule: &Rule) -> String {
-    let Rule { code, title, cause, fix, .. } = rule;
+fn explanation(rule: &ClusterRule) -> String {
+    let ClusterRule { code, title, cause, fix, .. } = rule;
     format!("{code}: {title}\n  Cause: {cause}\n  Fix:   {fix}")
 }
 
@@ -165,8 +165,8 @@ struct RuleRow {
 }
 
 impl RuleRow {
-    fn new(rule: &'static Rule) -> Self {
-        let Rule { code, title, cause, fix, .. } = rule;
+    fn new(rule: &'static ClusterRule) -> Self {
+        let ClusterRule { code, title, cause, fix, .. } = rule;
         Self { code, title, cause, fix }
     }
 }

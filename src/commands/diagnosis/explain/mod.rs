@@ -11,8 +11,8 @@ use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::values::or_dash;
 use crate::commands::output::view::{Column, View};
-use crate::engine::doctor::rules::RULES;
-use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::doctor::catalog::RULES;
+use crate::engine::protocol::request::kinds::RequestKind;
 
 /// Explain a response code or an error message
 ///
@@ -142,8 +142,8 @@ fn code_in(text: &str) -> Option<i32> {
 
 fn unknown(asked: &str) -> CommandError {
     let error = CommandError::not_found(format!("no explanation found for `{asked}`"));
-    match asked.parse::<i32>().map(RequestCode::from) {
-        Ok(RequestCode::Unknown(_)) | Err(_) => {
+    match asked.parse::<i32>().map(RequestKind::from) {
+        Ok(RequestKind::Other(_)) | Err(_) => {
             error.hint("try fewer words; `rmq explain` without arguments lists all explanations")
         }
         Ok(request) => error.because(format!(

@@ -7,7 +7,7 @@ use crate::commands::local::nodes::selection::Local;
 use crate::engine::client::session::config::share_a_name_server;
 use crate::engine::cluster::secure::Access;
 use crate::engine::cluster::{Plan, PlannedNode, Spec, UpView};
-use crate::engine::node::Role;
+use crate::engine::node::NodeKind;
 use crate::engine::node::offline_store::{MessageCount, StoreOptions};
 use crate::engine::util::text::escaping::quoted;
 
@@ -29,7 +29,7 @@ pub(super) fn summary(view: &UpView) -> String {
     let console = view.cluster.console.as_ref();
     let console = console.map(|address| format!("\nWeb console: {address}")).unwrap_or_default();
     let namesrv = &view.cluster.namesrv;
-    let broker = view.cluster.nodes.iter().find(|node| node.role == Role::Broker);
+    let broker = view.cluster.nodes.iter().find(|node| node.kind() == NodeKind::Broker);
     let endpoint = broker.map_or("-", |broker| &broker.address);
     format!(
         "\n{state}. Current context: {name} ({namesrv})\n\

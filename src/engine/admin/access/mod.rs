@@ -18,7 +18,7 @@ use crate::engine::protocol::headers::acl::{
     AclInfoReply, DeleteAclConfigHeader, UpdateAclConfigHeader, UpdateGlobalWhiteAddrsHeader,
 };
 use crate::engine::protocol::names::BrokerName;
-use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::remoting::frame::Request;
 
 /// A prepared change of an account or a user, for [`Admin::change_on`].
@@ -37,13 +37,13 @@ pub(crate) fn account_change(account: &PlainAccessConfig) -> AccessChange {
         topic_perms: list(&account.topic_perms),
         group_perms: list(&account.group_perms),
     };
-    Request::new(RequestCode::UpdateAndCreateAclConfig, &header)
+    Request::with_header(RequestKind::UpdateAndCreateAclConfig, &header)
 }
 
 /// The request that deletes an account.
 pub(crate) fn account_deletion(access_key: &str) -> Request {
     let header = DeleteAclConfigHeader { access_key: access_key.to_owned() };
-    Request::new(RequestCode::DeleteAclConfig, &header)
+    Request::with_header(RequestKind::DeleteAclConfig, &header)
 }
 
 /// The request that replaces a white list. `addresses` are separated by commas.
@@ -52,7 +52,7 @@ pub(crate) fn white_list_change(addresses: &str, file: Option<&str>) -> Request 
         global_white_addrs: addresses.to_owned(),
         acl_file_full_path: file.map(str::to_owned),
     };
-    Request::new(RequestCode::UpdateGlobalWhiteAddrsConfig, &header)
+    Request::with_header(RequestKind::UpdateGlobalWhiteAddrsConfig, &header)
 }
 
 impl Admin {
@@ -68,7 +68,7 @@ impl Admin {
         };
         // Every account may send a heartbeat. Without groups, it registers nothing.
         let request =
-            Request::bare(RequestCode::HeartBeat).with_body(HeartbeatData::default().encode());
+            Request::of(RequestKind::HeartBeat).with_body(HeartbeatData::default().encode());
         match self.session().ask(&broker.address, None, &request).await {
             Ok(_) => Ok(true),
             Err(ClientError::Broker { .. }) => Ok(false),
@@ -147,8 +147,8 @@ impl Admin {
         &self,
         address: &str,
     ) -> Result<(AclInfoReply, BTreeMap<String, DataVersion>)> {
-        let code = RequestCode::GetBrokerClusterAclInfo;
-        let answer = self.session().ask(address, None, &Request::bare(code)).await?;
+        let code = RequestKind::GetBrokerClusterAclInfo;
+        let answer = self.session().ask(address, None, &Request::of(code)).await?;
         let reply: AclInfoReply = answer.header().map_err(unreadable(code, address))?;
         // Only Apache 4.9 from 4.9.3 on, and rmq, name their files.
         let text = reply
@@ -171,7 +171,7 @@ impl Admin {
         let rows = for_all(brokers, |broker| {
             let admin = self.clone();
             async move {
-                let request = Request::bare(RequestCode::GetBrokerClusterAclConfig);
+                let request = Request::of(RequestKind::GetBrokerClusterAclConfig);
                 let answer = admin.body_of(&broker.address, None, &request, admin.timeout()).await;
                 let (config, error): (Option<AclConfig>, _) = match answer {
                     Ok(config) => (Some(config), None),

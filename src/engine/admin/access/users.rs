@@ -13,8 +13,8 @@ use crate::engine::protocol::bodies::users::{
 use crate::engine::protocol::headers::users::{
     ListAclsHeader, ListUsersHeader, SubjectHeader, UserHeader,
 };
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Request;
 
 /// A change of the users of a broker.
@@ -76,18 +76,19 @@ impl UserChange {
 
     /// The request, for [`Admin::change_on`].
     pub(crate) fn request(&self) -> Request {
-        let of_user = |code, name: &str| Request::new(code, &UserHeader { username: name.into() });
+        let of_user =
+            |code, name: &str| Request::with_header(code, &UserHeader { username: name.into() });
         let user = |code, user: &UserInfo| of_user(code, &user.username).with_body(user.encode());
         let acl = |code, acl: &AclInfo| {
-            Request::new(code, &subject_header(&acl.subject)).with_body(acl.encode())
+            Request::with_header(code, &subject_header(&acl.subject)).with_body(acl.encode())
         };
         match self {
-            Self::Create(info) => user(RequestCode::CreateUser, info),
-            Self::Update(info) => user(RequestCode::UpdateUser, info),
-            Self::Delete(name) => of_user(RequestCode::DeleteUser, name),
-            Self::CreateAcl(info) => acl(RequestCode::CreateAcl, info),
-            Self::UpdateAcl(info) => acl(RequestCode::UpdateAcl, info),
-            Self::DeleteAcl(header) => Request::new(RequestCode::DeleteAcl, header),
+            Self::Create(info) => user(RequestKind::CreateUser, info),
+            Self::Update(info) => user(RequestKind::UpdateUser, info),
+            Self::Delete(name) => of_user(RequestKind::DeleteUser, name),
+            Self::CreateAcl(info) => acl(RequestKind::CreateAcl, info),
+            Self::UpdateAcl(info) => acl(RequestKind::UpdateAcl, info),
+            Self::DeleteAcl(header) => Request::with_header(RequestKind::DeleteAcl, header),
         }
     }
 }
@@ -129,7 +130,7 @@ impl Admin {
     /// Returns a user of the broker at `address`, with the password.
     pub(crate) async fn user_at(&self, address: &str, name: &str) -> Result<Option<UserInfo>> {
         let header = UserHeader { username: name.to_owned() };
-        self.body_if_any(address, Request::new(RequestCode::GetUser, &header)).await
+        self.body_if_any(address, Request::with_header(RequestKind::GetUser, &header)).await
     }
 
     /// Returns the users whose names contain `filter`, with their passwords.
@@ -139,13 +140,17 @@ impl Admin {
         filter: Option<&str>,
     ) -> Result<Vec<UserInfo>> {
         let header = ListUsersHeader { filter: filter.map(str::to_owned) };
-        let request = Request::new(RequestCode::ListUsers, &header);
+        let request = Request::with_header(RequestKind::ListUsers, &header);
         Ok(self.body_if_any(address, request).await?.unwrap_or_default())
     }
 
     /// Returns the policies of `subject`; `None` if it has none. Fails if the user does not exist.
     pub(crate) async fn acl_at(&self, address: &str, subject: &str) -> Result<Option<AclInfo>> {
-        self.body_if_any(address, Request::new(RequestCode::GetAcl, &subject_header(subject))).await
+        self.body_if_any(
+            address,
+            Request::with_header(RequestKind::GetAcl, &subject_header(subject)),
+        )
+        .await
     }
 
     /// Returns the policies that match `filter`.
@@ -154,7 +159,7 @@ impl Admin {
         address: &str,
         filter: &ListAclsHeader,
     ) -> Result<Vec<AclInfo>> {
-        let request = Request::new(RequestCode::ListAcls, filter);
+        let request = Request::with_header(RequestKind::ListAcls, filter);
         Ok(self.body_if_any(address, request).await?.unwrap_or_default())
     }
 
@@ -167,6 +172,6 @@ impl Admin {
     async fn body_if_any<B: Body>(&self, address: &str, request: Request) -> Result<Option<B>> {
         let answer = self.session().ask(address, None, &request).await?;
         let body = Some(answer.body()).filter(|body| !body.is_empty());
-        body.map(B::decode).transpose().map_err(unreadable_body(request.code, address))
+        body.map(B::decode).transpose().map_err(unreadable_body(request.kind(), address))
     }
 }

@@ -21,7 +21,7 @@ use crate::engine::protocol::headers::route::DeleteTopicInNamesrvHeader;
 use crate::engine::protocol::headers::topics::{TopicHeader, UpdateTopicHeader};
 use crate::engine::protocol::names::{BrokerName, TopicName};
 use crate::engine::protocol::request::ext::Header;
-use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::remoting::frame::{Frame, Request};
 use crate::engine::util::generics::CollectSorted;
 use crate::engine::util::properties;
@@ -48,7 +48,7 @@ pub(super) enum Effect {
     User(UserEffect),
     /// A key of the configuration that the request `shown_by` returns.
     Setting {
-        shown_by: RequestCode,
+        shown_by: RequestKind,
         setting: Property,
         /// Whether the server may show the value in a spelling of its own, or hide it.
         is_respelled: bool,
@@ -65,26 +65,26 @@ impl Effect {
     /// The effects of `request`, which the server has accepted with `answer`.
     pub(super) fn of(request: &Request, answer: &Frame) -> Decoded<Vec<Self>> {
         let body = &request.body[..];
-        let effect = match request.code {
-            RequestCode::UpdateAndCreateTopic => Self::Topic(topic_of(header(request)?)),
-            RequestCode::UpdateAndCreateTopicList => {
+        let effect = match request.kind() {
+            RequestKind::UpdateAndCreateTopic => Self::Topic(topic_of(header(request)?)),
+            RequestKind::UpdateAndCreateTopicList => {
                 let topics = TopicConfigList::decode(body)?.topic_config_list;
                 return Ok(topics.into_iter().map(Self::Topic).collect());
             }
-            RequestCode::DeleteTopicInBroker => {
+            RequestKind::DeleteTopicInBroker => {
                 Self::NoTopic(header::<TopicHeader>(request)?.topic)
             }
-            RequestCode::DeleteTopicInNamesrv => Self::NoRoute(header(request)?),
-            RequestCode::UpdateAndCreateSubscriptionGroup => {
+            RequestKind::DeleteTopicInNamesrv => Self::NoRoute(header(request)?),
+            RequestKind::UpdateAndCreateSubscriptionGroup => {
                 Self::Group(Box::new(Body::decode(body)?))
             }
-            RequestCode::UpdateAndCreateGroupList => {
+            RequestKind::UpdateAndCreateGroupList => {
                 let groups = GroupConfigList::decode(body)?.group_config_list;
                 return Ok(groups.into_iter().map(Box::new).map(Self::Group).collect());
             }
-            RequestCode::DeleteSubscriptionGroup => Self::NoGroup(header(request)?),
-            RequestCode::SetReceiveMode => Self::ReceiveMode(Body::decode(body)?),
-            RequestCode::SetPolicy => {
+            RequestKind::DeleteSubscriptionGroup => Self::NoGroup(header(request)?),
+            RequestKind::SetReceiveMode => Self::ReceiveMode(Body::decode(body)?),
+            RequestKind::SetPolicy => {
                 let SetPolicyHeader { kind, name, changes } = header(request)?;
                 Self::Policies {
                     owner: kind.parse::<OwnerKind>()?.named(&name),
@@ -92,34 +92,34 @@ impl Effect {
                 }
             }
 
-            RequestCode::UnblockQueue => Self::Unblocked(header(request)?),
-            RequestCode::AcknowledgeLosses => Self::Acknowledged(header(request)?),
-            RequestCode::UpdateAndCreateAclConfig => {
+            RequestKind::UnblockQueue => Self::Unblocked(header(request)?),
+            RequestKind::AcknowledgeLosses => Self::Acknowledged(header(request)?),
+            RequestKind::UpdateAndCreateAclConfig => {
                 Self::Account(AccountEffect::Put(header(request)?))
             }
-            RequestCode::DeleteAclConfig => Self::Account(AccountEffect::Deleted(header(request)?)),
-            RequestCode::UpdateGlobalWhiteAddrsConfig => {
+            RequestKind::DeleteAclConfig => Self::Account(AccountEffect::Deleted(header(request)?)),
+            RequestKind::UpdateGlobalWhiteAddrsConfig => {
                 Self::Account(AccountEffect::WhiteList(header(request)?))
             }
-            RequestCode::CreateUser | RequestCode::UpdateUser => {
+            RequestKind::CreateUser | RequestKind::UpdateUser => {
                 Self::User(UserEffect::Put(Body::decode(body)?))
             }
-            RequestCode::DeleteUser => Self::User(UserEffect::Deleted(header(request)?)),
-            RequestCode::CreateAcl | RequestCode::UpdateAcl => {
+            RequestKind::DeleteUser => Self::User(UserEffect::Deleted(header(request)?)),
+            RequestKind::CreateAcl | RequestKind::UpdateAcl => {
                 Self::User(UserEffect::Entries(Body::decode(body)?))
             }
-            RequestCode::DeleteAcl => Self::User(UserEffect::NoEntries(header(request)?)),
-            RequestCode::UpdateBrokerConfig => {
-                return Ok(settings(body, answer, RequestCode::GetBrokerConfig));
+            RequestKind::DeleteAcl => Self::User(UserEffect::NoEntries(header(request)?)),
+            RequestKind::UpdateBrokerConfig => {
+                return Ok(settings(body, answer, RequestKind::GetBrokerConfig));
             }
-            RequestCode::UpdateNamesrvConfig => {
-                return Ok(settings(body, answer, RequestCode::GetNamesrvConfig));
+            RequestKind::UpdateNamesrvConfig => {
+                return Ok(settings(body, answer, RequestKind::GetNamesrvConfig));
             }
-            RequestCode::PutKvConfig | RequestCode::DeleteKvConfig => Self::KeyValue {
+            RequestKind::PutKvConfig | RequestKind::DeleteKvConfig => Self::KeyValue {
                 key: header(request)?,
                 value: header::<PutKvConfigHeader>(request)?.value,
             },
-            RequestCode::ForgetBroker => {
+            RequestKind::ForgetBroker => {
                 let BrokerNameHeader { broker_name } = header(request)?;
                 match request.fields.get(IS_RETIRED) {
                     Some(_) => Self::Retired(broker_name),
@@ -159,7 +159,7 @@ fn attributes_of(changes: &str) -> Attributes {
 }
 
 /// The answer of an rmq server lists the keys by their effect. It does not show those that are not in force.
-fn settings(body: &[u8], answer: &Frame, shown_by: RequestCode) -> Vec<Effect> {
+fn settings(body: &[u8], answer: &Frame, shown_by: RequestKind) -> Vec<Effect> {
     let is_listed = |effect: &str, key: &str| {
         let lists = answer.remark.iter().flat_map(|remark| remark.split("; "));
         lists

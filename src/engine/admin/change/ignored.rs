@@ -7,7 +7,7 @@ use crate::engine::client::error::{ClientError, Result};
 use crate::engine::client::session::abilities::Abilities;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
-use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::remoting::frame::Request;
 
 /// A part of a request that some releases ignore.
@@ -33,11 +33,11 @@ impl NewerSetting {
 
     fn of(request: &Request) -> Option<Self> {
         let setting = |name: &str, is_kept_by| Some(Self { name: name.to_owned(), is_kept_by });
-        match request.code {
-            RequestCode::UpdateAndCreateTopic => {
+        match request.kind() {
+            RequestKind::UpdateAndCreateTopic => {
                 Self::of_attributes(attribute_changes(request.fields.get("attributes")?))
             }
-            RequestCode::UpdateAndCreateSubscriptionGroup => {
+            RequestKind::UpdateAndCreateSubscriptionGroup => {
                 let group = SubscriptionGroupConfig::decode(&request.body).ok()?;
                 let attributes =
                     group.attributes.iter().map(|(name, value)| (name.as_str(), value.as_str()));
@@ -48,12 +48,12 @@ impl NewerSetting {
                     found => found,
                 }
             }
-            RequestCode::DeleteSubscriptionGroup
+            RequestKind::DeleteSubscriptionGroup
                 if request.fields.get("removeOffset") == Some("true") =>
             {
                 setting("the deletion of offsets", Abilities::deletes_offsets)
             }
-            RequestCode::UpdateGlobalWhiteAddrsConfig
+            RequestKind::UpdateGlobalWhiteAddrsConfig
                 if request.fields.get("aclFileFullPath").is_some() =>
             {
                 setting("the choice of an account file", Abilities::selects_account_files)
@@ -74,6 +74,6 @@ impl Admin {
             return Ok(());
         }
         let reason = format!("{server} does not support {name}; leave that setting out");
-        Err(ClientError::unsupported(request.code, address, reason))
+        Err(ClientError::unsupported(request.kind(), address, reason))
     }
 }

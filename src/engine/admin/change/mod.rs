@@ -150,7 +150,7 @@ impl Admin {
 
         for request in steps {
             let answer = self.session.ask(&server.address, server.named(), request).await?;
-            let invalid = |error| ClientError::bad_answer(request.code, &server.address, error);
+            let invalid = |error| ClientError::bad_answer(request.kind(), &server.address, error);
             effects.extend(Effect::of(request, &answer).map_err(invalid)?);
         }
         Ok(effects)

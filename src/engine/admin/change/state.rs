@@ -29,7 +29,7 @@ use crate::engine::protocol::headers::groups::DeleteSubscriptionGroupHeader;
 use crate::engine::protocol::headers::own::{AcknowledgeLossesHeader, MessageOfGroupHeader};
 use crate::engine::protocol::headers::route::DeleteTopicInNamesrvHeader;
 use crate::engine::protocol::names::{GroupName, MessageQueue, TopicName};
-use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::remoting::frame::Request;
 use crate::engine::util::properties;
 use crate::engine::util::properties::Property;
@@ -125,7 +125,7 @@ impl<'s> ServerState<'s> {
             Effect::Acknowledged(selection) => self.new_losses(selection).await,
             Effect::Account(wanted) => {
                 let config =
-                    self.accounts.get(self.read(RequestCode::GetBrokerClusterAclConfig)).await?;
+                    self.accounts.get(self.read(RequestKind::GetBrokerClusterAclConfig)).await?;
                 let files = match wanted {
                     AccountEffect::WhiteList(_) => self.admin.account_files_at(address).await?,
                     _ => 1,
@@ -153,12 +153,12 @@ impl<'s> ServerState<'s> {
         }
     }
 
-    async fn read<B: Body>(&self, code: RequestCode) -> Result<B> {
+    async fn read<B: Body>(&self, code: RequestKind) -> Result<B> {
         self.admin
             .body_of(
                 &self.server.address,
                 self.server.named(),
-                &Request::bare(code),
+                &Request::of(code),
                 self.admin.timeout(),
             )
             .await
@@ -170,7 +170,7 @@ impl<'s> ServerState<'s> {
     }
 
     async fn group(&self, name: &GroupName) -> Result<Option<&SubscriptionGroupConfig>, Failure> {
-        let table = self.groups.get(self.read(RequestCode::GetAllSubscriptionGroupConfig)).await?;
+        let table = self.groups.get(self.read(RequestKind::GetAllSubscriptionGroupConfig)).await?;
         Ok(table.subscription_group_table.get(name))
     }
 
@@ -200,7 +200,7 @@ impl<'s> ServerState<'s> {
         let ReceiveModeBody { consumer_group: group, mode, topic } = wanted;
         let pops = if self.admin.abilities(&self.server.address).await?.kind == ServerKind::Apache5
         {
-            let modes: ReceiveModes = self.read(RequestCode::GetAllReceiveModes).await?;
+            let modes: ReceiveModes = self.read(RequestKind::GetAllReceiveModes).await?;
             let found =
                 modes.message_request_mode_map.get(topic).and_then(|groups| groups.get(group));
             found.is_some_and(|found| found.mode == ReceiveMode::Pop)
@@ -215,7 +215,7 @@ impl<'s> ServerState<'s> {
         let header = ConsumerGroupHeader { consumer_group: selection.group.clone() };
         let parts: Option<Vec<GroupOnBroker>> = self
             .admin
-            .survey_of(self.server, Request::new(RequestCode::SurveyGroup, &header))
+            .survey_of(self.server, Request::with_header(RequestKind::SurveyGroup, &header))
             .await?;
         let is_left =
             parts.iter().flatten().flat_map(|part| &part.losses).any(|(topic, _, loss)| {
@@ -229,12 +229,12 @@ impl<'s> ServerState<'s> {
 
     async fn other_setting(
         &self,
-        shown_by: RequestCode,
+        shown_by: RequestKind,
         wanted: &Property,
         is_respelled: bool,
     ) -> Difference {
         let answer =
-            self.admin.session.ask(&self.server.address, None, &Request::bare(shown_by)).await?;
+            self.admin.session.ask(&self.server.address, None, &Request::of(shown_by)).await?;
         let settings = properties::parse(&String::from_utf8_lossy(answer.body()));
         Ok(match properties::value(&settings, &wanted.key) {
             Some(found) if is_same_value(found, &wanted.value) => None,

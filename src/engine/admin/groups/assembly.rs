@@ -24,8 +24,8 @@ use crate::engine::protocol::light::is_light_queue;
 use crate::engine::protocol::names::{
     GroupName, MessageQueue, QueueId, QueueOffset, RETRY_TOPIC_PREFIX, TopicName,
 };
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Request;
 use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::generics::CollectSorted;
@@ -149,7 +149,7 @@ impl Assembly {
         let Self { admin, broker, .. } = self;
         let header =
             QueryConsumeTimeSpanHeader { topic: consumed.topic.clone(), group: part.group.clone() };
-        let request = Request::new(RequestCode::QueryConsumeTimeSpan, &header);
+        let request = Request::with_header(RequestKind::QueryConsumeTimeSpan, &header);
         let spans = match admin
             .body_of::<ConsumeTimeSpanBody>(&broker.address, None, &request, admin.timeout())
             .await

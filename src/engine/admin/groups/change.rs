@@ -13,7 +13,7 @@ use crate::engine::protocol::bodies::groups::subscription_group::{
 };
 use crate::engine::protocol::headers::groups::DeleteSubscriptionGroupHeader;
 use crate::engine::protocol::names::GroupName;
-use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::remoting::frame::Request;
 use crate::engine::util::generics::join_all;
 
@@ -63,7 +63,7 @@ impl Admin {
     /// `target`.
     pub(crate) async fn groups_put(&self, target: &Target, list: &str) -> Result<Vec<Outcome>> {
         let body = format!(r#"{{"groupConfigList":{list}}}"#);
-        let request = Request::bare(RequestCode::UpdateAndCreateGroupList).with_body(body);
+        let request = Request::of(RequestKind::UpdateAndCreateGroupList).with_body(body);
         Ok(self.change_all(self.view_of_masters(target).await?, request).await)
     }
 
@@ -77,7 +77,7 @@ impl Admin {
     ) -> Result<Vec<Outcome>> {
         let mut body = serde_json::json!(mode);
         body["popShareQueueNum"] = shared.into();
-        let request = Request::bare(RequestCode::SetReceiveMode).with_body(body.to_string());
+        let request = Request::of(RequestKind::SetReceiveMode).with_body(body.to_string());
         Ok(self.change_all(self.view_of_masters(target).await?, request).await)
     }
 
@@ -119,7 +119,7 @@ impl Admin {
         group: &GroupName,
         rows: &mut [GroupConfigRow],
     ) {
-        let request = with_field(Request::bare(RequestCode::GetGroupConfig), "group", group);
+        let request = with_field(Request::of(RequestKind::GetGroupConfig), "group", group);
         for row in
             rows.iter_mut().filter(|row| row.error.as_ref().is_some_and(|error| error.refused))
         {
@@ -136,7 +136,7 @@ impl Admin {
         address: &str,
         group: &GroupName,
     ) -> Result<Option<SubscriptionGroupConfig>> {
-        let request = Request::bare(RequestCode::GetAllSubscriptionGroupConfig);
+        let request = Request::of(RequestKind::GetAllSubscriptionGroupConfig);
         let mut table: SubscriptionGroupTable =
             self.body_of(address, None, &request, self.timeout()).await?;
         Ok(table.subscription_group_table.remove(group))
@@ -147,12 +147,12 @@ pub(crate) fn group_update(group: &SubscriptionGroupConfig) -> Request {
     // Brokers expect changes of attributes, such as `+name`, and keep the other attributes.
     let mut group = group.clone();
     group.attributes.retain(|name, _| name.starts_with(['+', '-']));
-    Request::bare(RequestCode::UpdateAndCreateSubscriptionGroup).with_body(group.encode())
+    Request::of(RequestKind::UpdateAndCreateSubscriptionGroup).with_body(group.encode())
 }
 
 pub(crate) fn group_deletion(group: &GroupName, remove_offset: bool) -> Request {
     let header = DeleteSubscriptionGroupHeader { group_name: group.clone(), remove_offset };
-    let request = Request::new(RequestCode::DeleteSubscriptionGroup, &header);
+    let request = Request::with_header(RequestKind::DeleteSubscriptionGroup, &header);
     // Apache 5 has renamed the field.
     with_field(request, "cleanOffset", remove_offset)
 }

@@ -22,8 +22,8 @@ use crate::engine::protocol::headers::clients::{
 };
 use crate::engine::protocol::light::is_light_queue;
 use crate::engine::protocol::names::{BrokerName, ClientId, GroupName, TopicName, retry_topic};
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Request;
 use crate::engine::util::generics::CollectSorted;
 
@@ -214,7 +214,7 @@ impl Admin {
         address: &str,
     ) -> Result<Option<ConsumerConnection>> {
         let header = ConsumerGroupHeader { consumer_group: group.clone() };
-        let request = Request::new(RequestCode::GetConsumerConnectionList, &header);
+        let request = Request::with_header(RequestKind::GetConsumerConnectionList, &header);
         let outcome = self.body_of(address, None, &request, self.timeout()).await;
         none_on(ResponseCode::ConsumerNotOnline, outcome)
     }
@@ -233,7 +233,7 @@ impl Admin {
         let no_broker = || ClientError::NoBroker { broker: name.clone() };
         let address = broker.any_addr().ok_or_else(no_broker)?;
         let header = ProducerGroupHeader { producer_group: group.clone() };
-        let request = Request::new(RequestCode::GetProducerConnectionList, &header);
+        let request = Request::with_header(RequestKind::GetProducerConnectionList, &header);
         self.body_of(address, Some(name), &request, self.timeout()).await
     }
 
@@ -286,9 +286,9 @@ impl Admin {
             client_id: client.clone(),
             jstack_enable: with_stacks,
         };
-        let request = Request::new(RequestCode::GetConsumerRunningInfo, &header);
+        let request = Request::with_header(RequestKind::GetConsumerRunningInfo, &header);
         let answer = self.session().ask_within(address, None, &request, timeout).await?;
-        RunningReport::decode(answer.body()).map_err(unreadable_body(request.code, address))
+        RunningReport::decode(answer.body()).map_err(unreadable_body(request.kind(), address))
     }
 
     /// Asks one broker after the other until one knows members. Members send heartbeats to all
@@ -299,7 +299,7 @@ impl Admin {
         brokers: &[BrokerData],
     ) -> Result<Option<(ConsumerConnection, String)>> {
         let header = ConsumerGroupHeader { consumer_group: group.clone() };
-        let request = Request::new(RequestCode::GetConsumerConnectionList, &header);
+        let request = Request::with_header(RequestKind::GetConsumerConnectionList, &header);
         let mut failed = None;
         for broker in brokers {
             let Some(address) = broker.any_addr() else { continue };

@@ -19,7 +19,7 @@ use crate::engine::protocol::bodies::route::BrokerData;
 use crate::engine::protocol::headers::groups::GetBrokerConsumeStatsHeader;
 use crate::engine::protocol::light::is_light_queue;
 use crate::engine::protocol::names::{GroupName, MessageQueue, TopicName};
-use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::remoting::frame::Request;
 use crate::engine::util::generics::CollectSorted;
 
@@ -31,7 +31,7 @@ impl Admin {
         ordered_only: bool,
     ) -> Result<Vec<(GroupName, Vec<GroupStats>)>> {
         let header = GetBrokerConsumeStatsHeader { is_order: ordered_only };
-        let request = Request::new(RequestCode::GetBrokerConsumeStats, &header);
+        let request = Request::with_header(RequestKind::GetBrokerConsumeStats, &header);
         let request = with_field(request, FIELDS_OF_5, true);
         // The broker reads its commit log for the answer.
         let all: AllGroupStats = self.body_of(address, None, &request, self.timeout() * 3).await?;

@@ -12,8 +12,8 @@ use crate::engine::protocol::headers::offsets::{
     OffsetReply, QueryConsumerOffsetHeader, ResetOffsetHeader,
 };
 use crate::engine::protocol::names::{GroupName, MessageQueue, QueueOffset};
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Request;
 use crate::engine::util::clock::TimestampMs;
 
@@ -40,13 +40,13 @@ impl Admin {
             queue_id: queue.queue_id,
         };
         let request = with_field(
-            Request::new(RequestCode::QueryConsumerOffset, &header),
+            Request::with_header(RequestKind::QueryConsumerOffset, &header),
             "setZeroIfNotFound",
             false,
         );
         let answer = self.session().ask(address, Some(&queue.broker_name), &request).await;
         let Some(answer) = none_on(ResponseCode::QueryNotFound, answer)? else { return Ok(None) };
-        Ok(answer.header::<OffsetReply>().map_err(unreadable(request.code, address))?.offset)
+        Ok(answer.header::<OffsetReply>().map_err(unreadable(request.kind(), address))?.offset)
     }
 
     /// Moves a group without members. Returns for each of `changes` why it is not done.
@@ -127,7 +127,7 @@ impl Admin {
         }
         let now = now.map_or("none".to_owned(), |offset| offset.to_string());
         Err(ClientError::Broker {
-            request: RequestCode::UpdateConsumerOffset,
+            request: RequestKind::UpdateConsumerOffset.to_code(),
             code: ResponseCode::SystemError,
             remark: format!(
                 "it has accepted offset {after} for queue {}, but has {now}",
@@ -152,7 +152,7 @@ impl Admin {
             timestamp: TimestampMs(0),
             is_force: true,
         };
-        let request = Request::new(RequestCode::InvokeBrokerToResetOffset, &header);
+        let request = Request::with_header(RequestKind::InvokeBrokerToResetOffset, &header);
         let request = with_field(with_field(request, "queueId", queue.queue_id), "offset", offset);
         self.send_reset(address, &request).await.map(drop)
     }
@@ -166,7 +166,7 @@ impl Admin {
         let body: ResetOffsetBody = self.body_of(address, None, request, self.timeout()).await?;
         if body.offset_table.is_empty() {
             return Err(ClientError::bad_answer(
-                request.code,
+                request.kind(),
                 address,
                 "it names no queue that has moved",
             ));

@@ -12,7 +12,7 @@ use crate::engine::protocol::bodies::route::{BrokerData, MASTER_ID};
 use crate::engine::protocol::headers::offsets::ResetOffsetHeader;
 use crate::engine::protocol::name_rules::TOOLS_GROUP;
 use crate::engine::protocol::names::{BrokerName, GroupName, MessageQueue, QueueOffset, TopicName};
-use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::remoting::frame::Request;
 use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::generics::CollectSorted;
@@ -79,7 +79,7 @@ pub fn reset_request(
 ) -> Request {
     let (group, topic) = (group.clone(), topic.clone());
     let header = ResetOffsetHeader { topic, group, timestamp: moment, is_force: force };
-    Request::new(RequestCode::InvokeBrokerToResetOffset, &header)
+    Request::with_header(RequestKind::InvokeBrokerToResetOffset, &header)
 }
 
 impl Admin {

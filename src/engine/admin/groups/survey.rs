@@ -19,7 +19,7 @@ use crate::engine::protocol::bodies::groups::running_info::ConsumerRunningInfo;
 use crate::engine::protocol::bodies::survey::{ConsumedQueue, ConsumedTopic, GroupOnBroker};
 use crate::engine::protocol::headers::clients::ConsumerGroupHeader;
 use crate::engine::protocol::names::{ClientId, GroupName, MessageQueue, RETRY_TOPIC_PREFIX};
-use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::remoting::frame::Request;
 use crate::engine::util::generics::CollectSorted;
 
@@ -220,10 +220,11 @@ impl Admin {
         counting: &Counting,
     ) -> Result<(Vec<GroupOnBroker>, bool)> {
         let request = match only.clone() {
-            Some(consumer_group) => {
-                Request::new(RequestCode::SurveyGroup, &ConsumerGroupHeader { consumer_group })
-            }
-            None => Request::bare(RequestCode::SurveyGroups),
+            Some(consumer_group) => Request::with_header(
+                RequestKind::SurveyGroup,
+                &ConsumerGroupHeader { consumer_group },
+            ),
+            None => Request::of(RequestKind::SurveyGroups),
         };
         let is_apache = match self.survey_of(broker, request).await {
             Ok(Some(groups)) => return Ok((groups, false)),

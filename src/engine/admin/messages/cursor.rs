@@ -13,7 +13,7 @@ use crate::engine::client::consume::subscription::Filter;
 use crate::engine::client::error::{ClientError, Result};
 use crate::engine::protocol::message::received::ReceivedMessage;
 use crate::engine::protocol::names::{BrokerName, MessageQueue, QueueId, QueueOffset};
-use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::util::clock::TimestampMs;
 
 /// Messages of the first pull from each queue. Few, because most queues add little to a page.
@@ -30,7 +30,7 @@ pub(crate) fn ended_early(queue: &MessageQueue, at: QueueOffset) -> ClientError 
         "queue {queue_id} of topic {topic} has no message at offset {at}; it was deleted or has \
          lost messages"
     );
-    ClientError::bad_answer(RequestCode::PullMessage, broker_name, problem)
+    ClientError::bad_answer(RequestKind::PullMessage, broker_name, problem)
 }
 
 /// Place of a message among those of all queues. As text: `TIME:BROKER:QUEUE:OFFSET`.

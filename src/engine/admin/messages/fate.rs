@@ -14,8 +14,8 @@ use crate::engine::protocol::bodies::survey::{LossCause, MessageFate};
 use crate::engine::protocol::headers::own::MessageOfGroupHeader;
 use crate::engine::protocol::message::received::ReceivedMessage;
 use crate::engine::protocol::names::GroupName;
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Request;
 use crate::engine::util::clock::TimestampMs;
 
@@ -158,7 +158,7 @@ impl Admin {
                 .body_of(
                     &broker.address,
                     name.as_ref(),
-                    &Request::new(RequestCode::SurveyMessage, &header),
+                    &Request::with_header(RequestKind::SurveyMessage, &header),
                     self.timeout(),
                 )
                 .await;

@@ -20,8 +20,8 @@ use crate::engine::protocol::message::received::{
 };
 use crate::engine::protocol::name_rules::hides_messages;
 use crate::engine::protocol::names::{ClientId, GroupName, PhysicalOffset, TopicName};
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Request;
 use crate::engine::util::clock::TimestampMs;
 
@@ -62,8 +62,8 @@ impl Admin {
         address: &str,
         offset: PhysicalOffset,
     ) -> Result<Option<ReceivedMessage>> {
-        let code = RequestCode::ViewMessageById;
-        let request = Request::new(code, &ViewMessageHeader { offset });
+        let code = RequestKind::ViewMessageById;
+        let request = Request::with_header(code, &ViewMessageHeader { offset });
         let answer = match self.session().ask(address, None, &request).await {
             Ok(answer) => answer,
             Err(ClientError::Broker { code: ResponseCode::SystemError, .. }) => return Ok(None),
@@ -134,7 +134,7 @@ impl Admin {
         broker: &BrokerData,
         query: &KeyQuery,
     ) -> Result<Vec<ReceivedMessage>> {
-        let code = RequestCode::QueryMessage;
+        let code = RequestKind::QueryMessage;
         let Some(address) = broker.any_addr() else { return Ok(Vec::new()) };
         let header = QueryMessageHeader {
             topic: query.topic.clone(),
@@ -145,7 +145,7 @@ impl Admin {
             end_timestamp: query.end,
             unique_key: Some(query.unique),
         };
-        let mut request = Request::new(code, &header);
+        let mut request = Request::with_header(code, &header);
         if self.gaps.is_some() {
             request.fields.set(HAS_MORE, true.to_string());
         }
@@ -276,7 +276,7 @@ impl Admin {
     async fn online_group(&self, group: &GroupName) -> Result<ConsumerConnection> {
         let online = self.group_connections(group).await?;
         online.ok_or_else(|| ClientError::Broker {
-            request: RequestCode::GetConsumerConnectionList,
+            request: RequestKind::GetConsumerConnectionList.to_code(),
             code: ResponseCode::ConsumerNotOnline,
             remark: format!("the consumer group[{group}] not online"),
             broker: None,
@@ -297,7 +297,7 @@ impl Admin {
             msg_id: Some(message.offset_message_id()),
             broker_name: None,
         };
-        let request = Request::new(RequestCode::ConsumeMessageDirectly, &header);
+        let request = Request::with_header(RequestKind::ConsumeMessageDirectly, &header);
         let address = message.store_host.to_string();
         self.body_of(&address, None, &request, self.timeout() * 3).await
     }

@@ -15,7 +15,7 @@ use crate::engine::protocol::message::properties::property;
 use crate::engine::protocol::message::received::{ReceivedMessage, decode_records};
 use crate::engine::protocol::name_rules::{HALF_TOPIC, SCHEDULE_TOPIC};
 use crate::engine::protocol::names::{GroupName, MessageQueue, QueueId, QueueOffset, TopicName};
-use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::remoting::frame::Request;
 use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::generics::CollectSorted;
@@ -74,7 +74,7 @@ impl Admin {
         queue: &MessageQueue,
         offset: QueueOffset,
     ) -> Option<ReceivedMessage> {
-        if self.session.check_support(address, RequestCode::QueryConsumeQueue).await.is_err() {
+        if self.session.check_support(address, RequestKind::QueryConsumeQueue).await.is_err() {
             let broker = BrokerAt { name: queue.broker_name.clone(), ..BrokerAt::at(address) };
             let record =
                 self.or_gap(Site::of_broker(self.clone(), &broker).record_at(queue, offset).await)?;
@@ -143,7 +143,7 @@ impl Admin {
         if with_recalled.is_none() && self.abilities(address).await?.kind != ServerKind::Apache5 {
             return Ok(0);
         }
-        let request = Request::bare(RequestCode::GetTimerMetrics);
+        let request = Request::of(RequestKind::GetTimerMetrics);
         match self.body_of::<TimerMetrics>(address, None, &request, self.timeout()).await {
             Ok(metrics) => Ok(metrics.of_producers()),
             Err(error) if error.is_refused() => with_recalled.ok_or(error),

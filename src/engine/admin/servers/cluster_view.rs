@@ -27,8 +27,8 @@ use crate::engine::protocol::names::{
     BrokerName, ClusterName, DEAD_LETTER_TOPIC_PREFIX, GroupName, MessageQueue, RETRY_TOPIC_PREFIX,
     TopicName, dead_letter_topic, retry_topic,
 };
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::{Frame, Request};
 use crate::engine::remoting::passing::routes::route_request;
 use crate::engine::util::generics::{CollectSorted, SortIndirect, join_all};
@@ -190,7 +190,7 @@ impl ClusterView {
 
 /// The answer of a name server, with the masters that it lacks.
 pub(in crate::engine::admin) struct NamesrvAnswer {
-    request: RequestCode,
+    request: RequestKind,
     frame: Frame,
     address: String,
     pub(in crate::engine::admin) absent: Vec<AbsentMaster>,
@@ -209,7 +209,7 @@ impl NamesrvAnswer {
 impl Admin {
     /// The brokers of all clusters. Through a proxy, those of the topics in [`Admin::about_topics`].
     pub(crate) async fn view(&self) -> Result<ClusterView> {
-        let answer = self.ask_with_absent(Request::bare(RequestCode::GetBrokerClusterInfo)).await?;
+        let answer = self.ask_with_absent(Request::of(RequestKind::GetBrokerClusterInfo)).await?;
         let nodes = match answer.body() {
             Err(error) if error.is_from_proxy() && !self.named_topics.is_empty() => {
                 Box::pin(self.nodes_of_named_topics()).await?
@@ -383,14 +383,17 @@ impl Admin {
     ) -> Result<NamesrvAnswer> {
         request.fields.set(ABSENT_MASTERS, true.to_string());
         let (frame, address) = self.session.namesrv.call(&request).await?;
-        let invalid = |error| ClientError::bad_answer(request.code, &address, error);
-        let absent =
-            match frame.fields().get(ABSENT_MASTERS).map_err(unreadable(request.code, &address))? {
-                Some(list) => Some(serde_json::from_str(&list).map_err(invalid)?),
-                None => self.absent_in_survey(&address).await?,
-            };
+        let invalid = |error| ClientError::bad_answer(request.kind(), &address, error);
+        let absent = match frame
+            .fields()
+            .get(ABSENT_MASTERS)
+            .map_err(unreadable(request.kind(), &address))?
+        {
+            Some(list) => Some(serde_json::from_str(&list).map_err(invalid)?),
+            None => self.absent_in_survey(&address).await?,
+        };
         Ok(NamesrvAnswer {
-            request: request.code,
+            request: request.kind(),
             frame,
             address,
             remembers_brokers: absent.is_some(),

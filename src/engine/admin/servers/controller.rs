@@ -10,21 +10,21 @@ use crate::engine::protocol::headers::five::{
 };
 use crate::engine::protocol::names::BrokerName;
 use crate::engine::protocol::request::controller;
-use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::remoting::frame::Request;
 use crate::engine::util::properties;
 
-const ELECT_MASTER: RequestCode = RequestCode::Unknown(controller::ELECT_MASTER);
-const GET_CONTROLLERS: RequestCode = RequestCode::Unknown(controller::GET_CONTROLLERS);
-const GET_SYNC_STATES: RequestCode = RequestCode::Unknown(controller::GET_SYNC_STATES);
-const UPDATE_CONFIG: RequestCode = RequestCode::Unknown(controller::UPDATE_CONFIG);
-const GET_CONFIG: RequestCode = RequestCode::Unknown(controller::GET_CONFIG);
-const FORGET_BROKERS: RequestCode = RequestCode::Unknown(controller::FORGET_BROKERS);
+const ELECT_MASTER: RequestKind = RequestKind::Other(controller::ELECT_MASTER);
+const GET_CONTROLLERS: RequestKind = RequestKind::Other(controller::GET_CONTROLLERS);
+const GET_SYNC_STATES: RequestKind = RequestKind::Other(controller::GET_SYNC_STATES);
+const UPDATE_CONFIG: RequestKind = RequestKind::Other(controller::UPDATE_CONFIG);
+const GET_CONFIG: RequestKind = RequestKind::Other(controller::GET_CONFIG);
+const FORGET_BROKERS: RequestKind = RequestKind::Other(controller::FORGET_BROKERS);
 
 impl Admin {
     /// Returns the members and the leader of the group of the controller at `address`.
     pub(crate) async fn controllers(&self, address: &str) -> Result<ControllersReply> {
-        let answer = self.session().ask(address, None, &Request::bare(GET_CONTROLLERS)).await?;
+        let answer = self.session().ask(address, None, &Request::of(GET_CONTROLLERS)).await?;
         answer.header().map_err(unreadable(GET_CONTROLLERS, address))
     }
 
@@ -41,7 +41,7 @@ impl Admin {
         brokers: Vec<BrokerName>,
     ) -> Result<SyncStates> {
         let leader = self.leading_controller(controller).await?;
-        let request = Request::bare(GET_SYNC_STATES).with_body(brokers.encode());
+        let request = Request::of(GET_SYNC_STATES).with_body(brokers.encode());
         self.body_of(&leader, None, &request, self.timeout()).await
     }
 
@@ -52,7 +52,8 @@ impl Admin {
         header: &ElectMasterHeader,
     ) -> Result<ElectMasterReply> {
         let leader = self.leading_controller(controller).await?;
-        let answer = self.session().ask(&leader, None, &Request::new(ELECT_MASTER, header)).await?;
+        let answer =
+            self.session().ask(&leader, None, &Request::with_header(ELECT_MASTER, header)).await?;
         answer.header().map_err(unreadable(ELECT_MASTER, &leader))
     }
 
@@ -63,12 +64,15 @@ impl Admin {
         header: &ForgetBrokersHeader,
     ) -> Result<()> {
         let leader = self.leading_controller(controller).await?;
-        self.session().ask(&leader, None, &Request::new(FORGET_BROKERS, header)).await.map(drop)
+        self.session()
+            .ask(&leader, None, &Request::with_header(FORGET_BROKERS, header))
+            .await
+            .map(drop)
     }
 
     /// Returns the keys and values of the controller at `address`.
     pub(crate) async fn controller_config(&self, address: &str) -> Result<Vec<(String, String)>> {
-        let answer = self.session().ask(address, None, &Request::bare(GET_CONFIG)).await?;
+        let answer = self.session().ask(address, None, &Request::of(GET_CONFIG)).await?;
         let entries = properties::parse(&String::from_utf8_lossy(answer.body()));
         Ok(entries.into_iter().map(|entry| (entry.key, entry.value)).collect())
     }
@@ -80,7 +84,7 @@ impl Admin {
         key: &str,
         value: &str,
     ) -> Outcome {
-        let request = Request::bare(UPDATE_CONFIG).with_body(properties::line(key, value));
+        let request = Request::of(UPDATE_CONFIG).with_body(properties::line(key, value));
         let error = self.session().ask(address, None, &request).await.err();
         let error = error.as_ref().map(Failure::from);
         Outcome { address: address.to_owned(), broker_name: None, error }
@@ -88,6 +92,6 @@ impl Admin {
 
     /// Returns which master has written which part of the log of the broker at `address`.
     pub(crate) async fn epochs_at(&self, address: &str) -> Result<Epochs> {
-        self.body_of(address, None, &Request::bare(RequestCode::GetEpochs), self.timeout()).await
+        self.body_of(address, None, &Request::of(RequestKind::GetEpochs), self.timeout()).await
     }
 }

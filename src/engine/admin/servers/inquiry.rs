@@ -11,8 +11,8 @@ use crate::engine::protocol::bodies::survey::{AbsentBroker, NamesrvSurvey, Surve
 use crate::engine::protocol::headers::own::{IS_DRAINED, IS_RETIRED};
 use crate::engine::protocol::headers::register::BrokerNameHeader;
 use crate::engine::protocol::names::BrokerName;
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Request;
 use crate::engine::util::generics::join_all;
 
@@ -129,7 +129,7 @@ impl Admin {
     /// The nodes that have vanished without unregistering, slaves included, as far as a name server remembers them.
     pub(crate) async fn vanished_nodes(&self) -> Result<Vec<AbsentBroker>> {
         let (_, address) =
-            self.session.namesrv.call(&Request::bare(RequestCode::GetNamesrvConfig)).await?;
+            self.session.namesrv.call(&Request::of(RequestKind::GetNamesrvConfig)).await?;
         Ok(self.survey_at(&address).await?.unwrap_or_default().vanished)
     }
 
@@ -151,15 +151,15 @@ impl Admin {
         &self,
         address: &str,
     ) -> Result<Option<NamesrvSurvey>> {
-        let request = Request::bare(RequestCode::SurveyNamesrv);
+        let request = Request::of(RequestKind::SurveyNamesrv);
         let survey = self.body_of(address, None, &request, self.timeout()).await;
         none_on(ResponseCode::RequestCodeNotSupported, survey)
     }
 
     /// Makes the name server at `address` forget the vanished broker with this [`AbsentBroker::label`].
     pub(crate) async fn forget_broker(&self, address: &str, label: &str) -> Outcome {
-        let request = Request::new(
-            RequestCode::ForgetBroker,
+        let request = Request::with_header(
+            RequestKind::ForgetBroker,
             &BrokerNameHeader { broker_name: label.into() },
         );
         self.change_on(&BrokerAt::at(address), vec![request]).await
@@ -178,8 +178,8 @@ impl Admin {
     }
 
     async fn mark_broker(&self, name: &BrokerName, mark: &'static str) -> Vec<Outcome> {
-        let mut request = Request::new(
-            RequestCode::ForgetBroker,
+        let mut request = Request::with_header(
+            RequestKind::ForgetBroker,
             &BrokerNameHeader { broker_name: name.clone() },
         );
         request.fields.set(mark, true.to_string());
@@ -215,7 +215,7 @@ impl Admin {
                 return Ok(None);
             };
             entries.extend(more);
-            match next.filter(|next| *next > after && request.code != RequestCode::SurveyGroup) {
+            match next.filter(|next| *next > after && request.kind() != RequestKind::SurveyGroup) {
                 Some(next) => after = next,
                 None => return Ok(Some(entries)),
             }

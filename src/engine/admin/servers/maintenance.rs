@@ -11,8 +11,8 @@ use crate::engine::protocol::bodies::five::replication::ReplicationStatus;
 use crate::engine::protocol::bodies::five::reports::QueueCheck;
 use crate::engine::protocol::bodies::json::fastjson::read;
 use crate::engine::protocol::headers::five::{CheckQueuesHeader, RemoveBrokerHeader};
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Request;
 use crate::engine::util::properties;
 
@@ -38,10 +38,10 @@ pub(crate) enum Maintenance<'m> {
 
 impl Maintenance<'_> {
     fn request(&self) -> Request {
-        let bare = |code| Request::bare(RequestCode::from(code));
+        let bare = |code| Request::of(RequestKind::from(code));
         match self {
             Self::AddBroker(path) => with_field(bare(902), "configPath", path),
-            Self::RemoveBroker(header) => Request::new(RequestCode::from(903), header),
+            Self::RemoveBroker(header) => Request::with_header(RequestKind::from(903), header),
             Self::ResetMasterFlushOffset(offset) => {
                 with_field(bare(908), "masterFlushOffset", offset)
             }
@@ -83,21 +83,21 @@ impl Admin {
 
     /// Returns the state of the replication at the broker at `address`.
     pub(crate) async fn replication_at(&self, address: &str) -> Result<ReplicationStatus> {
-        let request = Request::bare(RequestCode::GetReplicationStatus);
+        let request = Request::of(RequestKind::GetReplicationStatus);
         self.body_of(address, None, &request, self.timeout()).await
     }
 
     /// Returns the limits for cold reads and their use (request code 2003), if the broker has any.
     pub(crate) async fn cold_reads_at(&self, address: &str) -> Result<Option<Value>> {
-        let code = RequestCode::from(2003);
-        let answer = self.session().ask(address, None, &Request::bare(code)).await?;
+        let code = RequestKind::from(2003);
+        let answer = self.session().ask(address, None, &Request::of(code)).await?;
         let body = Some(answer.body()).filter(|body| !body.is_empty());
         body.map(read).transpose().map_err(|error| ClientError::bad_answer(code, address, error))
     }
 
     /// Switches the read-ahead in the commit log on (`0`) or off (`1`). Returns the broker's remark.
     pub(crate) async fn set_read_ahead(&self, address: &str, mode: &str) -> Result<Option<String>> {
-        let request = with_field(Request::bare(RequestCode::from(2004)), "READ_AHEAD_MODE", mode);
+        let request = with_field(Request::of(RequestKind::from(2004)), "READ_AHEAD_MODE", mode);
         let answer = self.session().ask(address, None, &request).await?;
         Ok(answer.remark.as_deref().map(str::to_owned))
     }
@@ -109,7 +109,7 @@ impl Admin {
         address: &str,
         header: &CheckQueuesHeader,
     ) -> Result<()> {
-        let request = Request::new(RequestCode::from(354), header);
+        let request = Request::with_header(RequestKind::from(354), header);
         let check: QueueCheck = self.body_of(address, None, &request, self.timeout()).await?;
         if !check.is_error() {
             return Ok(());

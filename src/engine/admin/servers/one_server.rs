@@ -9,8 +9,8 @@ use crate::engine::protocol::bodies::lists::TopicList;
 use crate::engine::protocol::bodies::route::{ClusterInfo, TopicRouteData};
 use crate::engine::protocol::bodies::stats::{ConsumeStats, TopicStatsTable};
 use crate::engine::protocol::names::{GroupName, TopicName};
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Request;
 use crate::engine::remoting::passing::routes::route_request;
 
@@ -23,14 +23,14 @@ impl Admin {
 
     /// Returns all brokers that the name server at `address` knows (request code 106).
     pub async fn brokers_at(&self, address: &str) -> Result<Vec<BrokerAt>> {
-        let request = Request::bare(RequestCode::GetBrokerClusterInfo);
+        let request = Request::of(RequestKind::GetBrokerClusterInfo);
         let info: ClusterInfo = self.body_of(address, None, &request, self.timeout()).await?;
         Ok(brokers_in(&info))
     }
 
     /// Returns all topics that the name server at `address` knows (request code 206).
     pub async fn topics_at(&self, address: &str) -> Result<Vec<TopicName>> {
-        let request = Request::bare(RequestCode::GetAllTopicListFromNameserver);
+        let request = Request::of(RequestKind::GetAllTopicListFromNameserver);
         let list: TopicList = self.body_of(address, None, &request, self.timeout()).await?;
         Ok(list.topic_list)
     }

@@ -8,7 +8,7 @@ use serde_json::{Map, Value};
 use crate::engine::admin::Admin;
 use crate::engine::client::error::{ClientError, Result, unreadable};
 use crate::engine::protocol::bodies::json::fastjson;
-use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::remoting::frame::Request;
 
 /// Entries that are requested at a time. A broker can return fewer.
@@ -18,7 +18,7 @@ const MOST_PAGES: usize = 1000;
 
 /// The names with which a request and its answer describe a page.
 pub(in crate::engine::admin) struct Paging {
-    request: RequestCode,
+    request: RequestKind,
     start: &'static str,
     size: &'static str,
     total: &'static str,
@@ -26,16 +26,16 @@ pub(in crate::engine::admin) struct Paging {
 }
 
 impl Paging {
-    pub(in crate::engine::admin) fn of(request: RequestCode) -> Option<Self> {
+    pub(in crate::engine::admin) fn of(request: RequestKind) -> Option<Self> {
         match request {
-            RequestCode::GetAllTopicConfig => Some(Self {
+            RequestKind::GetAllTopicConfig => Some(Self {
                 request,
                 start: "topicSeq",
                 size: "maxTopicNum",
                 total: "totalTopicNum",
                 table: "topicConfigTable",
             }),
-            RequestCode::GetAllSubscriptionGroupConfig => Some(Self {
+            RequestKind::GetAllSubscriptionGroupConfig => Some(Self {
                 request,
                 start: "groupSeq",
                 size: "maxGroupNum",
@@ -61,7 +61,7 @@ impl Admin {
         let mut joined = Map::new();
         let mut read = 0;
         for _ in 0..MOST_PAGES {
-            let mut request = Request::bare(paging.request);
+            let mut request = Request::of(paging.request);
             request.fields.set(paging.start, read.to_string());
             request.fields.set(paging.size, PAGE_SIZE.to_string());
             if let Some(version) = joined.get("dataVersion") {

@@ -10,7 +10,7 @@ use crate::engine::protocol::bodies::policy::space::{PurgeEffect, TopicSpace};
 use crate::engine::protocol::bodies::policy::{Attributes, Owner, PoliciesOnBroker};
 use crate::engine::protocol::headers::own::{PurgeHeader, SetPolicyHeader};
 use crate::engine::protocol::names::QueueOffset;
-use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::remoting::frame::Request;
 use crate::engine::util::generics::join_all;
 
@@ -37,7 +37,7 @@ pub(crate) fn policy_change(owner: &Owner, changes: &PolicyChanges) -> Request {
         name: owner.name.clone(),
         changes: Vec::from_iter(texts).join(","),
     };
-    Request::new(RequestCode::SetPolicy, &header)
+    Request::with_header(RequestKind::SetPolicy, &header)
 }
 
 impl Admin {
@@ -46,7 +46,7 @@ impl Admin {
         &self,
         broker: &BrokerAt,
     ) -> Result<Option<Vec<PoliciesOnBroker>>> {
-        self.survey_of(broker, Request::bare(RequestCode::SurveyPolicies)).await
+        self.survey_of(broker, Request::of(RequestKind::SurveyPolicies)).await
     }
 
     /// The policies on those of `brokers` that answer. The others are gaps.
@@ -76,7 +76,7 @@ impl Admin {
         broker: &BrokerAt,
         topic: Option<&str>,
     ) -> Result<Option<Vec<TopicSpace>>> {
-        let mut request = Request::bare(RequestCode::SurveySpace);
+        let mut request = Request::of(RequestKind::SurveySpace);
         topic.into_iter().for_each(|topic| request.fields.set("topic", topic));
         self.survey_of(broker, request).await
     }
@@ -87,7 +87,7 @@ impl Admin {
         master: &BrokerAt,
         header: &PurgeHeader,
     ) -> Result<PurgeEffect> {
-        self.ask_about_purge(master, RequestCode::PreviewPurge, header).await
+        self.ask_about_purge(master, RequestKind::PreviewPurge, header).await
     }
 
     /// Purges messages on `master`, and checks that they are gone.
@@ -102,7 +102,7 @@ impl Admin {
             Ok(ends.offset_table.values().map(|queue| queue.min_offset).collect())
         };
         let before = first_offsets().await;
-        let effect = self.ask_about_purge(master, RequestCode::PurgeTopic, header).await?;
+        let effect = self.ask_about_purge(master, RequestKind::PurgeTopic, header).await?;
         if effect.purged == 0 || self.preview_purge(master, header).await?.purged < effect.purged {
             return Ok(effect);
         }
@@ -119,13 +119,13 @@ impl Admin {
     async fn ask_about_purge(
         &self,
         master: &BrokerAt,
-        code: RequestCode,
+        code: RequestKind,
         header: &PurgeHeader,
     ) -> Result<PurgeEffect> {
         self.body_of(
             &master.address,
             master.named(),
-            &Request::new(code, header),
+            &Request::with_header(code, header),
             self.timeout().max(PURGE_PATIENCE),
         )
         .await

@@ -11,8 +11,8 @@ use crate::engine::client::session::abilities::Abilities;
 use crate::engine::protocol::bodies::five::reports::{GroupStats, QueueProgress, TopicStats};
 use crate::engine::protocol::bodies::stats::TopicOffset;
 use crate::engine::protocol::names::{BrokerName, GroupName, MessageQueue, TopicName, retry_topic};
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::protocol::request::table::RequestCode;
 
 impl Admin {
     /// The same client for a command about `topics`.
@@ -34,7 +34,7 @@ impl Admin {
                     "a proxy cannot list the topics of consumer group {group}; name them with --topic"
                 );
                 return Err(ClientError::unsupported(
-                    RequestCode::GetConsumeStats,
+                    RequestKind::GetConsumeStats,
                     address,
                     reason,
                 ));

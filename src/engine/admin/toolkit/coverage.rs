@@ -12,7 +12,7 @@ use crate::engine::admin::{Admin, Gap};
 use crate::engine::client::error::ClientError;
 use crate::engine::protocol::bodies::absence::{Absence, AbsentMaster};
 use crate::engine::protocol::names::{BrokerName, ClusterName, TopicName};
-use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::util::text::INPUT_LOG;
 
 /// The part of a cluster that a job promises.
@@ -83,7 +83,7 @@ impl Coverage {
                           topic in --topic; otherwise use the address of a name server";
             let address = refusal.server().unwrap_or_default();
             return Err(ClientError::unsupported(
-                RequestCode::GetBrokerClusterInfo,
+                RequestKind::GetBrokerClusterInfo,
                 address,
                 reason.to_owned(),
             )

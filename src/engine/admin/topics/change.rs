@@ -19,7 +19,7 @@ use crate::engine::protocol::headers::route::DeleteTopicInNamesrvHeader;
 use crate::engine::protocol::headers::topics::{TopicHeader, UpdateTopicHeader};
 use crate::engine::protocol::name_rules::{AUTO_CREATE_TOPIC, check_topic};
 use crate::engine::protocol::names::{ClusterName, TopicName};
-use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::remoting::frame::Request;
 use crate::engine::util::generics::{SortIndirect, join_all};
 
@@ -80,7 +80,7 @@ impl TopicSpec {
     }
 
     pub(crate) fn request(&self, filter: TopicFilterType) -> Request {
-        Request::new(RequestCode::UpdateAndCreateTopic, &self.header(filter))
+        Request::with_header(RequestKind::UpdateAndCreateTopic, &self.header(filter))
     }
 
     pub(crate) fn header(&self, filter: TopicFilterType) -> UpdateTopicHeader {
@@ -220,7 +220,7 @@ impl Admin {
     /// `target`.
     pub(crate) async fn topics_put(&self, target: &Target, list: &str) -> Result<Vec<Outcome>> {
         let body = format!(r#"{{"topicConfigList":{list}}}"#);
-        let request = Request::bare(RequestCode::UpdateAndCreateTopicList).with_body(body);
+        let request = Request::of(RequestKind::UpdateAndCreateTopicList).with_body(body);
         Ok(self.change_all(self.view_of_masters(target).await?, request).await)
     }
 
@@ -271,8 +271,10 @@ impl Admin {
         masters: &[BrokerAt],
         topic: &TopicName,
     ) -> Result<TopicDeleted> {
-        let request =
-            Request::new(RequestCode::DeleteTopicInBroker, &TopicHeader { topic: topic.clone() });
+        let request = Request::with_header(
+            RequestKind::DeleteTopicInBroker,
+            &TopicHeader { topic: topic.clone() },
+        );
         let brokers = self.change_each(masters, request).await;
         let mut deleted = TopicDeleted { topic: topic.clone(), brokers, name_servers: Vec::new() };
         // A second attempt finds the brokers in the route. Also, name servers check no rights.
@@ -286,7 +288,7 @@ impl Admin {
             masters.iter().all(|master| master.cluster == *cluster).then(|| cluster.clone());
         let header = DeleteTopicInNamesrvHeader { topic: topic.clone(), cluster_name };
         deleted.name_servers = self
-            .change_name_servers(Request::new(RequestCode::DeleteTopicInNamesrv, &header))
+            .change_name_servers(Request::with_header(RequestKind::DeleteTopicInNamesrv, &header))
             .await;
         self.restore_route(others, topic).await?;
         Ok(deleted)

@@ -7,10 +7,8 @@ use crate::engine::protocol::bodies::five::lite::{
     LiteBroker, LiteClient, LiteGroup, LiteTopic, ParentTopic,
 };
 use crate::engine::protocol::headers::five::LiteHeader;
-use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::remoting::frame::Request;
-
-const TRIGGER_DISPATCH: RequestCode = RequestCode::Unknown(200_079);
 
 /// The answer to a question about lite topics.
 pub(crate) trait LiteReport: Body {
@@ -45,7 +43,7 @@ impl Admin {
         address: &str,
         header: &LiteHeader,
     ) -> Result<R> {
-        let request = Request::new(RequestCode::from(R::CODE), header);
+        let request = Request::with_header(RequestKind::from(R::CODE), header);
         self.body_of(address, None, &request, self.timeout()).await
     }
 
@@ -55,6 +53,9 @@ impl Admin {
         address: &str,
         header: &LiteHeader,
     ) -> Result<()> {
-        self.session().ask(address, None, &Request::new(TRIGGER_DISPATCH, header)).await.map(drop)
+        self.session()
+            .ask(address, None, &Request::with_header(RequestKind::TriggerLiteDispatch, header))
+            .await
+            .map(drop)
     }
 }

@@ -15,7 +15,7 @@ use crate::engine::protocol::headers::topics::TopicHeader;
 use crate::engine::protocol::light::LIGHT_QUEUE_PREFIX;
 use crate::engine::protocol::name_rules::hides_messages;
 use crate::engine::protocol::names::{BrokerName, GroupName, TopicName};
-use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::remoting::frame::Request;
 use crate::engine::util::generics::join_all;
 
@@ -137,10 +137,10 @@ fn summed<B: Default>(parts: Vec<Part<B>>, add: fn(&mut B, B)) -> (B, Vec<Outcom
 
 pub(crate) fn topic_stats_request(topic: &TopicName) -> Request {
     let header = TopicHeader { topic: topic.clone() };
-    with_field(Request::new(RequestCode::GetTopicStatsInfo, &header), FIELDS_OF_5, true)
+    with_field(Request::with_header(RequestKind::GetTopicStatsInfo, &header), FIELDS_OF_5, true)
 }
 
 pub(crate) fn group_stats_request(group: &GroupName, topic: Option<&TopicName>) -> Request {
     let header = GetConsumeStatsHeader { consumer_group: group.clone(), topic: topic.cloned() };
-    with_field(Request::new(RequestCode::GetConsumeStats, &header), FIELDS_OF_5, true)
+    with_field(Request::with_header(RequestKind::GetConsumeStats, &header), FIELDS_OF_5, true)
 }

@@ -11,8 +11,8 @@ use crate::engine::protocol::light::LIGHT_QUEUE_PREFIX;
 use crate::engine::protocol::message::received::{MAX_LISTED_LEN, ReceivedMessage, decode_some};
 use crate::engine::protocol::name_rules::hides_messages;
 use crate::engine::protocol::names::TopicName;
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Request;
 
 /// A search in the index of some brokers.
@@ -51,7 +51,7 @@ impl Search<'_> {
             end_timestamp: self.query.end,
             unique_key: Some(self.query.unique),
         };
-        let request = Request::new(RequestCode::QueryMessage, &header);
+        let request = Request::with_header(RequestKind::QueryMessage, &header);
         let request = with_field(request, "indexType", self.index_type());
         self.last_key.into_iter().fold(request, |request, key| with_field(request, "lastKey", key))
     }
@@ -107,6 +107,6 @@ impl Admin {
             (_, None) => "the compressed bodies are too large; ask for fewer messages".to_owned(),
             (_, Some(error)) => error.to_string(),
         };
-        Err(ClientError::bad_answer(request.code, address, problem))
+        Err(ClientError::bad_answer(request.kind(), address, problem))
     }
 }

@@ -10,15 +10,16 @@ use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::five::static_topic::{MappedTopic, StaticTopic};
 use crate::engine::protocol::headers::topics::TopicHeader;
 use crate::engine::protocol::names::{BrokerName, TopicName};
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Request;
 
 impl Admin {
     /// Returns what all masters know about `topic`.
     pub(crate) async fn static_topic(&self, topic: &TopicName) -> Result<StaticTopic> {
         let header = TopicHeader { topic: topic.clone() };
-        let request = with_field(Request::new(RequestCode::GetTopicConfig, &header), "lo", true);
+        let request =
+            with_field(Request::with_header(RequestKind::GetTopicConfig, &header), "lo", true);
         let mut found = StaticTopic { topic: topic.clone(), ..StaticTopic::default() };
         for master in self.view().await?.masters().present() {
             let answer = self.body_of(&master.address, None, &request, self.timeout()).await;
@@ -87,7 +88,7 @@ impl Admin {
             }
             let lacks = || {
                 let problem = format!("it lacks queue {}", old.queue_id);
-                ClientError::bad_answer(RequestCode::GetTopicStatsInfo, address, problem)
+                ClientError::bad_answer(RequestKind::GetTopicStatsInfo, address, problem)
             };
             plan.finish_move(id, old.logical(ends.get(&queue).ok_or_else(lacks)?.max_offset));
         }
@@ -105,8 +106,11 @@ impl Admin {
         let (hosted, address) =
             found.ok_or_else(|| ClientError::NoBroker { broker: name.clone() })?;
         let header = TopicSpec::of(&hosted.config).header(hosted.config.topic_filter_type);
-        let request =
-            with_field(Request::new(RequestCode::UpdateStaticTopic, &header), "force", force);
+        let request = with_field(
+            Request::with_header(RequestKind::UpdateStaticTopic, &header),
+            "force",
+            force,
+        );
         let request = request.with_body(hosted.mapping_detail.encode());
         self.session().ask(address, Some(name), &request).await.map(drop)
     }

@@ -10,7 +10,7 @@ use crate::engine::protocol::bodies::lists::TopicList;
 use crate::engine::protocol::bodies::topic_config::TopicConfigTable;
 use crate::engine::protocol::name_rules::{BUILT_IN_GROUPS, is_system_group};
 use crate::engine::protocol::names::TopicName;
-use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::remoting::frame::Request;
 
 /// Maximum time to wait for a whole table (`ExportMetadataCommand`).
@@ -30,7 +30,7 @@ impl Admin {
     /// Returns the topics of the broker at `address` (request code 21) without those of the system
     /// (request code 305). `with_retries` adds retry and dead-letter topics.
     pub async fn user_topics(&self, address: &str, with_retries: bool) -> Result<TopicConfigTable> {
-        let request = Request::bare(RequestCode::GetAllTopicConfig);
+        let request = Request::of(RequestKind::GetAllTopicConfig);
         let mut table: TopicConfigTable = self.body_of(address, None, &request, PATIENCE).await?;
         let system = self.system_topics(address).await?;
         table.topic_config_table.retain(|topic, _| {
@@ -45,7 +45,7 @@ impl Admin {
 
     /// Returns the topics that the broker at `address` reserves (request code 305).
     pub(crate) async fn system_topics(&self, address: &str) -> Result<Vec<TopicName>> {
-        let request = Request::bare(RequestCode::GetSystemTopicListFromBroker);
+        let request = Request::of(RequestKind::GetSystemTopicListFromBroker);
         let system: TopicList = self.body_of(address, None, &request, PATIENCE).await?;
         Ok(system.topic_list)
     }
@@ -53,7 +53,7 @@ impl Admin {
     /// Returns the consumer groups of the broker at `address` (request code 201) without those of
     /// the system.
     pub async fn user_groups(&self, address: &str) -> Result<SubscriptionGroupTable> {
-        let request = Request::bare(RequestCode::GetAllSubscriptionGroupConfig);
+        let request = Request::of(RequestKind::GetAllSubscriptionGroupConfig);
         let mut table: SubscriptionGroupTable =
             self.body_of(address, None, &request, PATIENCE).await?;
         table.subscription_group_table.retain(|group, _| is_user_group(group));

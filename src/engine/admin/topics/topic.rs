@@ -16,8 +16,8 @@ use crate::engine::protocol::headers::messages::query::QueryConsumeQueueHeader;
 use crate::engine::protocol::headers::route::GetTopicsByClusterHeader;
 use crate::engine::protocol::headers::topics::TopicHeader;
 use crate::engine::protocol::names::{ClusterName, GroupName, TopicName, is_group_topic};
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Request;
 use crate::engine::util::generics::{CollectSorted, SortIndirect};
 
@@ -46,8 +46,10 @@ impl Admin {
         if let [topic] = topics
             && self.abilities(address).await?.shows_single_topics()
         {
-            let request =
-                Request::new(RequestCode::GetTopicConfig, &TopicHeader { topic: topic.clone() });
+            let request = Request::with_header(
+                RequestKind::GetTopicConfig,
+                &TopicHeader { topic: topic.clone() },
+            );
             match self.body_of(address, None, &request, self.timeout()).await {
                 Ok(config) => return Ok(BTreeMap::from([(topic.clone(), config)])),
                 Err(ClientError::Broker { code: ResponseCode::TopicNotExist, .. }) => {
@@ -59,7 +61,7 @@ impl Admin {
                 Err(error) => return Err(error),
             }
         }
-        let request = Request::bare(RequestCode::GetAllTopicConfig);
+        let request = Request::of(RequestKind::GetAllTopicConfig);
         let table: TopicConfigTable = self.body_of(address, None, &request, PATIENCE).await?;
         Ok(table.topic_config_table)
     }
@@ -79,7 +81,7 @@ impl Admin {
     /// Returns all topics that the name server knows, sorted, including retry and dead-letter
     /// topics.
     pub async fn topic_names(&self) -> Result<Vec<TopicName>> {
-        let request = Request::bare(RequestCode::GetAllTopicListFromNameserver);
+        let request = Request::of(RequestKind::GetAllTopicListFromNameserver);
         let answer = self.ask_with_absent(request).await?;
         let mut topics = answer.body::<TopicList>()?.topic_list;
         topics.order();
@@ -95,8 +97,8 @@ impl Admin {
 
     /// Returns the topics of the registered brokers of `cluster`.
     pub(crate) async fn topics_in(&self, cluster: &str) -> Result<Vec<TopicName>> {
-        let request = Request::new(
-            RequestCode::GetTopicsByCluster,
+        let request = Request::with_header(
+            RequestKind::GetTopicsByCluster,
             &GetTopicsByClusterHeader { cluster: cluster.into() },
         );
         Ok(self.body_of_namesrv::<TopicList>(&request).await?.topic_list)
@@ -156,7 +158,7 @@ impl Admin {
     ) -> Result<Vec<GroupName>> {
         let Some(address) = broker.any_addr() else { return Ok(Vec::new()) };
         let header = TopicHeader { topic: topic.clone() };
-        let request = Request::new(RequestCode::QueryTopicConsumeByWho, &header);
+        let request = Request::with_header(RequestKind::QueryTopicConsumeByWho, &header);
         let list: GroupList =
             self.body_of(address, Some(&broker.broker_name), &request, self.timeout()).await?;
         Ok(list.group_list)
@@ -196,8 +198,8 @@ impl Admin {
         address: &str,
         header: &QueryConsumeQueueHeader,
     ) -> Result<Option<ConsumeQueueBody>> {
-        let code = RequestCode::QueryConsumeQueue;
-        let request = Request::new(code, header);
+        let code = RequestKind::QueryConsumeQueue;
+        let request = Request::with_header(code, header);
         let answer = self.session().ask(address, None, &request).await?;
         if answer.body().is_empty() {
             return Ok(None);

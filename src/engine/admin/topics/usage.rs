@@ -15,7 +15,7 @@ use crate::engine::admin::{Admin, for_all};
 use crate::engine::client::error::Result;
 use crate::engine::protocol::bodies::survey::{ConsumedQueue, TopicOnBroker};
 use crate::engine::protocol::names::{GroupName, TopicName};
-use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::remoting::frame::Request;
 use crate::engine::util::generics::{CollectSorted, join_all};
 
@@ -106,8 +106,7 @@ impl Admin {
         broker: &BrokerAt,
         wanted: &[TopicName],
     ) -> Result<Vec<TopicOnBroker>> {
-        if let Some(topics) =
-            self.survey_of(broker, Request::bare(RequestCode::SurveyTopics)).await?
+        if let Some(topics) = self.survey_of(broker, Request::of(RequestKind::SurveyTopics)).await?
         {
             return Ok(topics);
         }

@@ -13,8 +13,8 @@ use super::users::settings::Checks;
 use super::{Acl, Rules};
 use crate::engine::protocol::name_rules::TRACE_TOPIC;
 use crate::engine::protocol::names::RETRY_TOPIC_PREFIX;
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::protocol::request::signature::{ACCESS_KEY, BROWSER, Credentials, SIGNATURE};
-use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Frame;
 
 /// Header field that marks a query by unique key.
@@ -183,7 +183,7 @@ impl Acl {
         }
         let Some(guard) = self.guard.as_ref().filter(|_| checks.rights) else { return Ok(()) };
         // Whoever knows or changes the secrets of accounts can act as an administrator.
-        if request.request_code().is_about_accounts() && !user.clone()?.is_super {
+        if request.request_kind().is_about_accounts() && !user.clone()?.is_super {
             return Err("only a super user may read or change accounts".to_owned());
         }
         for_each_need(request, fields, (&guard.cluster, self.is_strict), &|need| {
@@ -267,7 +267,7 @@ fn is_signed(credentials: &Credentials, request: &Frame, fields: &Fields<'_>) ->
         let signed = signed.filter(|(name, _)| Some(*name) != without);
         credentials.verify(signed, request.body(), signature)
     };
-    let is_query = request.request_code() == RequestCode::QueryMessage;
+    let is_query = request.request_kind() == RequestKind::QueryMessage;
     verify(None) || (is_query && verify(Some(UNIQUE_KEY_QUERY)))
 }
 
@@ -278,7 +278,7 @@ fn allows(
     is_strict: bool,
 ) -> Result<(), String> {
     let needs = Needs::of(request, fields)?;
-    if (needs.admin || (is_strict && is_about_others(request.request_code()))) && !account.admin {
+    if (needs.admin || (is_strict && is_about_others(request.request_kind()))) && !account.admin {
         let (code, name) = (request.code, &account.credentials.access_key);
         return Err(format!(
             "Need admin permission for request code={code}, but accessKey={name} is not"

@@ -39,8 +39,7 @@ use tokio::sync::watch;
 use self::account::{Account, AclFile};
 use self::confirmed::{Confirmed, Editing};
 use self::users::settings::Guard;
-use crate::engine::broker::config::BrokerConfig;
-use crate::engine::broker::config::added::AddedKeys;
+use crate::engine::broker::config::keys::BrokerConfig;
 use crate::engine::protocol::bodies::acl::AclConfig;
 use crate::engine::protocol::bodies::data_version::DataVersion;
 use crate::engine::protocol::request::signature::Credentials;
@@ -144,7 +143,7 @@ impl Acl {
         Ok(Some(Self { guard: Some(guard), ..accounts }))
     }
 
-    pub(super) fn with_keys(self, keys: &AddedKeys) -> Self {
+    pub(super) fn with_keys(self, keys: &BrokerConfig) -> Self {
         Self {
             is_strict: keys.strict_authorization,
             trusted: keys.trusted_balancers.clone(),

@@ -14,7 +14,7 @@ use crate::engine::protocol::light::lite_parent;
 use crate::engine::protocol::name_rules::is_reply_topic;
 use crate::engine::protocol::names::{RETRY_TOPIC_PREFIX, retry_topic, topic_of_pop_retries};
 use crate::engine::protocol::request::acl_rule::AclRule;
-use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::remoting::frame::Frame;
 
 /// Header fields of a request. If a field is repeated, the last one counts, as in the handlers.
@@ -34,7 +34,7 @@ impl Needs {
     pub(super) fn of(request: &Frame, fields: &Fields<'_>) -> Result<Self, String> {
         let field = |name: &str| fields.get(name).map(|value| &**value);
         let mut needs = Self::default();
-        match request.request_code().acl_rule() {
+        match request.request_kind().acl_rule() {
             AclRule::Signed => {}
             AclRule::Admin => needs.admin = true,
             rule @ (AclRule::Publish | AclRule::Reply) => {
@@ -97,9 +97,9 @@ pub(super) fn topic_behind<'t>(
     if let Some(parent) = topic.and_then(lite_parent) {
         return Some(parent);
     }
-    let code = request.request_code();
+    let code = request.request_kind();
     let is_about_delivery =
-        matches!(code, RequestCode::AckMessage | RequestCode::ChangeInvisibleTime);
+        matches!(code, RequestKind::AckMessage | RequestKind::ChangeInvisibleTime);
     let topic = topic.filter(|_| is_about_delivery)?;
     topic_of_pop_retries(group?, topic)
 }

@@ -3,16 +3,16 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use super::added::AddedKeys;
-use super::{BrokerConfig, addresses};
+use super::addresses;
+use crate::engine::broker::config::keys::BrokerConfig;
 
-impl AddedKeys {
+impl BrokerConfig {
     /// Checks the keys of controller mode as they are written. The error says what is wrong.
-    pub(crate) fn check_controller_mode(&self, config: &BrokerConfig) -> Result<(), String> {
+    pub(crate) fn check_controller_mode(&self) -> Result<(), String> {
         if !self.enable_controller_mode {
             return Ok(());
         }
-        if config.enable_dleger_commit_log {
+        if self.enable_dleger_commit_log {
             return Err("enableControllerMode and enableDLegerCommitLog exclude each other".into());
         }
         let has_port = |address: &String| {
@@ -25,7 +25,7 @@ impl AddedKeys {
                 "enableControllerMode needs controllerAddr=HOST:PORT;HOST:PORT;..., found `{found}`"
             ));
         }
-        match config.total_replicas {
+        match self.total_replicas {
             None | Some(1..=7) => Ok(()),
             Some(found) => Err(format!("totalReplicas must be within 1 and 7, found `{found}`")),
         }
@@ -36,9 +36,9 @@ impl AddedKeys {
     }
 
     /// Whether a send needs a second copy even while that is away.
-    pub(crate) fn needs_two_copies(&self, config: &BrokerConfig) -> bool {
-        let awaited = config.copies_in_sync.filter(|_| !self.all_ack_in_sync_state_set);
-        awaited.max(config.min_in_sync_replicas) > Some(1)
+    pub(crate) fn needs_two_copies(&self) -> bool {
+        let awaited = self.copies_in_sync.filter(|_| !self.all_ack_in_sync_state_set);
+        awaited.max(self.min_in_sync_replicas) > Some(1)
     }
 
     pub(crate) fn longest_wait_for_copy(&self) -> Option<Duration> {
@@ -49,18 +49,16 @@ impl AddedKeys {
         Duration::from_millis(self.broker_heartbeat_interval.clamp(100, 1000))
     }
 
-    pub(crate) fn epoch_file(&self, config: &BrokerConfig) -> PathBuf {
-        let usual = || config.root().join("epochFileCheckpoint");
+    pub(crate) fn epoch_file(&self) -> PathBuf {
+        let usual = || self.root().join("epochFileCheckpoint");
         self.store_path_epoch_file.clone().unwrap_or_else(usual)
     }
 
-    pub(crate) fn identity_file(&self, config: &BrokerConfig) -> PathBuf {
-        let usual = || config.root().join("brokerIdentity");
+    pub(crate) fn identity_file(&self) -> PathBuf {
+        let usual = || self.root().join("brokerIdentity");
         self.store_path_broker_identity.clone().unwrap_or_else(usual)
     }
-}
 
-impl BrokerConfig {
     /// The number of copies that a group in controller mode should have.
     pub(crate) fn wanted_copies(&self) -> usize {
         self.total_replicas.and_then(|count| usize::try_from(count).ok()).unwrap_or(2)
@@ -69,11 +67,11 @@ impl BrokerConfig {
 
 #[cfg(test)]
 mod tests {
-    use crate::engine::broker::config::added::BrokerSettings;
+    use crate::engine::broker::config::keys::BrokerConfig;
     use crate::engine::util::properties::parse;
 
-    fn settings(text: &str) -> BrokerSettings {
-        let mut settings = BrokerSettings::default();
+    fn settings(text: &str) -> BrokerConfig {
+        let mut settings = BrokerConfig::default();
         for line in parse(&format!("enableControllerMode=true\ncontrollerAddr=c:1\n{text}")) {
             settings.set(&line.key, &line.value).unwrap();
         }
@@ -89,7 +87,7 @@ mod tests {
             ("inSyncReplicas=2\nallAckInSyncStateSet=true", false),
         ] {
             let all = settings(text);
-            assert_eq!(all.added.needs_two_copies(&all), refuses, "{text}");
+            assert_eq!(all.needs_two_copies(), refuses, "{text}");
         }
     }
 
@@ -97,8 +95,8 @@ mod tests {
     fn contradictions_are_refused() {
         for text in ["enableDLegerCommitLog=true", "controllerAddr=c", "totalReplicas=0"] {
             let all = settings(text);
-            assert!(all.added.check_controller_mode(&all).is_err(), "{text}");
+            assert!(all.check_controller_mode().is_err(), "{text}");
         }
-        assert_eq!(settings("brokerId=-1\nbrokerRole=SLAVE").settle_all(false), Ok(Vec::new()));
+        assert_eq!(settings("brokerId=-1\nbrokerRole=SLAVE").settle(false), Ok(Vec::new()));
     }
 }

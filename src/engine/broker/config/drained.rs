@@ -5,8 +5,8 @@ use std::fs;
 use std::io;
 use std::path::PathBuf;
 
-use super::BrokerConfig;
 use super::start_error::StartError;
+use crate::engine::broker::config::keys::BrokerConfig;
 use crate::engine::protocol::bodies::topic_config::PERM_WRITE;
 use crate::engine::util::text_file::sync_directory_of;
 

@@ -12,16 +12,18 @@ use std::path::PathBuf;
 
 use tokio::sync::watch;
 
-use super::added::{AddedKeys, BrokerSettings};
 use super::ports::{MainPort, NeededPorts};
 use super::rules::{ConfigError, Overruled};
 use super::start_error::StartError;
+use crate::engine::broker::config::keys::BrokerConfig;
 
-use super::{BrokerConfig, BrokerRole, drained};
+use super::{BrokerRole, drained};
 use crate::engine::protocol::bodies::data_version::DataVersion;
 use crate::engine::util::config_keys::running::{ChangedKeys, Current, RunningConfig};
 use crate::engine::util::config_keys::{SetError, apache};
 use crate::engine::util::properties::Property;
+
+pub use super::released::CurrentConfig;
 
 /// Keys that requests cannot change: those that protect the configuration or create super users, paths,
 /// and sizes of existing store files. `configBlackList` adds further keys.
@@ -47,14 +49,11 @@ const FIXED_KEYS: &[&str] = &[
 /// The configuration of a running broker.
 pub struct LiveConfig {
     config: RunningConfig<BrokerConfig>,
-    added: RunningConfig<AddedKeys>,
+
     version: watch::Sender<DataVersion>,
     file: Option<PathBuf>,
     main_port: MainPort,
 }
-
-/// The configuration at one moment.
-pub type CurrentConfig = Current<BrokerConfig>;
 
 /// Result of a successful change.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -100,41 +99,21 @@ pub enum ChangeError {
 }
 
 impl LiveConfig {
-    /// Starts with `config`. Changes are written to `file`, if there is one.
-    pub fn new(config: BrokerConfig, file: Option<PathBuf>) -> Self {
-        Self::of(config.into(), file, MainPort::Own)
-    }
-
-    pub(crate) fn of(
-        BrokerSettings { config, added }: BrokerSettings,
-        file: Option<PathBuf>,
-        main_port: MainPort,
-    ) -> Self {
+    pub(crate) fn of(config: BrokerConfig, file: Option<PathBuf>, main_port: MainPort) -> Self {
         let version = watch::Sender::new(DataVersion::start());
-        Self {
-            config: RunningConfig::new(config),
-            added: RunningConfig::new(added),
-            version,
-            file,
-            main_port,
-        }
-    }
-
-    /// The current values of the keys that [`LiveConfig::current`] does not have.
-    pub(crate) fn added(&self) -> Current<AddedKeys> {
-        self.added.current()
+        Self { config: RunningConfig::new(config), version, file, main_port }
     }
 
     /// The current configuration.
-    pub fn current(&self) -> CurrentConfig {
+    pub(crate) fn in_use(&self) -> Current<BrokerConfig> {
         self.config.current()
     }
 
     /// `optionalGrpcPort`, unless it is 0 or the broker needs this port for something else.
     pub(crate) fn optional_grpc_port(&self) -> Result<Option<u16>, StartError> {
-        let added = self.added();
-        let needed = NeededPorts::of(&self.current(), &added, self.main_port)?;
-        Ok(Some(added.optional_grpc_port).filter(|port| *port != 0 && !needed.contains(*port)))
+        let config = self.in_use();
+        let needed = NeededPorts::of(&config, self.main_port)?;
+        Ok(Some(config.optional_grpc_port).filter(|port| *port != 0 && !needed.contains(*port)))
     }
 
     /// Version of the configuration. Every change raises it.
@@ -153,7 +132,7 @@ impl LiveConfig {
     ///
     /// `check_start` checks whether a broker could start with a configuration. `apply` receives the
     /// new configuration before another change can be made.
-    pub fn change(
+    pub(crate) fn update(
         &self,
         given: &[Property],
         check_start: impl Fn(&BrokerConfig) -> Result<(), StartError>,
@@ -166,8 +145,7 @@ impl LiveConfig {
             return Err(ChangeError::Fixed(setting.key.to_owned()));
         }
         let mut change = self.config.change(given, BrokerConfig::KEYS, BrokerConfig::set)?;
-        let added = self.added.change(given, AddedKeys::KEYS, AddedKeys::set)?;
-        change.include(&added);
+
         change.accept_unused(given, &apache::BROKER);
         if change.entries.is_empty() && !change.keys.unknown.is_empty() {
             return Err(ChangeError::NothingKnown(change.keys.to_string()));
@@ -179,18 +157,18 @@ impl LiveConfig {
         let earlier = change.earlier_next_start();
         let has_ha_port = change.entries.iter().any(|(key, _)| key == "haListenPort")
             || earlier.ha_listen_port != earlier.listen_port + 1;
-        added.next_start.check_controller_mode(&change.next_start).map_err(StartError::Group)?;
-        let will_have_controller = added.next_start.enable_controller_mode;
-        let overruled = change.next_start.settle_with(has_ha_port, will_have_controller)?;
+        change.next_start.check_controller_mode().map_err(StartError::Group)?;
+
+        let overruled = change.next_start.settle(has_ha_port)?;
         let is_given =
             |finding: &Overruled| change.entries.iter().any(|(key, _)| key == finding.key);
         if let Some(finding) = overruled.into_iter().find(is_given) {
             return Err(ChangeError::Overruled(finding));
         }
-        change.current.settle_with(true, added.current.enable_controller_mode)?;
+        change.current.settle(true)?;
         if at_start.is_some() {
             check_start(&change.next_start)?;
-            let ports = NeededPorts::of(&change.next_start, &added.next_start, self.main_port)?;
+            let ports = NeededPorts::of(&change.next_start, self.main_port)?;
             ports.check_distinct()?;
         }
         if let Some(path) = &self.file {
@@ -208,7 +186,7 @@ impl LiveConfig {
         }
         apply(&change.current);
         let keys = change.keys.clone();
-        added.apply();
+
         change.apply();
         self.version.send_modify(|version| *version = version.next());
         Ok(Changed { keys, saved_in })
@@ -229,16 +207,13 @@ impl LiveConfig {
 
     /// All keys in use with their values, as operators see them.
     pub(crate) fn to_text(&self) -> String {
-        let added = self.added();
-        let mut config = BrokerConfig::clone(&self.current());
-        config.enable_dleger_commit_log &= !added.enable_controller_mode;
-        let mut text = config.to_text();
-        text.extend(added.entries().map(|(key, value)| format!("{key}={value}\n")));
-        text
+        let mut config = BrokerConfig::clone(&self.in_use());
+        config.enable_dleger_commit_log &= !config.enable_controller_mode;
+        config.to_text()
     }
 
     fn refuse_fixed(&self, given: &[Property]) -> Result<(), ChangeError> {
-        let config = self.current();
+        let config = self.in_use();
         let listed = config.config_black_list.as_deref().unwrap_or_default();
         let fixed: Vec<&str> =
             listed.split(';').map(str::trim).chain(FIXED_KEYS.iter().copied()).collect();

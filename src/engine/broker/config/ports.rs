@@ -3,12 +3,11 @@
 use std::io;
 use std::net::SocketAddr;
 
-use super::BrokerConfig;
-use super::added::AddedKeys;
 use super::start_error::{
     CLIENT_PORT, REPLICATION_PORT, SECOND_CLIENT_PORT, STABLE_PORT, StartError, check_address,
     listen_address,
 };
+use crate::engine::broker::config::keys::BrokerConfig;
 use crate::engine::remoting::exporter::Exporter;
 use crate::engine::util::addresses::listening::overlap;
 
@@ -30,11 +29,7 @@ struct NeededPort {
 pub(crate) struct NeededPorts(Vec<NeededPort>);
 
 impl NeededPorts {
-    pub(crate) fn of(
-        config: &BrokerConfig,
-        added: &AddedKeys,
-        main_port: MainPort,
-    ) -> Result<Self, StartError> {
+    pub(crate) fn of(config: &BrokerConfig, main_port: MainPort) -> Result<Self, StartError> {
         let mut ports = Vec::new();
         let mut add = |name, port: i32| {
             listen_address(config, port).map(|address| ports.push(NeededPort { name, address }))
@@ -43,7 +38,7 @@ impl NeededPorts {
         if main_port == MainPort::Own {
             add(SECOND_CLIENT_PORT, config.vip_port())?;
         }
-        if added.enable_controller_mode {
+        if config.enable_controller_mode {
             add(REPLICATION_PORT, config.ha_listen_port)?;
         } else if let Ok(Some(member)) = config.group_member() {
             add("the own port in dLegerPeers", member.port())?;
@@ -96,17 +91,17 @@ pub(crate) fn exporter_address(config: &BrokerConfig) -> Result<Option<SocketAdd
 #[cfg(test)]
 mod tests {
     use super::{MainPort, NeededPorts};
-    use crate::engine::broker::config::added::BrokerSettings;
+    use crate::engine::broker::config::keys::BrokerConfig;
     use crate::engine::util::properties::parse;
 
     const GROUP: &str = "enableDLegerCommitLog=true\ndLegerSelfId=n0\ndLegerPeers=n0-a:40911";
 
     fn ports(text: &str, main_port: MainPort) -> NeededPorts {
-        let mut settings = BrokerSettings::default();
+        let mut settings = BrokerConfig::default();
         for line in parse(text) {
             settings.set(&line.key, &line.value).unwrap();
         }
-        NeededPorts::of(&settings.config, &settings.added, main_port).unwrap()
+        NeededPorts::of(&settings, main_port).unwrap()
     }
 
     #[test]

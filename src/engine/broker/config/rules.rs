@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::{BrokerConfig, BrokerRole, FlushDiskType};
+use super::{BrokerRole, FlushDiskType};
+use crate::engine::broker::config::keys::BrokerConfig;
 use crate::engine::consensus::pair::is_witness;
 use crate::engine::protocol::delay_level::{DelayLevelError, DelayLevels};
 use crate::engine::remoting::frame::MAX_FRAME_LEN;
@@ -84,7 +85,7 @@ const LOWEST_PORT: i32 = 3;
 const HIGHEST_PORT: i32 = 65534;
 
 impl BrokerConfig {
-    fn check_group_address(&self, has_controller: bool) -> Result<(), String> {
+    fn check_group_address(&self) -> Result<(), String> {
         let port = self.group_listen_port;
         let Some(address) = &self.group_address else {
             return if port == 0 {
@@ -100,7 +101,7 @@ impl BrokerConfig {
         {
             return Err(format!("groupAddress must be HOST:PORT, found `{address}`"));
         }
-        if !self.enable_dleger_commit_log && !has_controller {
+        if !self.enable_dleger_commit_log && !self.enable_controller_mode {
             return Err(
                 "groupAddress needs enableDLegerCommitLog=true or enableControllerMode=true".into(),
             );
@@ -135,19 +136,9 @@ impl BrokerConfig {
         (((bits / 8.0).ceil() * 8.0) as i32, hashes.max(1))
     }
 
-    /// Applies the rules between keys. Call it after all keys are set. Returns the values that have
-    /// no effect.
-    pub fn settle(&mut self) -> Result<Vec<Overruled>, ConfigError> {
-        self.settle_with(self.ha_listen_port != Self::default().ha_listen_port, false)
-    }
-
-    /// Like [`BrokerConfig::settle`], for a caller that knows whether `haListenPort` was set, and
-    /// whether the broker is in controller mode.
-    pub(super) fn settle_with(
-        &mut self,
-        has_ha_port: bool,
-        has_controller: bool,
-    ) -> Result<Vec<Overruled>, ConfigError> {
+    /// Applies the rules between keys. Call it after all keys are set. `has_ha_port` says whether
+    /// `haListenPort` was among them. Returns the values that have no effect.
+    pub(crate) fn settle(&mut self, has_ha_port: bool) -> Result<Vec<Overruled>, ConfigError> {
         let mut findings = Vec::new();
         let port = self.listen_port;
         if !(LOWEST_PORT..=HIGHEST_PORT).contains(&port) {
@@ -158,7 +149,7 @@ impl BrokerConfig {
         }
         match self.broker_role {
             // The group gives role and id.
-            _ if has_controller => {}
+            _ if self.enable_controller_mode => {}
             BrokerRole::Slave if self.broker_id <= 0 => {
                 return Err(ConfigError::SlaveWithoutId { found: self.broker_id });
             }
@@ -174,10 +165,10 @@ impl BrokerConfig {
             BrokerRole::Slave | BrokerRole::AsyncMaster | BrokerRole::SyncMaster => {}
         }
         self.delay_levels()?;
-        if !has_controller {
+        if !self.enable_controller_mode {
             self.group_member()?;
         }
-        self.check_group_address(has_controller).map_err(ConfigError::GroupAddress)?;
+        self.check_group_address().map_err(ConfigError::GroupAddress)?;
         self.bit_map_length_consume_queue_ext = self.bloom_filter_size().0;
         if self.store_path_commit_log.is_none() {
             self.store_path_commit_log = Some(format!("{}/commitlog", self.store_path_root_dir));
@@ -342,7 +333,8 @@ mod tests {
         for line in parse(text) {
             assert_eq!(config.set(&line.key, &line.value), Ok(()), "{line:?}");
         }
-        let overruled = config.settle()?;
+        let overruled =
+            config.settle(config.ha_listen_port != BrokerConfig::default().ha_listen_port)?;
         Ok((config, overruled))
     }
 

@@ -5,8 +5,8 @@ use std::io;
 use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::path::PathBuf;
 
-use super::BrokerConfig;
 use crate::engine::broker::acl::AclError;
+use crate::engine::broker::config::keys::BrokerConfig;
 use crate::engine::remoting::tls::TlsError;
 use crate::engine::store::StoreError;
 use crate::engine::util::addresses::listening::bindable;
@@ -100,14 +100,8 @@ pub fn listen_address(config: &BrokerConfig, port: i32) -> Result<SocketAddr, St
     Ok(SocketAddr::new(bindable(ip), u16::try_from(port).unwrap_or_default()))
 }
 
-/// Checks that the broker can listen on `port`. A port in use is accepted, because this broker may
-/// be the one that uses it.
-pub fn check_port(config: &BrokerConfig, what: &'static str, port: i32) -> Result<(), StartError> {
-    check_address(what, listen_address(config, port)?)
-}
-
 /// Like [`check_port`], for an address that need not be `bindAddress`.
-pub(super) fn check_address(what: &'static str, address: SocketAddr) -> Result<(), StartError> {
+pub(crate) fn check_address(what: &'static str, address: SocketAddr) -> Result<(), StartError> {
     match TcpListener::bind(address) {
         Err(source) if source.kind() != io::ErrorKind::AddrInUse => {
             Err(not_bound(what, address, source))

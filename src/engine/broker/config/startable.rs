@@ -5,11 +5,10 @@ use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::Path;
 use std::sync::Arc;
 
-use super::BrokerConfig;
-use super::added::AddedKeys;
 use super::ports::{MainPort, NeededPorts};
 use super::start_error::StartError;
 use crate::engine::broker::acl::{Acl, NO_SUPER_USER, Users, initial_users};
+use crate::engine::broker::config::keys::BrokerConfig;
 use crate::engine::broker::parts::catalog::table_file::TableFolder;
 use crate::engine::remoting::tls::{ClientTls, ServerTls};
 use crate::engine::store::was_served;
@@ -18,7 +17,7 @@ use crate::engine::store::was_served;
 pub fn check(config: &BrokerConfig) -> Result<(), StartError> {
     advertised(config)?;
     check_files(config)?;
-    NeededPorts::of(config, &AddedKeys::default(), MainPort::Own)?.check_allowed()
+    NeededPorts::of(config, MainPort::Own)?.check_allowed()
 }
 
 /// Checks the accounts, users and certificates that `config` names. Changes no file. Blocks.
@@ -56,11 +55,11 @@ fn accounts(folder: &TableFolder, config: &BrokerConfig) -> Result<Option<Acl>, 
 pub(in crate::engine::broker) fn access_control(
     folder: &TableFolder,
     config: &BrokerConfig,
-    keys: &AddedKeys,
+
     users: Option<&Arc<Users>>,
 ) -> Result<Option<Arc<Acl>>, StartError> {
     Ok(Acl::combine(accounts(folder, config)?, config, users)?
-        .map(|acl| Arc::new(acl.with_keys(keys))))
+        .map(|acl| Arc::new(acl.with_keys(config))))
 }
 
 /// The address that clients use.

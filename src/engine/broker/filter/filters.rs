@@ -17,7 +17,7 @@ use parking_lot::{Mutex, RwLock};
 
 use super::bloom::Bloom;
 use super::{Expression, SyntaxError};
-use crate::engine::broker::config::BrokerConfig;
+use crate::engine::broker::config::keys::BrokerConfig;
 use crate::engine::broker::parts::catalog::table_file::{TableFile, TableFolder};
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::groups::consumer_filter::{
@@ -91,12 +91,6 @@ pub fn compile(kind: &str, text: &str) -> Result<Arc<Expression>, FilterError> {
 }
 
 impl Filters {
-    /// Loads `consumerFilter.json`. If one of the filters was made for bit maps of another size,
-    /// all filters are dropped.
-    pub fn open(config: &BrokerConfig, now: TimestampMs) -> io::Result<Self> {
-        Self::open_in(&TableFolder::of(config), config, now)
-    }
-
     pub(in crate::engine::broker) fn open_in(
         folder: &TableFolder,
         config: &BrokerConfig,

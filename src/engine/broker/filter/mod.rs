@@ -21,15 +21,10 @@ mod parser;
 pub(super) mod subscription;
 
 use self::expression::Node;
-use crate::engine::broker::config::BrokerConfig;
 
 pub use self::parser::SyntaxError;
 
-/// Length of the filter bit maps, in bits. `bitMapLengthConsumeQueueExt` is always set to this
-/// value.
-pub fn bit_map_len(config: &BrokerConfig) -> i32 {
-    bloom::Bloom::new(config).bits
-}
+pub use super::released::configured::bit_map_len;
 
 /// A compiled condition over message properties.
 #[derive(Clone, Debug, PartialEq)]

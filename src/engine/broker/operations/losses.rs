@@ -165,7 +165,7 @@ impl<'b> Bookkeeper<'b> {
     }
 
     fn keeps_book_of(self, group: &str) -> bool {
-        let is_master = !self.0.config().is_slave() || *self.0.pops.is_ready.borrow();
+        let is_master = !self.0.settings().is_slave() || *self.0.pops.is_ready.borrow();
         is_master && is_of_users(&self.0.groups, group)
     }
 
@@ -183,7 +183,7 @@ impl<'b> Bookkeeper<'b> {
     /// Call it before the log is deleted up to `end`: afterwards, consumers move on at once. Blocks.
     pub fn before_cleaning(self, end: PhysicalOffset) {
         let Broker { offsets, store, .. } = self.0;
-        if self.0.config().is_slave() {
+        if self.0.settings().is_slave() {
             loss_notes::replay(self.0);
             self.begin_unknown_queues();
         }

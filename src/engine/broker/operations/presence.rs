@@ -34,9 +34,9 @@ pub fn join(
     producers: &[ProducerData],
 ) -> Result<(), Refusal> {
     let room = &broker.consumers.room_for(&groups).ok_or_else(|| busy(OVERLOAD))?;
-    let config = broker.config();
+    let config = broker.settings();
     let names: Vec<&str> = groups.iter().map(|group| group.group_name.as_str()).collect();
-    let settings = broker.groups.find_all(&config, &names);
+    let settings = broker.groups.get_or_create_all(&config, &names);
     let retry_topics = groups.iter().zip(&settings).filter_map(|(group, settings)| {
         let flag = if group.unit_mode { SYS_FLAG_UNIT_SUB } else { 0 };
         let queues = settings.as_ref()?.retry_queue_nums;
@@ -73,7 +73,7 @@ pub fn join(
 /// (`broker.md` 5.6).
 pub fn leave(broker: &Broker, connection: &Connection) {
     broker.producers.closed(connection.id());
-    let notify = broker.config().notify_consumer_ids_changed_enable;
+    let notify = broker.settings().notify_consumer_ids_changed_enable;
     let ended = broker.consumers.closed(connection.id(), notify);
     for group in ended {
         broker.filters.unregister(&group, TimestampMs::now());

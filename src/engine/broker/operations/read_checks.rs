@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use crate::engine::broker::Broker;
-use crate::engine::broker::config::BrokerConfig;
+use crate::engine::broker::config::keys::BrokerConfig;
 use crate::engine::broker::filter::filters::{Filters, compile};
 use crate::engine::broker::filter::message_filter::MessageFilter;
 use crate::engine::broker::filter::subscription::Subscription;
@@ -107,7 +107,7 @@ pub fn check(
 /// Creates the consumer group of a pull, or returns the refusal if that is not allowed. Blocks on
 /// disk I/O.
 pub fn create_group(groups: &Groups, config: &BrokerConfig, group: &str) -> Result<(), Reply> {
-    groups.find(config, group).map(drop).ok_or_else(|| {
+    groups.get_or_create(config, group).map(drop).ok_or_else(|| {
         let remark = format!("subscription group [{group}] does not exist, {FAQ}");
         Reply::refuse(ResponseCode::SubscriptionGroupNotExist, remark)
     })

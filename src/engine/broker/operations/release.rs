@@ -27,7 +27,7 @@ use crate::engine::store::AppendStatus;
 pub fn reader(broker: &Broker, group: &GroupName, topic: &TopicName) -> Reader {
     let ids = broker.store.queue_ids(topic);
     let is_locked = |id: &QueueId| {
-        let broker_name = broker.config().broker_name.as_str().into();
+        let broker_name = broker.settings().broker_name.as_str().into();
         let queue = MessageQueue { topic: topic.clone(), broker_name, queue_id: *id };
         broker.order_locks.owner(group, &queue, Instant::now()).is_some()
     };

@@ -145,7 +145,7 @@ impl Broker {
 
     /// Loads the progress of timer messages. Blocks.
     pub(in crate::engine::broker) fn load_timers(&self) -> State {
-        State::load(&self.store, &self.delay, self.config().root())
+        State::load(&self.store, &self.delay, self.settings().root())
     }
 }
 

@@ -110,7 +110,7 @@ pub fn put_again(
         None => (place.0, place.1, &*properties),
     };
     let puts = broker.appender.flushed().with_reserve(may_use_reserve(&broker.store, place.0));
-    let mut puts = puts.for_client(Class::Send.patience(&broker.config()));
+    let mut puts = puts.for_client(Class::Send.queue_timeout(&broker.settings()));
     puts.add(&Record {
         topic,
         queue_id,

@@ -12,9 +12,9 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use serde_json::{Map, Value, json};
 
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::protocol::request::signature::{ACCESS_KEY, BROWSER};
-use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::Frame;
 use crate::engine::store::AUDIT_DIR;
@@ -37,8 +37,8 @@ const TOLD: &str = "topic topicName topicList group groupName groupNameList cons
     globalWhiteAddrs username userType subject resource transfereeId add remove lost ownerKind owner attributes";
 
 /// Whether only operators send this request, and it changes something.
-pub fn is_change(code: RequestCode) -> bool {
-    use RequestCode as R;
+pub fn is_change(code: RequestKind) -> bool {
+    use RequestKind as R;
     matches!(
         code,
         R::UpdateAndCreateTopic
@@ -119,7 +119,7 @@ impl Audit {
     pub fn begin(self: &Arc<Self>, connection: &Connection, request: &Frame, has_accounts: bool) {
         let field = |name| request.fields().get(name).ok().flatten().filter(|_| has_accounts);
         let mut line = line(
-            request.request_code().name(),
+            request.request_kind().name(),
             field(ACCESS_KEY).as_deref(),
             connection.peer(),
             "UNKNOWN",
@@ -222,7 +222,7 @@ fn subject(request: &Frame) -> Map<String, Value> {
     let mut subject: Map<_, _> = TOLD.split(' ').filter_map(field).collect();
     let (body, mut names) =
         (String::from_utf8_lossy(&request.body()[..request.body().len().min(1 << 20)]), Vec::new());
-    if request.request_code() == RequestCode::UpdateBrokerConfig {
+    if request.request_kind() == RequestKind::UpdateBrokerConfig {
         names.extend(properties::parse(&body).iter().take(MOST_NAMES).map(|setting| {
             let is_plain = !setting.key.starts_with("tls.")
                 && (setting.value.parse::<i64>().is_ok() || setting.value.parse::<bool>().is_ok());

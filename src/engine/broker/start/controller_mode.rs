@@ -2,7 +2,7 @@
 
 use std::io;
 
-use crate::engine::broker::config::added::BrokerSettings;
+use crate::engine::broker::config::keys::BrokerConfig;
 use crate::engine::broker::config::start_error::StartError;
 use crate::engine::broker::doors::failover;
 use crate::engine::broker::parts::failover::apache_epochs;
@@ -10,9 +10,9 @@ use crate::engine::broker::parts::failover::apache_epochs;
 const OF_CONTROLLER_MODE: &str = "Apache has used this store in controller mode, so another store may \
     be newer. Set enableControllerMode=true; or, for the last master, move this file and its .bak away";
 
-pub(super) fn check_store(config: &BrokerSettings) -> Result<(), StartError> {
-    let path = config.added.epoch_file(config);
-    match (apache_epochs::exist(&path), config.added.enable_controller_mode) {
+pub(super) fn check_store(config: &BrokerConfig) -> Result<(), StartError> {
+    let path = config.epoch_file();
+    match (apache_epochs::exist(&path), config.enable_controller_mode) {
         (false, _) => Ok(()),
         // A journal is from before the return to Apache.
         (true, true) => failover::forget(config).map_err(StartError::FormerGroup),

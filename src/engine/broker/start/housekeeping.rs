@@ -57,7 +57,7 @@ pub(super) async fn run(broker: Arc<Broker>, mut stop: watch::Receiver<bool>) {
             broker.stats.midnight();
         }
         unsaved += SECOND;
-        let period = broker.config().flush_consumer_offset_interval.max(1).unsigned_abs();
+        let period = broker.settings().flush_consumer_offset_interval.max(1).unsigned_abs();
         if unsaved >= Duration::from_millis(period.into()) {
             unsaved = Duration::ZERO;
             let saver = broker.clone();
@@ -95,7 +95,7 @@ pub(super) async fn purge_regularly(broker: Arc<Broker>) {
 
 /// Blocks.
 fn keep_books(broker: &Broker, now: Instant) {
-    if broker.config().is_slave() {
+    if broker.settings().is_slave() {
         broker.paces.forget_older(now);
     } else {
         sample_paces(broker, now);

@@ -14,10 +14,10 @@ const WITHOUT_PRODUCERS: Duration = Duration::from_secs(10);
 impl Broker {
     /// Call it at the start, with whether a broker has served with this store before. Blocks.
     pub(super) fn begin_join(&self, was_used: bool) {
-        let config = self.config();
+        let config = self.settings();
         let may_lead = !config.is_slave() || config.enable_dleger_commit_log;
         let is_new = !was_used && self.topics.table().file.was_absent();
-        if is_new && may_lead && self.live_config.added().auto_join_cluster {
+        if is_new && may_lead && self.settings().auto_join_cluster {
             self.topics.set_joining(true);
         }
         self.topics.close_while_joining();

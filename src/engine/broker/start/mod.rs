@@ -11,7 +11,7 @@ mod housekeeping;
 mod joining;
 mod listener;
 
-pub use super::released::start::*;
+pub use super::released::start::{check, error, roles};
 
 use std::num::NonZeroU64;
 use std::path::PathBuf;
@@ -24,14 +24,14 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use self::listener::Listener;
-use crate::engine::broker::config::added::BrokerSettings;
+use crate::engine::broker::config::BrokerRole;
+use crate::engine::broker::config::keys::BrokerConfig;
 use crate::engine::broker::config::live::LiveConfig;
 use crate::engine::broker::config::ports::{MainPort, NeededPorts, exporter_address};
 use crate::engine::broker::config::start_error::{
     CLIENT_PORT, SECOND_CLIENT_PORT, STABLE_PORT, StartError, listen_address, not_bound,
 };
 use crate::engine::broker::config::startable::advertised;
-use crate::engine::broker::config::{BrokerConfig, BrokerRole};
 use crate::engine::broker::doors::failover::forwarding::PassedOn;
 use crate::engine::broker::doors::failover::stable::StableRouter;
 use crate::engine::broker::doors::failover::{Enrolment, Membership};
@@ -79,11 +79,9 @@ use crate::engine::remoting::server::{Admission, Ending, OnlyHttp, Server};
 use crate::engine::remoting::tls::{ClientTls, ServerTls};
 use crate::engine::replication::master::Master;
 use crate::engine::store::inspect::unconverted_log;
-use crate::engine::store::{Disk, GROUP_DIR, OsDisk, Store, check_format, check_supported};
+use crate::engine::store::{Disk, GROUP_DIR, Store, check_format, check_supported};
 use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::generics::{boxed, join_all, spawn_blocking};
-
-pub use super::config::startable::check;
 
 /// Time for which a stopping broker refuses pulls before it resets its connections. A busy consumer
 /// always has a pull on its way, and pauses only after a refusal.
@@ -136,38 +134,11 @@ impl Role {
 }
 
 impl Broker {
-    /// Opens the tables and the store, and starts to serve. Changes of the configuration are saved
-    /// in `config_file`. If the broker cannot serve, the store is closed again.
-    pub async fn start(
-        config: BrokerConfig,
-        config_file: Option<PathBuf>,
-    ) -> Result<Arc<Self>, StartError> {
-        Self::start_on(Arc::new(OsDisk), config, config_file).await
-    }
-
-    /// Like [`Broker::start`], with a store on `disk`.
-    pub async fn start_on(
+    /// Opens the tables and the store, and starts to serve. Changes of the configuration are saved in
+    /// `config_file`. With `share`, the broker opens a single port. If it cannot serve, the store is closed again.
+    pub(crate) async fn launch(
         disk: Arc<dyn Disk>,
-        config: BrokerConfig,
-        config_file: Option<PathBuf>,
-    ) -> Result<Arc<Self>, StartError> {
-        Self::start_with(disk, config.into(), config_file, None).await
-    }
-
-    /// Like [`Broker::start`], but opens a single port, on which the router that `share` returns passes
-    /// requests to this broker and others.
-    pub async fn start_on_one_port(
-        config: BrokerConfig,
-        config_file: Option<PathBuf>,
-        share: SharePort<'_>,
-    ) -> Result<Arc<Self>, StartError> {
-        Self::start_with(Arc::new(OsDisk), config.into(), config_file, Some(share)).await
-    }
-
-    /// Starts a broker with all its keys. The other start functions use the defaults of the added keys.
-    pub async fn start_with(
-        disk: Arc<dyn Disk>,
-        mut config: BrokerSettings,
+        mut config: BrokerConfig,
         config_file: Option<PathBuf>,
         share: Option<SharePort<'_>>,
     ) -> Result<Arc<Self>, StartError> {
@@ -184,10 +155,10 @@ impl Broker {
         let long_polls = Arc::new(LongPolls::default());
         let (wakeups, woken) = Wakeups::new(long_polls.clone());
         let group = config.group_member().ok().flatten();
-        let has_controller = config.added.enable_controller_mode;
+        let has_controller = config.enable_controller_mode;
         let was_master = !config.is_slave();
         let main_port = if share.is_some() { MainPort::Shared } else { MainPort::Own };
-        NeededPorts::of(&config, &config.added, main_port)?.check_distinct()?;
+        NeededPorts::of(&config, main_port)?.check_distinct()?;
         let live_config = LiveConfig::of(config, config_file, main_port);
         if has_controller {
             live_config.enter_controller_mode();
@@ -198,7 +169,7 @@ impl Broker {
         let unstarted = Unstarted(&broker);
         let enrolment = match group {
             _ if has_controller => Some(Enrolment::by_controllers(&broker, was_master).await?),
-            Some(group) => Some(Enrolment::listed(&broker.config(), group)?),
+            Some(group) => Some(Enrolment::listed(&broker.settings(), group)?),
             None => None,
         };
         std::mem::forget(unstarted);
@@ -219,13 +190,13 @@ impl Broker {
         long_polls: Arc<LongPolls>,
         server_tls: Arc<ServerTls>,
     ) -> Result<Arc<Self>, StartError> {
-        let config = live_config.current();
+        let config = live_config.in_use();
         let store_host = advertised(&config)?;
         let tls = if config.use_tls { Some(ClientTls::open(&config.tls)?) } else { None };
         let wake = Wake::default();
         let owner = Arc::<OnceLock<Weak<Self>>>::default();
         let OpenedTables { topics, groups, offsets, delay, filters, users, acl } =
-            OpenedTables::open(&*disk, &config, &live_config.added(), wake.clone())?;
+            OpenedTables::open(&*disk, &config, wake.clone())?;
         let new_topics = Arc::<NewTopics>::default();
         let stats = Arc::new(Stats::new());
         let timers = Arc::<Timers>::default();
@@ -266,7 +237,7 @@ impl Broker {
             limiters: Limiters::default(),
             audit: Audit::new(config.root()),
             tls: server_tls,
-            registration: Registration::new(&config, wake, tls),
+            registration: Registration::of(&config, wake, tls),
             acknowledged: Arc::default(),
             live_config,
             long_polls,
@@ -292,7 +263,7 @@ impl Broker {
     ) -> Result<(), StartError> {
         let unstarted = Unstarted(self);
         light::index::begin(self, wakeups);
-        let config = self.config();
+        let config = self.settings();
         let was_used = match config.enable_dleger_commit_log {
             true => config.root().join(GROUP_DIR).join("state.json").exists(),
             false => self.store.max_physical_offset().0 > 0,
@@ -316,11 +287,11 @@ impl Broker {
         share: Option<SharePort<'_>>,
         enrolment: Option<Enrolment>,
     ) -> Result<(), StartError> {
-        let config = self.config();
+        let config = self.settings();
         let idle_limit = Duration::from_secs(
             config.server_channel_max_idle_time_seconds.max(1).unsigned_abs().into(),
         );
-        let balancers = self.live_config.added().trusted_balancers.clone().map(Arc::new);
+        let balancers = config.trusted_balancers.clone().map(Arc::new);
         let admission =
             Admission { idle_limit, tls: self.tls.clone(), balancers, sends_away: None };
         let sessions = grpc::sessions(self);
@@ -446,7 +417,7 @@ impl Broker {
         while tasks.join_next().await.is_some() {}
         while finishing.join_next().await.is_some() {}
         let member = role.stop().await;
-        self.registration.leave(&self.config()).await;
+        self.registration.unregister_all(&self.settings()).await;
         let has_clients = servers.iter().any(|server| server.connections() > 0);
         let last_answers = || async {
             if has_clients {
@@ -465,7 +436,7 @@ impl Broker {
         self.bookkeeper().publish();
         self.save_filters();
         self.tables().save_all();
-        receive_modes::hand_over(&self.groups, &self.config());
+        receive_modes::hand_over(&self.groups, &self.settings());
         timers::apache::hand_over(&self);
         light::apache::save_offsets(&self);
         if self.close_store() {
@@ -476,7 +447,7 @@ impl Broker {
 
     /// Removes outdated filters of consumer groups, and saves the others.
     pub fn save_filters(&self) {
-        let keep = self.config().filter_data_clean_time_span.max(0).unsigned_abs();
+        let keep = self.settings().filter_data_clean_time_span.max(0).unsigned_abs();
         self.filters.save(Duration::from_millis(keep), TimestampMs::now());
     }
 
@@ -495,8 +466,8 @@ fn open_store(
     live_config: &LiveConfig,
     listener: Listener,
 ) -> Result<Arc<Store>, StartError> {
-    let config = live_config.current();
-    let enough_bytes = NonZeroU64::new(live_config.added().disk_space_enough_bytes);
+    let config = live_config.in_use();
+    let enough_bytes = NonZeroU64::new(config.disk_space_enough_bytes);
     let store_config = config.store_config();
     if let Some(log) = unconverted_log(&store_config) {
         return Err(StartError::Dledger { log });
@@ -512,7 +483,7 @@ fn open_http_ports(
     admission: &Admission,
     servers: &mut Vec<Server>,
 ) -> Result<(), StartError> {
-    let config = &broker.config();
+    let config = &broker.settings();
     if let Some(address) = exporter_address(config)? {
         let bound = exporter::listen(broker, address);
         servers

@@ -9,8 +9,8 @@ use crate::engine::protocol::bodies::lists::ConsumerList;
 use crate::engine::protocol::bodies::route::MASTER_ID;
 use crate::engine::protocol::headers::clients::ConsumerGroupHeader;
 use crate::engine::protocol::names::{GroupName, TopicName};
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Request;
 
 /// Asks the brokers of `topics` with the request that every consumer may send.
@@ -28,7 +28,7 @@ pub(crate) async fn has_members(
         brokers.extend(route.readable.iter().map(|queue| queue.broker_name.clone()));
     }
     let header = ConsumerGroupHeader { consumer_group: group.clone() };
-    let request = Request::new(RequestCode::GetConsumerListByGroup, &header);
+    let request = Request::with_header(RequestKind::GetConsumerListByGroup, &header);
     for broker in &brokers {
         let (address, _) = session.routes.reading_address(broker, MASTER_ID)?;
         match session.ask(&address, Some(broker), &request).await {

@@ -29,8 +29,8 @@ use crate::engine::protocol::name_rules::TOOLS_GROUP;
 use crate::engine::protocol::names::{
     DEAD_LETTER_TOPIC_PREFIX, GroupName, MessageQueue, QueueOffset, TopicName,
 };
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Request;
 use crate::engine::util::clock::TimestampMs;
 
@@ -104,7 +104,7 @@ struct Fetched {
 }
 
 async fn fetch(session: &Session, pull: &Pull<'_>) -> Result<Fetched> {
-    let code = RequestCode::PullMessage;
+    let code = RequestKind::PullMessage;
     let Session { routes, namesrv, .. } = session;
     let broker = &pull.queue.broker_name;
     let (address, id) = match routes.reading_address(broker, pull.broker_id) {
@@ -117,7 +117,7 @@ async fn fetch(session: &Session, pull: &Pull<'_>) -> Result<Fetched> {
     if !pull.with_subscription {
         session.heartbeats.register(&address).await;
     }
-    let request = for_broker(Request::new(code, &pull_header(pull, id)), broker);
+    let request = for_broker(Request::with_header(code, &pull_header(pull, id)), broker);
     let answer = match session.pull_within_limits(&address, &request, pull.timeout).await {
         Ok(answer) => answer,
         Err(error) => {

@@ -20,7 +20,7 @@ use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::lists::ConsumerList;
 use crate::engine::protocol::headers::clients::ConsumerGroupHeader;
 use crate::engine::protocol::names::{BrokerName, ClientId, MessageQueue, TopicName};
-use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::remoting::frame::Request;
 use crate::engine::util::generics::SortIndirect;
 
@@ -156,9 +156,9 @@ impl Rebalance {
     /// queues.
     async fn members(&self, topic: &TopicName, route: &TopicRoute) -> Result<Vec<ClientId>> {
         let session = &self.session;
-        let code = RequestCode::GetConsumerListByGroup;
+        let code = RequestKind::GetConsumerListByGroup;
         let header = ConsumerGroupHeader { consumer_group: self.queues.group.clone() };
-        let request = Request::new(code, &header);
+        let request = Request::with_header(code, &header);
         let mut last = ClientError::NoQueue { topic: topic.clone(), wanted: "readable".to_owned() };
         // Slaves know the members too, in case the master is down.
         let mut addresses: Vec<(&BrokerName, &str)> = Vec::new();

@@ -10,7 +10,7 @@ use crate::engine::protocol::bodies::groups::heartbeat::{
 use crate::engine::protocol::bodies::route::MASTER_ID;
 use crate::engine::protocol::message::received::ReceivedMessage;
 use crate::engine::protocol::names::{GroupName, TopicName};
-use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::remoting::frame::Request;
 use crate::engine::util::clock::TimestampMs;
 
@@ -106,7 +106,7 @@ impl Filter {
             group: group.clone(),
             subscription_data: self.subscription(topic),
         };
-        let request = Request::bare(RequestCode::CheckClientConfig).with_body(body.encode());
+        let request = Request::of(RequestKind::CheckClientConfig).with_body(body.encode());
         session.ask(&address, Some(&queue.broker_name), &request).await.map(drop)
     }
 

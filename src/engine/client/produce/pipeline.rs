@@ -281,7 +281,7 @@ mod tests {
     use std::cell::Cell;
 
     use super::{BUSY_PAUSES_MS, ClientError, RATE_LIMIT, ResponseCode, while_busy};
-    use crate::engine::protocol::request::table::RequestCode;
+    use crate::engine::protocol::request::kinds::RequestKind;
 
     #[tokio::test(start_paused = true)]
     async fn refusals_by_a_limit_leave_all_attempts_for_a_busy_broker() {
@@ -289,7 +289,7 @@ mod tests {
         let refuse = || async {
             attempts.set(attempts.get() + 1);
             Err(ClientError::Broker {
-                request: RequestCode::SendMessage,
+                request: RequestKind::SendMessage.to_code(),
                 code: ResponseCode::SystemBusy,
                 remark: if attempts.get() <= limited { RATE_LIMIT } else { "busy" }.to_owned(),
                 broker: None,

@@ -14,7 +14,7 @@ use crate::engine::protocol::message::properties::{property, property_value, pus
 use crate::engine::protocol::message::sys_flag;
 use crate::engine::protocol::name_rules::AUTO_CREATE_TOPIC;
 use crate::engine::protocol::names::{GroupName, MessageQueue, RETRY_TOPIC_PREFIX, TopicName};
-use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::remoting::frame::Request;
 use crate::engine::util::clock::TimestampMs;
 
@@ -26,7 +26,7 @@ pub struct Prepared {
     pub topic: TopicName,
     /// Unique id. For a batch, all ids joined by commas.
     pub msg_id: String,
-    code: RequestCode,
+    code: RequestKind,
     body: Bytes,
     flag: i32,
     sys_flag: i32,
@@ -50,8 +50,8 @@ impl Prepared {
         let is_retry = message.topic.starts_with(RETRY_TOPIC_PREFIX);
         let number = |name| message.property(name).filter(|_| is_retry)?.parse().ok();
         let code = match message.property(property::MESSAGE_TYPE) {
-            Some(REPLY) => RequestCode::SendReplyMessageV2,
-            _ => RequestCode::SendMessageV2,
+            Some(REPLY) => RequestKind::SendReplyMessageV2,
+            _ => RequestKind::SendMessageV2,
         };
         Self {
             topic: topic_in(namespace, &message.topic),
@@ -126,7 +126,7 @@ impl Prepared {
         Ok(Self {
             topic: topic_in(namespace, &first.topic),
             msg_id: ids.join(","),
-            code: RequestCode::SendBatchMessage,
+            code: RequestKind::SendBatchMessage,
             body: body.into(),
             flag: 0,
             sys_flag: 0,
@@ -145,7 +145,7 @@ impl Prepared {
     pub(super) fn messages(&self) -> Vec<BatchMessage<'_>> {
         match self.code {
             // This process has encoded the batch, so it is valid.
-            RequestCode::SendBatchMessage => decode_batch(&self.body).flatten().collect(),
+            RequestKind::SendBatchMessage => decode_batch(&self.body).flatten().collect(),
             _ => vec![BatchMessage {
                 flag: self.flag,
                 body: &self.body,
@@ -173,14 +173,14 @@ impl Prepared {
     /// Creates the request that sends the message to `queue`.
     pub fn request(&self, group: &GroupName, queue: &MessageQueue) -> Request {
         let (code, header, body) = self.parts(group, queue);
-        Request::short(code, &header).with_body(body.clone())
+        Request::with_short_header(code, &header).with_body(body.clone())
     }
 
     pub(super) fn parts<'p>(
         &'p self,
         group: &'p GroupName,
         queue: &'p MessageQueue,
-    ) -> (RequestCode, SendMessageHeader<'p>, &'p Bytes) {
+    ) -> (RequestKind, SendMessageHeader<'p>, &'p Bytes) {
         let mut max_reconsume_times = self.max_reconsume_times;
         if self.reconsume_times == 0 && self.topic.starts_with(RETRY_TOPIC_PREFIX) {
             // Old brokers need the field in a retry topic. A first attempt is below every limit.
@@ -199,7 +199,7 @@ impl Prepared {
             reconsume_times: Some(self.reconsume_times),
             unit_mode: false,
             max_reconsume_times,
-            batch: self.code == RequestCode::SendBatchMessage,
+            batch: self.code == RequestKind::SendBatchMessage,
             broker_name: Some(Cow::Borrowed(&queue.broker_name)),
         };
         (self.code, header, &self.body)

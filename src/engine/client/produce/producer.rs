@@ -20,8 +20,8 @@ use crate::engine::protocol::message::properties::{property, property_values};
 use crate::engine::protocol::names::{
     BrokerName, GroupName, MessageQueue, QueueId, QueueOffset, TopicName,
 };
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Frame;
 use crate::engine::util::java_hash::string_hash;
 use crate::engine::util::text::INPUT_LOG;
@@ -360,7 +360,7 @@ pub fn start_tracer(
 
 fn read_answer(
     answer: &Frame,
-    request: RequestCode,
+    request: RequestKind,
     prepared: &Prepared,
     queue: &MessageQueue,
     address: &str,

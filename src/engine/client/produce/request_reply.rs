@@ -15,7 +15,7 @@ use crate::engine::protocol::message::properties::property;
 use crate::engine::protocol::message::received::ReceivedMessage;
 use crate::engine::protocol::name_rules::reply_topic;
 use crate::engine::protocol::names::TopicName;
-use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::protocol::request::kinds::RequestKind;
 
 impl Producer {
     /// Sends `message` and waits for the reply.
@@ -86,7 +86,7 @@ impl Producer {
                 && let Some(address) = broker.master_addr()
             {
                 // Old brokers store the request, and cannot pass on its reply.
-                session.check_support(address, RequestCode::SendReplyMessageV2).await?;
+                session.check_support(address, RequestKind::SendReplyMessageV2).await?;
             }
             let others = known.iter().flat_map(|route| &route.data.broker_datas);
             for broker in others.chain([broker]) {

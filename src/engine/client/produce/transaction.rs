@@ -21,7 +21,7 @@ use crate::engine::protocol::message::received::ReceivedMessage;
 use crate::engine::protocol::message::record::parse_offset_message_id;
 use crate::engine::protocol::message::sys_flag;
 use crate::engine::protocol::names::{GroupName, PhysicalOffset};
-use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::remoting::frame::Request;
 use crate::engine::util::generics::spawn;
 
@@ -109,7 +109,7 @@ impl Checks {
             msg_id: id.clone(),
             transaction_id: asked.transaction_id,
         };
-        let request = Request::new(RequestCode::EndTransaction, &header);
+        let request = Request::with_header(RequestKind::EndTransaction, &header);
         let timeout = session.config.call_timeout;
         if let Err(error) = session.client.oneway(&address, &request, timeout).await {
             tracing::warn!(id, %error, "the broker asks again");
@@ -194,7 +194,8 @@ impl TransactionProducer {
             msg_id: half.msg_id.clone(),
             transaction_id: Some(half.msg_id.clone()),
         };
-        let request = for_broker(Request::new(RequestCode::EndTransaction, &header), broker);
+        let request =
+            for_broker(Request::with_header(RequestKind::EndTransaction, &header), broker);
         if let Some(tracer) = self.producer.tracer() {
             tracer.ended(&Ended {
                 topic: &message.topic,
@@ -232,6 +233,6 @@ impl TransactionProducer {
 fn physical_offset(half: &SendResult, address: &str) -> Result<PhysicalOffset> {
     parse_offset_message_id(&half.offset_msg_id).map(|(_, offset)| offset).ok_or_else(|| {
         let problem = format!("`{}` is no message id", half.offset_msg_id);
-        ClientError::bad_answer(RequestCode::SendMessageV2, address, problem)
+        ClientError::bad_answer(RequestKind::SendMessageV2, address, problem)
     })
 }

@@ -14,8 +14,8 @@ use tokio::sync::OnceCell;
 use crate::engine::protocol::request::availability::{
     ABILITIES, Availability, RELEASE_MESSAGES, REPORT_LIGHT_QUEUES, Release, USE_NAME_SERVER,
 };
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::protocol::version::CURRENT_VERSION;
 use crate::engine::remoting::frame::Frame;
 use crate::engine::util::generics::CollectSorted;
@@ -55,7 +55,7 @@ pub(crate) struct Abilities {
 
 impl Abilities {
     /// The abilities of the server that has sent `answer` to the `request` for its settings, also a refusal.
-    pub(super) fn of(request: RequestCode, answer: &Frame) -> Self {
+    pub(super) fn of(request: RequestKind, answer: &Frame) -> Self {
         let list = properties::parse(&String::from_utf8_lossy(answer.body()));
         let keys = Vec::from_iter(list.iter().map(|setting| setting.key.as_str()));
         let settings: BTreeMap<&str, &str> = list
@@ -119,7 +119,7 @@ impl Abilities {
 
     /// Why the server must not get the request `code`: it would not answer, or log an exception. Any other request is
     /// sent, so a newer release or a fork decides for itself.
-    pub(super) fn objection(self, code: RequestCode) -> Option<String> {
+    pub(super) fn objection(self, code: RequestKind) -> Option<String> {
         if self.kind == ServerKind::Proxy && code.is_for_name_servers() {
             return Some(self.explain_lack(code));
         }
@@ -135,7 +135,7 @@ impl Abilities {
             Availability::Since(_) | Availability::Everywhere => {}
         }
         let needs_accounts =
-            code.is_about_accounts() || code == RequestCode::GetBrokerClusterAclInfo;
+            code.is_about_accounts() || code == RequestKind::GetBrokerClusterAclInfo;
         // With ACL 2.0, an unknown request is denied like a forbidden one.
         if needs_accounts && self.release >= Release::new(5, 3, 3) {
             return Some(self.explain_lack(code));
@@ -154,7 +154,7 @@ impl Abilities {
     }
 
     /// Says that the server does not have the request `code`, and what to do instead.
-    pub(super) fn explain_lack(self, code: RequestCode) -> String {
+    pub(super) fn explain_lack(self, code: RequestKind) -> String {
         match self.kind {
             ServerKind::Proxy => USE_NAME_SERVER.to_owned(),
             _ => format!("{self} does not have this request; {}", code.advice()),
@@ -246,13 +246,13 @@ impl fmt::Display for Abilities {
 
 /// The abilities by the address of a server and the request for its settings.
 #[derive(Default)]
-pub(super) struct KnownAbilities(Mutex<HashMap<(String, RequestCode), Entry>>);
+pub(super) struct KnownAbilities(Mutex<HashMap<(String, RequestKind), Entry>>);
 
 /// Callers that need the abilities of one server at the same time share a request.
 type Entry = Arc<OnceCell<Abilities>>;
 
 impl KnownAbilities {
-    pub(super) fn entry(&self, address: &str, request: RequestCode) -> Entry {
+    pub(super) fn entry(&self, address: &str, request: RequestKind) -> Entry {
         self.0.lock().entry((address.to_owned(), request)).or_default().clone()
     }
 

@@ -18,8 +18,8 @@ use crate::engine::protocol::headers::messages::query::{
 };
 use crate::engine::protocol::name_rules::SCHEDULE_TOPIC;
 use crate::engine::protocol::names::{MessageQueue, QueueOffset};
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Request;
 
 /// Most entries that are read at a time.
@@ -60,7 +60,7 @@ impl Session {
             count: offsets.end.since(offsets.start).clamp(1, MOST_ENTRIES) as i32,
             consumer_group: None,
         };
-        let request = Request::new(RequestCode::QueryConsumeQueue, &header);
+        let request = Request::with_header(RequestKind::QueryConsumeQueue, &header);
         let answer = match self.ask(address, broker, &request).await {
             Err(error) if error.is_unsupported() => {
                 let server = self.abilities(address).await?;
@@ -69,7 +69,7 @@ impl Session {
                     opening_command(queue)
                 );
                 return Err(ClientError::unsupported(
-                    RequestCode::QueryConsumeQueue,
+                    RequestKind::QueryConsumeQueue,
                     address,
                     reason,
                 ));
@@ -77,7 +77,7 @@ impl Session {
             answer => answer?,
         };
         let body = ConsumeQueueBody::decode(answer.body())
-            .map_err(unreadable_body(request.code, address))?;
+            .map_err(unreadable_body(request.kind(), address))?;
 
         let mut next = offsets.start;
         let mut len = 0;
@@ -86,7 +86,7 @@ impl Session {
             next = next.plus(1);
             if is_wanted(entry.tags_code) {
                 let header = ViewMessageHeader { offset: entry.physical_offset };
-                requests.push(Request::new(RequestCode::ViewMessageById, &header));
+                requests.push(Request::with_header(RequestKind::ViewMessageById, &header));
                 len += entry.physical_size.unsigned_abs() as usize;
             }
             if len >= MOST_BYTES {

@@ -19,8 +19,8 @@ use crate::engine::protocol::bodies::groups::heartbeat::{
 };
 use crate::engine::protocol::headers::clients::UnregisterClientHeader;
 use crate::engine::protocol::names::{ClientId, GroupName};
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::client::Client;
 use crate::engine::remoting::frame::Request;
 use crate::engine::util::generics::{boxed, spawn};
@@ -135,7 +135,7 @@ impl Heartbeats {
     }
 
     async fn send(&self, address: &str, registration: &Registration, last: &mut Option<Instant>) {
-        let request = Request::bare(RequestCode::HeartBeat).with_body(self.body());
+        let request = Request::of(RequestKind::HeartBeat).with_body(self.body());
         let outcome = self.client.call(address, &request, self.timeout).await;
         registration.is_answered.store(outcome.is_ok(), Ordering::Release);
         *last = Some(Instant::now());
@@ -167,7 +167,7 @@ impl Heartbeats {
         let leave = |producer_group, consumer_group| {
             let client_id = self.client_id.clone();
             let header = UnregisterClientHeader { client_id, producer_group, consumer_group };
-            Request::new(RequestCode::UnregisterClient, &header)
+            Request::with_header(RequestKind::UnregisterClient, &header)
         };
         let mut requests = vec![leave(Some(GroupName::from(INNER_PRODUCER_GROUP)), None)];
         requests.extend(producers.into_iter().map(|group| leave(Some(group), None)));

@@ -8,8 +8,8 @@ use crate::engine::protocol::headers::offsets::{
 };
 use crate::engine::protocol::headers::own::IS_PROGRESS;
 use crate::engine::protocol::names::{GroupName, MessageQueue, QueueOffset};
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::{Frame, Request};
 use crate::engine::util::clock::TimestampMs;
 
@@ -25,7 +25,7 @@ impl Session {
 
     /// The first offset of `queue`.
     pub async fn min_offset(&self, queue: &MessageQueue) -> Result<QueueOffset> {
-        let request = Request::new(RequestCode::GetMinOffset, &queue_header(queue));
+        let request = Request::with_header(RequestKind::GetMinOffset, &queue_header(queue));
         match self.ask_offset(queue, &request).await {
             // With ACL 2.0, this request needs `Get`, and a search only `Sub`.
             Err(ClientError::Broker { code: ResponseCode::NoPermission, .. }) => {
@@ -37,7 +37,7 @@ impl Session {
 
     /// One past the last offset of `queue`.
     pub async fn max_offset(&self, queue: &MessageQueue) -> Result<QueueOffset> {
-        let request = Request::new(RequestCode::GetMaxOffset, &queue_header(queue));
+        let request = Request::with_header(RequestKind::GetMaxOffset, &queue_header(queue));
         self.ask_offset(queue, &request).await
     }
 
@@ -49,14 +49,14 @@ impl Session {
     ) -> Result<QueueOffset> {
         let (topic, queue_id) = (queue.topic.clone(), queue.queue_id);
         let header = SearchOffsetHeader { topic, queue_id, timestamp: time };
-        let request = Request::new(RequestCode::SearchOffsetByTimestamp, &header);
+        let request = Request::with_header(RequestKind::SearchOffsetByTimestamp, &header);
         self.ask_offset(queue, &request).await
     }
 
     /// Store time of the first message of `queue`, or `None` if the queue is empty.
     pub async fn earliest_store_time(&self, queue: &MessageQueue) -> Result<Option<TimestampMs>> {
-        let code = RequestCode::GetEarliestMsgStoreTime;
-        let request = Request::new(code, &queue_header(queue));
+        let code = RequestKind::GetEarliestMsgStoreTime;
+        let request = Request::with_header(code, &queue_header(queue));
         let (answer, address) = self.ask_broker_of(queue, &request).await?;
         let header: EarliestStoreTimeReply = answer.header().map_err(unreadable(code, &address))?;
         Ok((header.timestamp.0 >= 0).then_some(header.timestamp))
@@ -75,7 +75,7 @@ impl Session {
             topic: queue.topic.clone(),
             queue_id: queue.queue_id,
         };
-        let request = Request::new(RequestCode::QueryConsumerOffset, &header);
+        let request = Request::with_header(RequestKind::QueryConsumerOffset, &header);
         let outcome = self.ask_offset(queue, &request).await;
         none_on(ResponseCode::QueryNotFound, outcome)
     }
@@ -118,9 +118,9 @@ impl Session {
 
     async fn ask_offset(&self, queue: &MessageQueue, request: &Request) -> Result<QueueOffset> {
         let (answer, address) = self.ask_broker_of(queue, request).await?;
-        let header: OffsetReply = answer.header().map_err(unreadable(request.code, &address))?;
+        let header: OffsetReply = answer.header().map_err(unreadable(request.kind(), &address))?;
         header.offset.ok_or_else(|| {
-            ClientError::bad_answer(request.code, &address, "the field `offset` is missing")
+            ClientError::bad_answer(request.kind(), &address, "the field `offset` is missing")
         })
     }
 }
@@ -140,5 +140,5 @@ pub(crate) fn offset_update(
         queue_id: queue.queue_id,
         commit_offset: offset,
     };
-    Request::new(RequestCode::UpdateConsumerOffset, &header)
+    Request::with_header(RequestKind::UpdateConsumerOffset, &header)
 }

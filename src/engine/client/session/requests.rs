@@ -9,8 +9,8 @@ use crate::engine::client::error::{ClientError, Result};
 use crate::engine::protocol::bodies::policy::RATE_LIMIT;
 use crate::engine::protocol::names::BrokerName;
 use crate::engine::protocol::request::availability::{ABILITIES, Availability};
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::connection::CallError;
 use crate::engine::remoting::frame::{Frame, Request};
 
@@ -50,7 +50,7 @@ impl Session {
         request: &Request,
         timeout: Duration,
     ) -> Result<Frame> {
-        let code = request.code;
+        let code = request.kind();
         let abilities = self.check_support(address, code).await?;
         let mut request = match broker {
             Some(broker) if code.is_forwarded_by_name() => {
@@ -58,14 +58,14 @@ impl Session {
             }
             _ => Cow::Borrowed(request),
         };
-        if code == RequestCode::QueryMessage
+        if code == RequestKind::QueryMessage
             && self.config.credentials.is_some()
             && self.abilities(address).await?.skips_unique_flag_in_signature()
         {
             // On these brokers, the flag only changes the limit for the number of results.
             request.to_mut().fields.0.retain(|(name, _)| name != "_UNIQUE_KEY_QUERY");
         }
-        if code == RequestCode::UpdateGlobalWhiteAddrsConfig
+        if code == RequestKind::UpdateGlobalWhiteAddrsConfig
             && abilities.is_some_and(Abilities::is_apache)
             && request.fields.get("aclFileFullPath").is_none()
         {
@@ -89,15 +89,15 @@ impl Session {
     pub(crate) async fn check_support(
         &self,
         address: &str,
-        code: RequestCode,
+        code: RequestKind,
     ) -> Result<Option<Abilities>> {
         if code.availability() == Availability::Everywhere {
             return Ok(None);
         }
         let settings = if code.is_for_name_servers() {
-            RequestCode::GetNamesrvConfig
+            RequestKind::GetNamesrvConfig
         } else {
-            RequestCode::GetBrokerConfig
+            RequestKind::GetBrokerConfig
         };
         let abilities = self.abilities_by(address, settings).await?;
         match abilities.objection(code) {
@@ -108,16 +108,16 @@ impl Session {
 
     /// What the broker at `address` can do.
     pub(crate) async fn abilities(&self, address: &str) -> Result<Abilities> {
-        self.abilities_by(address, RequestCode::GetBrokerConfig).await
+        self.abilities_by(address, RequestKind::GetBrokerConfig).await
     }
 
-    async fn abilities_by(&self, address: &str, settings: RequestCode) -> Result<Abilities> {
+    async fn abilities_by(&self, address: &str, settings: RequestKind) -> Result<Abilities> {
         let entry = self.abilities.entry(address, settings);
         entry.get_or_try_init(|| Box::pin(self.read_abilities(address, settings))).await.copied()
     }
 
-    async fn read_abilities(&self, address: &str, settings: RequestCode) -> Result<Abilities> {
-        let mut request = Request::bare(settings);
+    async fn read_abilities(&self, address: &str, settings: RequestKind) -> Result<Abilities> {
+        let mut request = Request::of(settings);
         request.fields.set(ABILITIES, true.to_string());
         let answer = self.client.call(address, &request, self.config.call_timeout).await?;
         if answer.response_code() != ResponseCode::Success {

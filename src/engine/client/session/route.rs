@@ -131,7 +131,7 @@ fn queue_count(declared: i32) -> i32 {
 /// [`ClientError::NoRoute`] if the name server has no route for the topic.
 pub async fn fetch_route(namesrv: &NameServers, topic: &TopicName) -> Result<TopicRouteData> {
     let request = route_request(topic);
-    let ((answer, address), code) = (namesrv.call(&request).await?, request.code);
+    let ((answer, address), code) = (namesrv.call(&request).await?, request.kind());
     match answer.response_code() {
         ResponseCode::Success => FullRoute::decode(answer.body())
             .map(Into::into)

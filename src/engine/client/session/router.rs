@@ -7,11 +7,10 @@ use tokio::sync::Notify;
 use super::abilities::KnownAbilities;
 use super::listeners::Listeners;
 use super::pushed;
-use crate::engine::protocol::request::table::RequestCode;
-use crate::engine::protocol::request::table::and_added;
+use crate::engine::protocol::request::kinds::RequestKind;
+use crate::engine::protocol::request::kinds::for_each_kind;
 use crate::engine::remoting::connection::{Connection, Router};
 use crate::engine::remoting::frame::{Frame, Reply};
-use crate::for_each_request;
 
 /// Handles the requests that have an entry in the `client` column of the request table.
 #[derive(Default)]
@@ -41,15 +40,15 @@ macro_rules! dispatch {
             connection: &Arc<Connection>,
             request: &Frame,
         ) -> Option<Reply> {
-            match request.request_code() {
-                $( RequestCode::$name => serve!(listeners, connection, request, $client), )*
-                RequestCode::Unknown(code) => Some(Reply::not_supported(code)),
+            match request.request_kind() {
+                $( RequestKind::$name => serve!(listeners, connection, request, $client), )*
+                RequestKind::Other(code) => Some(Reply::not_supported(code)),
             }
         }
     };
 }
 
-for_each_request!(and_added dispatch);
+for_each_kind!(dispatch);
 
 impl Router for ClientRouter {
     fn handle(&self, connection: &Arc<Connection>, frames: &mut Vec<Frame>) {

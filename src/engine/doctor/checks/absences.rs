@@ -1,7 +1,7 @@
 //! Finds what is missing or will be: brokers, facts, and valid certificates.
 
 use crate::engine::doctor::checks::span;
-use crate::engine::doctor::facts::{AddedFacts, Facts};
+use crate::engine::doctor::facts::ClusterFacts;
 use crate::engine::doctor::rule::{Hit, Severity};
 use crate::engine::protocol::bodies::survey::AbsentBroker;
 use crate::engine::remoting::tls::EXPIRY_NOTICE_MS;
@@ -22,14 +22,18 @@ const OF_RESTARTS: [&str; 8] = [
 const MOST_GAPS: usize = 10;
 
 /// Lowers an error to a warning while the broker that causes it may be restarting.
-pub(in crate::engine::doctor) fn allow_for_restart(code: &str, hit: &mut Hit, added: &AddedFacts) {
+pub(in crate::engine::doctor) fn allow_for_restart(
+    code: &str,
+    hit: &mut Hit,
+    facts: &ClusterFacts,
+) {
     let is_cause = |stopped: &AbsentBroker| {
         hit.place.split(':').next() == Some(&stopped.name)
             || hit.names.iter().any(|(_, name)| *name == stopped.address)
     };
     if hit.severity == Severity::Error
         && OF_RESTARTS.contains(&code)
-        && added.stopped.iter().any(is_cause)
+        && facts.stopped.iter().any(is_cause)
     {
         hit.severity = Severity::Warning;
     }
@@ -39,9 +43,9 @@ pub(in crate::engine::doctor) fn allow_for_restart(code: &str, hit: &mut Hit, ad
 pub(in crate::engine::doctor) fn allow_for_retirement(
     code: &str,
     hits: &mut Vec<Hit>,
-    added: &AddedFacts,
+    facts: &ClusterFacts,
 ) {
-    for name in added.retired.iter().filter(|_| code == "broker-not-writable") {
+    for name in facts.retired.iter().filter(|_| code == "broker-not-writable") {
         if hits.extract_if(.., |hit| hit.place == **name).count() > 0 {
             let hit = Hit::new(Severity::Note, name, "it is retired").with("BROKER", name);
             hits.push(hit.with_fix("Stop the broker. To keep it, run `rmq broker config set brokerPermission=6 --broker <BROKER>`"));
@@ -49,9 +53,9 @@ pub(in crate::engine::doctor) fn allow_for_retirement(
     }
 }
 
-pub(in crate::engine::doctor) fn vanished(facts: &Facts, added: &AddedFacts) -> Vec<Hit> {
+pub(in crate::engine::doctor) fn vanished(facts: &ClusterFacts) -> Vec<Hit> {
     // One that is still registered is reported as silent.
-    let gone = added
+    let gone = facts
         .vanished
         .iter()
         .filter(|absent| facts.brokers.iter().all(|own| own.at.address != absent.address));
@@ -67,11 +71,11 @@ pub(in crate::engine::doctor) fn vanished(facts: &Facts, added: &AddedFacts) -> 
 }
 
 /// Masters that have been stopped for longer than a restart takes.
-pub(in crate::engine::doctor) fn stopped(facts: &Facts, added: &AddedFacts) -> Vec<Hit> {
+pub(in crate::engine::doctor) fn stopped(facts: &ClusterFacts) -> Vec<Hit> {
     let mut hits: Vec<Hit> = Vec::new();
-    for AbsentBroker { name, address, since, .. } in &added.stopped_masters {
+    for AbsentBroker { name, address, since, .. } in &facts.stopped_masters {
         let is_known = facts.brokers.iter().any(|broker| broker.at.name == *name)
-            || added.stopped.iter().any(|restarting| restarting.name == *name)
+            || facts.stopped.iter().any(|restarting| restarting.name == *name)
             || hits.iter().any(|hit| hit.place == **name);
         if !is_known {
             let ago = span(TimestampMs::now().since(*since).max(0));
@@ -82,8 +86,8 @@ pub(in crate::engine::doctor) fn stopped(facts: &Facts, added: &AddedFacts) -> V
     hits
 }
 
-pub(in crate::engine::doctor) fn not_checked(_: &Facts, added: &AddedFacts) -> Vec<Hit> {
-    added
+pub(in crate::engine::doctor) fn not_checked(facts: &ClusterFacts) -> Vec<Hit> {
+    facts
         .gaps
         .iter()
         .take(MOST_GAPS)
@@ -91,11 +95,11 @@ pub(in crate::engine::doctor) fn not_checked(_: &Facts, added: &AddedFacts) -> V
         .collect()
 }
 
-pub(in crate::engine::doctor) fn certificates(facts: &Facts, added: &AddedFacts) -> Vec<Hit> {
+pub(in crate::engine::doctor) fn certificates(facts: &ClusterFacts) -> Vec<Hit> {
     let of_brokers = facts
         .health()
         .filter_map(|(broker, health)| Some((broker.label(), health.certificate_expires?)));
-    let hits = of_brokers.chain(added.certificates.clone()).filter_map(|(server, end)| {
+    let hits = of_brokers.chain(facts.certificates.clone()).filter_map(|(server, end)| {
         match end.since(TimestampMs::now()) {
             left @ ..0 => Some(Hit::new(
                 Severity::Error,

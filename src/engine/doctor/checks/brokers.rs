@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::{bytes, listed, span};
-use crate::engine::doctor::facts::{Broker, Facts, Told};
+use crate::engine::doctor::facts::{Broker, ClusterFacts, Told};
 use crate::engine::doctor::rule::{Hit, Severity};
 use crate::engine::protocol::bodies::topic_config::PERM_WRITE;
 use crate::engine::protocol::names::BrokerName;
@@ -23,15 +23,15 @@ const REFUSING_MARK: i64 = 90;
 const DISPATCH_WARNING: i64 = 16 << 20;
 const DISPATCH_ERROR: i64 = 256 << 20;
 
-pub(in crate::engine::doctor) fn silent(facts: &Facts) -> Vec<Hit> {
+pub(in crate::engine::doctor) fn silent(facts: &ClusterFacts) -> Vec<Hit> {
     failed(facts, true)
 }
 
-pub(in crate::engine::doctor) fn refuses(facts: &Facts) -> Vec<Hit> {
+pub(in crate::engine::doctor) fn refuses(facts: &ClusterFacts) -> Vec<Hit> {
     failed(facts, false)
 }
 
-fn failed(facts: &Facts, unreachable: bool) -> Vec<Hit> {
+fn failed(facts: &ClusterFacts, unreachable: bool) -> Vec<Hit> {
     let failed = facts.brokers.iter().filter_map(|broker| {
         let failure = broker.told.as_ref().err()?;
         if failure.unreachable != unreachable {
@@ -44,7 +44,7 @@ fn failed(facts: &Facts, unreachable: bool) -> Vec<Hit> {
 }
 
 /// Finds brokers with an address that other machines cannot use.
-pub(in crate::engine::doctor) fn address(facts: &Facts) -> Vec<Hit> {
+pub(in crate::engine::doctor) fn address(facts: &ClusterFacts) -> Vec<Hit> {
     let is_local = facts.known().all(|(_, known)| known.is_here);
     let mut hits = Vec::new();
     for broker in &facts.brokers {
@@ -69,7 +69,7 @@ fn oddity(host: &str, is_local: bool) -> Option<(OddAddress, Severity)> {
 }
 
 /// Brokers of rmq that check rights, but not for lists.
-pub(in crate::engine::doctor) fn open_lists(facts: &Facts) -> Vec<Hit> {
+pub(in crate::engine::doctor) fn open_lists(facts: &ClusterFacts) -> Vec<Hit> {
     let open = facts.told().filter(|(_, told)| {
         told.is_set("strictAuthorization", "false")
             && ["aclEnable", "authorizationEnabled"].iter().any(|key| told.is_set(key, "true"))
@@ -93,7 +93,7 @@ fn origin(broker: &Broker, host: &str) -> String {
     }
 }
 
-pub(in crate::engine::doctor) fn no_master(facts: &Facts) -> Vec<Hit> {
+pub(in crate::engine::doctor) fn no_master(facts: &ClusterFacts) -> Vec<Hit> {
     let with: BTreeSet<&BrokerName> =
         facts.brokers.iter().filter(|b| b.is_master()).map(|b| &b.at.name).collect_sorted();
     let without: BTreeSet<&BrokerName> = facts
@@ -108,7 +108,7 @@ pub(in crate::engine::doctor) fn no_master(facts: &Facts) -> Vec<Hit> {
     without.into_iter().map(hit).collect()
 }
 
-pub(in crate::engine::doctor) fn not_writable(facts: &Facts) -> Vec<Hit> {
+pub(in crate::engine::doctor) fn not_writable(facts: &ClusterFacts) -> Vec<Hit> {
     let mut hits = Vec::new();
     for (broker, told) in facts.masters() {
         let name = &broker.at.name;
@@ -129,7 +129,7 @@ pub(in crate::engine::doctor) fn not_writable(facts: &Facts) -> Vec<Hit> {
 }
 
 /// Describes what consumers would miss if the broker were removed now.
-fn remaining(facts: &Facts, name: &BrokerName, told: &Told) -> String {
+fn remaining(facts: &ClusterFacts, name: &BrokerName, told: &Told) -> String {
     let unconsumed = facts.groups.iter().map(|group| {
         let here = group.backlog().filter(|(queue, _)| queue.broker_name == *name);
         (here.map(|(_, lag)| lag).fold(0, i64::saturating_add), format!("for {}", group.group))
@@ -151,7 +151,7 @@ fn remaining(facts: &Facts, name: &BrokerName, told: &Told) -> String {
     }
 }
 
-pub(in crate::engine::doctor) fn clock_skew(facts: &Facts) -> Vec<Hit> {
+pub(in crate::engine::doctor) fn clock_skew(facts: &ClusterFacts) -> Vec<Hit> {
     let mut hits = Vec::new();
     for (broker, told) in facts.told() {
         let Some(clock) = told.figures.clock() else { continue };
@@ -173,7 +173,7 @@ pub(in crate::engine::doctor) fn clock_skew(facts: &Facts) -> Vec<Hit> {
     hits
 }
 
-pub(in crate::engine::doctor) fn disk(facts: &Facts) -> Vec<Hit> {
+pub(in crate::engine::doctor) fn disk(facts: &ClusterFacts) -> Vec<Hit> {
     let mut hits = Vec::new();
     for (broker, told) in facts.told() {
         let refusing = told.setting("diskSpaceWarningLevelRatio", REFUSING_MARK);
@@ -209,7 +209,7 @@ pub(in crate::engine::doctor) fn disk(facts: &Facts) -> Vec<Hit> {
     hits
 }
 
-pub(in crate::engine::doctor) fn dispatch(facts: &Facts) -> Vec<Hit> {
+pub(in crate::engine::doctor) fn dispatch(facts: &ClusterFacts) -> Vec<Hit> {
     let mut hits = Vec::new();
     for (broker, told) in facts.told() {
         let behind = told.figures.number("dispatchBehindBytes").unwrap_or_default();

@@ -7,7 +7,7 @@ use crate::engine::admin::toolkit::masters::drift::{Drift, Overdue};
 use crate::engine::admin::toolkit::masters::missed::{Missed, Purge, PurgeEnd};
 use crate::engine::admin::toolkit::masters::object::{Kind, SECRET};
 use crate::engine::admin::toolkit::masters::{Master, Masters};
-use crate::engine::doctor::facts::{AddedFacts, Facts};
+use crate::engine::doctor::facts::ClusterFacts;
 use crate::engine::doctor::rule::{Hit, Severity};
 
 /// Settings in which masters often differ on purpose, because their machines do.
@@ -28,15 +28,15 @@ const SHARED_KEYS: [(&str, Severity); 9] = [
 
 const SET_KEY: &str = "`rmq broker config set <SETTING>` sets one value on all masters";
 
-pub(in crate::engine::doctor) fn differences(_: &Facts, added: &AddedFacts) -> Vec<Hit> {
+pub(in crate::engine::doctor) fn differences(facts: &ClusterFacts) -> Vec<Hit> {
     let mut hits = Vec::new();
-    for masters in &added.clusters {
+    for masters in &facts.clusters {
         for drift in masters.drifts().iter().filter(|drift| drift.missed_by.is_empty()) {
             hits.extend(of_drift(masters, drift));
         }
         for (key, severity) in SHARED_KEYS {
             let is_missed = |own: &Overdue| own.change == Missed::Setting(key.to_owned());
-            if !added.overdue.iter().any(is_missed) {
+            if !facts.overdue.iter().any(is_missed) {
                 hits.extend(of_key(masters, key, severity));
             }
         }
@@ -44,9 +44,9 @@ pub(in crate::engine::doctor) fn differences(_: &Facts, added: &AddedFacts) -> V
     hits
 }
 
-pub(in crate::engine::doctor) fn missed_changes(_: &Facts, added: &AddedFacts) -> Vec<Hit> {
+pub(in crate::engine::doctor) fn missed_changes(facts: &ClusterFacts) -> Vec<Hit> {
     let mut hits = Vec::new();
-    for masters in &added.clusters {
+    for masters in &facts.clusters {
         for drift in masters.drifts().iter().filter(|drift| !drift.missed_by.is_empty()) {
             if drift.is_deleted {
                 hits.extend(drift.missed_by.iter().map(|master| of_deletion(drift, master)));
@@ -56,7 +56,7 @@ pub(in crate::engine::doctor) fn missed_changes(_: &Facts, added: &AddedFacts) -
             }
         }
     }
-    hits.extend(added.overdue.iter().filter_map(of_overdue));
+    hits.extend(facts.overdue.iter().filter_map(of_overdue));
     hits
 }
 

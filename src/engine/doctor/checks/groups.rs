@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::{NOTABLE_AGE_MS, group_hit, listed, queue_name, span};
 use crate::engine::admin::groups::survey::GroupState;
-use crate::engine::doctor::facts::{AddedFacts, Facts, Group};
+use crate::engine::doctor::facts::{ClusterFacts, Group};
 use crate::engine::doctor::rule::{Hit, Severity};
 use crate::engine::protocol::bodies::groups::connections::Connection;
 use crate::engine::protocol::bodies::groups::heartbeat::{ConsumeType, SUBSCRIBE_ALL};
@@ -39,7 +39,7 @@ impl Group {
     }
 }
 
-pub(in crate::engine::doctor) fn offline(facts: &Facts) -> Vec<Hit> {
+pub(in crate::engine::doctor) fn offline(facts: &ClusterFacts) -> Vec<Hit> {
     let mut hits = Vec::new();
     for group in facts.groups.iter().filter(|group| group.online.is_none()) {
         let (queues, messages) =
@@ -53,8 +53,12 @@ pub(in crate::engine::doctor) fn offline(facts: &Facts) -> Vec<Hit> {
 }
 
 /// Whether `hit` of the rule `code` calls a group offline although no message waits for an absent member.
-pub(in crate::engine::doctor) fn is_false_alarm(code: &str, hit: &Hit, added: &AddedFacts) -> bool {
-    let Some(state) = added.groups.get(hit.place.as_str()) else { return false };
+pub(in crate::engine::doctor) fn is_false_alarm(
+    code: &str,
+    hit: &Hit,
+    facts: &ClusterFacts,
+) -> bool {
+    let Some(state) = facts.group_states.get(hit.place.as_str()) else { return false };
     code == "group-offline" && (wants_none_of_its_lag(state) || may_be_behind_proxy(state))
 }
 
@@ -73,9 +77,9 @@ fn wants_none_of_its_lag(state: &GroupState) -> bool {
     lagging.peek().is_some() && lagging.all(|topic| topic.wants_none)
 }
 
-pub(in crate::engine::doctor) fn falling_behind(_: &Facts, added: &AddedFacts) -> Vec<Hit> {
+pub(in crate::engine::doctor) fn falling_behind(facts: &ClusterFacts) -> Vec<Hit> {
     let mut hits = Vec::new();
-    for (group, state) in &added.groups {
+    for (group, state) in &facts.group_states {
         let age_ms = state.behind_ms().unwrap_or(0);
         let growth = measured_growth(state).or_else(|| estimated_growth(state, age_ms));
         let Some(growth) = growth else { continue };
@@ -129,7 +133,7 @@ fn rate_of_listeners(state: &GroupState) -> Option<f64> {
     online.connection_set.iter().map(rate_of).sum()
 }
 
-pub(in crate::engine::doctor) fn full(facts: &Facts) -> Vec<Hit> {
+pub(in crate::engine::doctor) fn full(facts: &ClusterFacts) -> Vec<Hit> {
     let mut hits = Vec::new();
     for group in &facts.groups {
         for (client, info) in group.told() {
@@ -146,7 +150,7 @@ pub(in crate::engine::doctor) fn full(facts: &Facts) -> Vec<Hit> {
     hits
 }
 
-pub(in crate::engine::doctor) fn silent(facts: &Facts) -> Vec<Hit> {
+pub(in crate::engine::doctor) fn silent(facts: &ClusterFacts) -> Vec<Hit> {
     let mut hits = Vec::new();
     for group in &facts.groups {
         for (client, info) in &group.members {
@@ -159,7 +163,7 @@ pub(in crate::engine::doctor) fn silent(facts: &Facts) -> Vec<Hit> {
     hits
 }
 
-pub(in crate::engine::doctor) fn clients_differ(facts: &Facts) -> Vec<Hit> {
+pub(in crate::engine::doctor) fn clients_differ(facts: &ClusterFacts) -> Vec<Hit> {
     let mut hits = Vec::new();
     for group in &facts.groups {
         let Some(online) = &group.online else { continue };

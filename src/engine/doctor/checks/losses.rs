@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::engine::admin::groups::survey::GroupState;
 use crate::engine::admin::groups::trouble::LossRow;
 use crate::engine::doctor::checks::{MS_AN_HOUR, NOTABLE_AGE_MS, group_hit, policies, span};
-use crate::engine::doctor::facts::{AddedFacts, Facts};
+use crate::engine::doctor::facts::ClusterFacts;
 use crate::engine::doctor::rule::{Hit, Severity};
 use crate::engine::protocol::bodies::policy::{OwnerKind, retention_of};
 use crate::engine::protocol::bodies::survey::LossCause;
@@ -13,8 +13,9 @@ use crate::engine::protocol::bodies::survey::LossCause;
 /// Unread messages are reported when the disk is this close to the mark for deleting early, in percent.
 const NEAR_MARK: i64 = 5;
 
-pub(in crate::engine::doctor) fn lost(_: &Facts, added: &AddedFacts) -> Vec<Hit> {
-    let rows = added.groups.values().flat_map(GroupState::losses).filter(|row| !row.acknowledged);
+pub(in crate::engine::doctor) fn lost(facts: &ClusterFacts) -> Vec<Hit> {
+    let rows =
+        facts.group_states.values().flat_map(GroupState::losses).filter(|row| !row.acknowledged);
     let hits = rows.filter_map(
         |LossRow { group, topic, broker_name: broker, cause, messages, .. }| {
             let found = match cause {
@@ -32,9 +33,9 @@ pub(in crate::engine::doctor) fn lost(_: &Facts, added: &AddedFacts) -> Vec<Hit>
 }
 
 /// One finding for each topic of a group, because one reset replays the messages of all brokers.
-pub(in crate::engine::doctor) fn filtered(_: &Facts, added: &AddedFacts) -> Vec<Hit> {
+pub(in crate::engine::doctor) fn filtered(facts: &ClusterFacts) -> Vec<Hit> {
     let mut hits = Vec::new();
-    for (group, state) in &added.groups {
+    for (group, state) in &facts.group_states {
         let mut by_topic = BTreeMap::new();
         for row in state.losses() {
             if row.cause == LossCause::Filtered && !row.acknowledged {
@@ -57,9 +58,9 @@ pub(in crate::engine::doctor) fn filtered(_: &Facts, added: &AddedFacts) -> Vec<
     hits
 }
 
-pub(in crate::engine::doctor) fn stranded(_: &Facts, added: &AddedFacts) -> Vec<Hit> {
+pub(in crate::engine::doctor) fn stranded(facts: &ClusterFacts) -> Vec<Hit> {
     let mut hits = Vec::new();
-    for state in added.groups.values() {
+    for state in facts.group_states.values() {
         for row in state
             .losses()
             .into_iter()
@@ -87,11 +88,11 @@ pub(in crate::engine::doctor) fn stranded(_: &Facts, added: &AddedFacts) -> Vec<
     hits
 }
 
-pub(in crate::engine::doctor) fn expiring(facts: &Facts, added: &AddedFacts) -> Vec<Hit> {
+pub(in crate::engine::doctor) fn expiring(facts: &ClusterFacts) -> Vec<Hit> {
     let mut hits = Vec::new();
-    for (group, state) in &added.groups {
+    for (group, state) in &facts.group_states {
         for (at, own) in state.topics() {
-            let marked = policies::of(added, at, OwnerKind::Group, group);
+            let marked = policies::of(facts, at, OwnerKind::Group, group);
             if marked.is_some_and(|marked| marked.holds.iter().any(|hold| hold.topic == own.topic))
             {
                 continue;
@@ -111,7 +112,7 @@ pub(in crate::engine::doctor) fn expiring(facts: &Facts, added: &AddedFacts) -> 
                 told.setting("fileReservedTime", 72),
                 told.setting("diskSpaceCleanForciblyRatio", 85),
             );
-            let retention = policies::of(added, at, OwnerKind::Topic, &own.topic)
+            let retention = policies::of(facts, at, OwnerKind::Topic, &own.topic)
                 .and_then(|own| retention_of(&own.policies));
             let kept_ms = hours
                 .saturating_mul(MS_AN_HOUR)

@@ -5,16 +5,16 @@ use std::collections::BTreeSet;
 
 use super::{group_hit, listed};
 use crate::engine::admin::topics::tables::is_user_group;
-use crate::engine::doctor::facts::{AddedFacts, Facts};
+use crate::engine::doctor::facts::ClusterFacts;
 use crate::engine::doctor::rule::{Hit, Severity};
 use crate::engine::protocol::bodies::survey::SharedName;
 use crate::engine::protocol::bodies::topic_config::PERM_READ;
 use crate::engine::protocol::names::is_group_topic;
 
-pub(in crate::engine::doctor) fn shared_names(_: &Facts, added: &AddedFacts) -> Vec<Hit> {
+pub(in crate::engine::doctor) fn shared_names(facts: &ClusterFacts) -> Vec<Hit> {
     let mut reported = BTreeSet::new();
     let mut hits = Vec::new();
-    for SharedName { name, id, addresses } in &added.shared_names {
+    for SharedName { name, id, addresses } in &facts.shared_names {
         if reported.insert(format!("{name}:{id}")) {
             let found = format!("these addresses have broker id {id}: {}", listed(addresses));
             hits.push(Hit::new(Severity::Error, name, found));
@@ -23,22 +23,22 @@ pub(in crate::engine::doctor) fn shared_names(_: &Facts, added: &AddedFacts) -> 
     hits
 }
 
-pub(in crate::engine::doctor) fn missing_groups(facts: &Facts, added: &AddedFacts) -> Vec<Hit> {
+pub(in crate::engine::doctor) fn missing_groups(facts: &ClusterFacts) -> Vec<Hit> {
     let mut hits = Vec::new();
     for (broker, told) in facts.masters() {
-        let closed = added.closed_masters.iter().find(|(at, _)| *at == broker.at);
+        let closed = facts.closed_masters.iter().find(|(at, _)| *at == broker.at);
         let Some((_, known)) = closed else { continue };
         let serves = |topic: &str| {
             let settings = told.topics.get(topic).filter(|_| !is_group_topic(topic));
             settings.is_some_and(|settings| settings.perm & PERM_READ != 0)
         };
-        for (group, state) in &added.groups {
+        for (group, state) in &facts.group_states {
             if known.contains(group) || !is_user_group(group) {
                 continue;
             }
             // A group that is gone from all brokers can have left offsets behind.
             let is_refused_there = |address: &str| {
-                let mut closed = added.closed_masters.iter();
+                let mut closed = facts.closed_masters.iter();
                 closed.any(|(at, groups)| at.address == address && !groups.contains(group))
             };
             let consumed = state.topics().filter(|(at, _)| !is_refused_there(&at.address));

@@ -3,7 +3,7 @@
 use super::{group_hit, listed};
 use crate::engine::admin::groups::survey::GroupState;
 use crate::engine::admin::groups::trouble::asking::is_of_grpc_sdk;
-use crate::engine::doctor::facts::{AddedFacts, Facts};
+use crate::engine::doctor::facts::ClusterFacts;
 use crate::engine::doctor::rule::{Hit, Severity};
 use crate::engine::protocol::bodies::groups::connections::Connection;
 use crate::engine::protocol::bodies::groups::heartbeat::{ConsumeType, SubscriptionData, tags_of};
@@ -11,9 +11,9 @@ use crate::engine::protocol::bodies::survey::MemberProfile;
 use crate::engine::protocol::names::RETRY_TOPIC_PREFIX;
 use crate::engine::util::generics::SortIndirect;
 
-pub(in crate::engine::doctor) fn shared_ids(_: &Facts, added: &AddedFacts) -> Vec<Hit> {
+pub(in crate::engine::doctor) fn shared_ids(facts: &ClusterFacts) -> Vec<Hit> {
     let mut hits = Vec::new();
-    for (group, state) in &added.groups {
+    for (group, state) in &facts.group_states {
         let (severity, mut connections) = suspects(state);
         connections.order_by(|a, b| a.client_id.cmp(&b.client_id));
         for same in
@@ -57,8 +57,8 @@ fn is_unique(client: &str) -> bool {
     }
 }
 
-pub(in crate::engine::doctor) fn subscriptions_differ(_: &Facts, added: &AddedFacts) -> Vec<Hit> {
-    differences(added, Severity::Error, |profile| {
+pub(in crate::engine::doctor) fn subscriptions_differ(facts: &ClusterFacts) -> Vec<Hit> {
+    differences(facts, Severity::Error, |profile| {
         let own =
             profile.subscriptions.iter().filter(|own| !own.topic.starts_with(RETRY_TOPIC_PREFIX));
         let topics = Vec::from_iter(own.map(wanted));
@@ -67,14 +67,14 @@ pub(in crate::engine::doctor) fn subscriptions_differ(_: &Facts, added: &AddedFa
     })
 }
 
-pub(in crate::engine::doctor) fn models_differ(_: &Facts, added: &AddedFacts) -> Vec<Hit> {
-    differences(added, Severity::Error, |profile| {
+pub(in crate::engine::doctor) fn models_differ(facts: &ClusterFacts) -> Vec<Hit> {
+    differences(facts, Severity::Error, |profile| {
         Some(vec![profile.message_model.name().to_owned()])
     })
 }
 
-pub(in crate::engine::doctor) fn kinds_differ(_: &Facts, added: &AddedFacts) -> Vec<Hit> {
-    differences(added, Severity::Warning, |profile| {
+pub(in crate::engine::doctor) fn kinds_differ(facts: &ClusterFacts) -> Vec<Hit> {
+    differences(facts, Severity::Warning, |profile| {
         let kind = match (profile.is_grpc, profile.consume_type) {
             // The broker chooses the receiver for both kinds of gRPC consumer.
             (true, _) => "gRPC consumer",
@@ -93,12 +93,12 @@ struct Party {
 
 /// A hit for each group whose members `describe` describes differently.
 fn differences(
-    added: &AddedFacts,
+    facts: &ClusterFacts,
     severity: Severity,
     describe: fn(&MemberProfile) -> Option<Vec<String>>,
 ) -> Vec<Hit> {
     let mut hits = Vec::new();
-    for (group, state) in &added.groups {
+    for (group, state) in &facts.group_states {
         let mut parties: Vec<Party> = Vec::new();
         for profile in state.profiles() {
             let Some(description) = describe(&profile) else { continue };
@@ -136,8 +136,8 @@ fn wanted(data: &SubscriptionData) -> String {
     }
 }
 
-pub(in crate::engine::doctor) fn not_asked(_: &Facts, added: &AddedFacts) -> Vec<Hit> {
-    let groups = added.groups.iter().filter(|(_, state)| !state.spared.is_empty());
+pub(in crate::engine::doctor) fn not_asked(facts: &ClusterFacts) -> Vec<Hit> {
+    let groups = facts.group_states.iter().filter(|(_, state)| !state.spared.is_empty());
     let hits = groups.map(|(group, state)| {
         let clients = Vec::from_iter(state.spared.iter().map(ToString::to_string));
         group_hit(

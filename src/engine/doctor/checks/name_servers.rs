@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use super::listed;
-use crate::engine::doctor::facts::{Facts, Known};
+use crate::engine::doctor::facts::{ClusterFacts, Known};
 use crate::engine::doctor::rule::{Hit, Severity};
 use crate::engine::util::generics::CollectSorted;
 
-pub(in crate::engine::doctor) fn silent(facts: &Facts) -> Vec<Hit> {
+pub(in crate::engine::doctor) fn silent(facts: &ClusterFacts) -> Vec<Hit> {
     let failed = facts.name_servers.iter().filter_map(|server| {
         let failure = server.known.as_ref().err()?;
         Some(Hit::new(Severity::Error, &server.address, &*failure.message))
@@ -16,7 +16,7 @@ pub(in crate::engine::doctor) fn silent(facts: &Facts) -> Vec<Hit> {
 }
 
 /// Finds the name servers at which brokers of rmq cannot register.
-pub(in crate::engine::doctor) fn unreached(facts: &Facts) -> Vec<Hit> {
+pub(in crate::engine::doctor) fn unreached(facts: &ClusterFacts) -> Vec<Hit> {
     let mut hits = Vec::new();
     for (broker, health) in facts.health() {
         for address in
@@ -31,7 +31,7 @@ pub(in crate::engine::doctor) fn unreached(facts: &Facts) -> Vec<Hit> {
     hits
 }
 
-pub(in crate::engine::doctor) fn no_broker(facts: &Facts) -> Vec<Hit> {
+pub(in crate::engine::doctor) fn no_broker(facts: &ClusterFacts) -> Vec<Hit> {
     let empty = facts.known().filter(|(_, known)| known.brokers.is_empty());
     // If only some name servers know no broker, `brokers_differ` reports it.
     match facts.brokers.is_empty() {
@@ -42,7 +42,7 @@ pub(in crate::engine::doctor) fn no_broker(facts: &Facts) -> Vec<Hit> {
     }
 }
 
-pub(in crate::engine::doctor) fn brokers_differ(facts: &Facts) -> Vec<Hit> {
+pub(in crate::engine::doctor) fn brokers_differ(facts: &ClusterFacts) -> Vec<Hit> {
     let mut hits = Vec::new();
     for (address, known) in facts.known() {
         for broker in facts.brokers.iter().filter(|broker| !known.brokers.contains(&broker.at)) {
@@ -55,7 +55,7 @@ pub(in crate::engine::doctor) fn brokers_differ(facts: &Facts) -> Vec<Hit> {
     hits
 }
 
-pub(in crate::engine::doctor) fn topics_differ(facts: &Facts) -> Vec<Hit> {
+pub(in crate::engine::doctor) fn topics_differ(facts: &ClusterFacts) -> Vec<Hit> {
     let names = |known: &Known| -> BTreeSet<String> {
         known.topics.iter().map(ToString::to_string).collect()
     };

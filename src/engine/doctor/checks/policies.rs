@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{MS_AN_HOUR, NOTABLE_AGE_MS, bytes, damage, span};
 use crate::engine::admin::servers::BrokerAt;
-use crate::engine::doctor::facts::{AddedFacts, Facts};
+use crate::engine::doctor::facts::ClusterFacts;
 use crate::engine::doctor::rule::{Hit, Severity};
 use crate::engine::protocol::bodies::policy::{
     Hold, KEEP_UNREAD, Limit, OwnerKind, PoliciesOnBroker, check, kept_by_name,
@@ -15,17 +15,17 @@ use crate::engine::protocol::names::{RETRY_TOPIC_PREFIX, TopicName};
 const WARNING_MS: i64 = 72 * MS_AN_HOUR;
 
 pub(super) fn of<'f>(
-    added: &'f AddedFacts,
+    facts: &'f ClusterFacts,
     broker: &BrokerAt,
     kind: OwnerKind,
     name: &str,
 ) -> Option<&'f PoliciesOnBroker> {
-    let mut all = added.policies.iter().filter(|(at, _)| at == broker).map(|(_, own)| own);
+    let mut all = facts.policies.iter().filter(|(at, _)| at == broker).map(|(_, own)| own);
     all.find(|own| own.owner.kind == kind && own.owner.name == name)
 }
 
-pub(in crate::engine::doctor) fn holds(facts: &Facts, added: &AddedFacts) -> Vec<Hit> {
-    let hits = added.policies.iter().filter_map(|(at, PoliciesOnBroker { owner, holds, .. })| {
+pub(in crate::engine::doctor) fn holds(facts: &ClusterFacts) -> Vec<Hit> {
+    let hits = facts.policies.iter().filter_map(|(at, PoliciesOnBroker { owner, holds, .. })| {
         let Hold { topic, messages, log_bytes, age_ms, left_ms } =
             holds.iter().max_by_key(|hold| hold.log_bytes)?;
         let (_, told) = facts.told().find(|(broker, _)| broker.at == *at)?;
@@ -50,9 +50,9 @@ pub(in crate::engine::doctor) fn holds(facts: &Facts, added: &AddedFacts) -> Vec
 }
 
 /// A topic counts as covered if any broker has it.
-pub(in crate::engine::doctor) fn empty_marks(_: &Facts, added: &AddedFacts) -> Vec<Hit> {
+pub(in crate::engine::doctor) fn empty_marks(facts: &ClusterFacts) -> Vec<Hit> {
     let mut by_group: BTreeMap<&str, Vec<&PoliciesOnBroker>> = BTreeMap::new();
-    for (_, own) in added.policies.iter().filter(|(_, own)| own.policies.contains_key(KEEP_UNREAD))
+    for (_, own) in facts.policies.iter().filter(|(_, own)| own.policies.contains_key(KEEP_UNREAD))
     {
         by_group.entry(&own.owner.name).or_default().push(own);
     }
@@ -81,9 +81,9 @@ pub(in crate::engine::doctor) fn empty_marks(_: &Facts, added: &AddedFacts) -> V
     hits
 }
 
-pub(in crate::engine::doctor) fn limits(_: &Facts, added: &AddedFacts) -> Vec<Hit> {
+pub(in crate::engine::doctor) fn limits(facts: &ClusterFacts) -> Vec<Hit> {
     let mut hits = Vec::new();
-    for (at, own) in &added.policies {
+    for (at, own) in &facts.policies {
         for limit @ Limit { owner, rate, refused, dropped, reached, .. } in &own.limits {
             let name = format!("{}={}", rate.name(), limit.amount());
             let is_reached = format!("{name} is reached on {}", at.name);
@@ -106,11 +106,11 @@ pub(in crate::engine::doctor) fn limits(_: &Facts, added: &AddedFacts) -> Vec<Hi
     hits
 }
 
-pub(in crate::engine::doctor) fn without_effect(facts: &Facts, added: &AddedFacts) -> Vec<Hit> {
+pub(in crate::engine::doctor) fn without_effect(facts: &ClusterFacts) -> Vec<Hit> {
     let mut hits = damage::hits(facts, Severity::Warning, |health| {
         vec![health.misses_purges.then(|| "a purge could not be read".to_owned())]
     });
-    for (at, PoliciesOnBroker { owner, policies, .. }) in &added.policies {
+    for (at, PoliciesOnBroker { owner, policies, .. }) in &facts.policies {
         let invalid =
             policies.iter().filter(|(name, value)| check(owner.kind, name, value).is_err());
         hits.extend(invalid.map(|(name, value)| {

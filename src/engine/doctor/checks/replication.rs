@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::bytes;
 use crate::engine::admin::cluster::group_place;
-use crate::engine::doctor::facts::{Facts, Told};
+use crate::engine::doctor::facts::{ClusterFacts, Told};
 use crate::engine::doctor::rule::{Hit, Severity};
 use crate::engine::protocol::bodies::health::{Alone, PairHealth};
 use crate::engine::protocol::names::BrokerName;
@@ -13,7 +13,7 @@ use crate::engine::protocol::names::BrokerName;
 /// (`haSlaveFallbehindMax`).
 const TOO_FAR_BEHIND: i64 = 256 << 20;
 
-pub(in crate::engine::doctor) fn behind(facts: &Facts) -> Vec<Hit> {
+pub(in crate::engine::doctor) fn behind(facts: &ClusterFacts) -> Vec<Hit> {
     let mut hits = Vec::new();
     for (broker, told) in facts.told() {
         let Some(replica) = told.replica.filter(|ends| ends.slave < ends.master) else { continue };
@@ -33,7 +33,7 @@ pub(in crate::engine::doctor) fn behind(facts: &Facts) -> Vec<Hit> {
     hits
 }
 
-pub(in crate::engine::doctor) fn ahead(facts: &Facts) -> Vec<Hit> {
+pub(in crate::engine::doctor) fn ahead(facts: &ClusterFacts) -> Vec<Hit> {
     let mut hits = Vec::new();
     for (broker, told) in facts.told() {
         let Some(replica) = told.replica.filter(|ends| ends.slave > ends.master) else { continue };
@@ -46,7 +46,7 @@ pub(in crate::engine::doctor) fn ahead(facts: &Facts) -> Vec<Hit> {
     hits
 }
 
-pub(in crate::engine::doctor) fn missing(facts: &Facts) -> Vec<Hit> {
+pub(in crate::engine::doctor) fn missing(facts: &ClusterFacts) -> Vec<Hit> {
     let mut hits = Vec::new();
     let waits = |told: &Told| {
         told.is_set("brokerRole", "SYNC_MASTER") && group_place(&told.figures.0).is_none()
@@ -62,7 +62,7 @@ pub(in crate::engine::doctor) fn missing(facts: &Facts) -> Vec<Hit> {
     hits
 }
 
-pub(in crate::engine::doctor) fn members_silent(facts: &Facts) -> Vec<Hit> {
+pub(in crate::engine::doctor) fn members_silent(facts: &ClusterFacts) -> Vec<Hit> {
     let mut hits = Vec::new();
     for (leader, told) in facts.masters() {
         let Some(group) = group_place(&told.figures.0) else { continue };
@@ -86,7 +86,7 @@ pub(in crate::engine::doctor) fn members_silent(facts: &Facts) -> Vec<Hit> {
     hits
 }
 
-pub(in crate::engine::doctor) fn members_abstain(facts: &Facts) -> Vec<Hit> {
+pub(in crate::engine::doctor) fn members_abstain(facts: &ClusterFacts) -> Vec<Hit> {
     let abstaining = facts.health().filter_map(|(broker, health)| {
         let member = broker.told.as_ref().ok()?.figures.0.get("groupMember")?;
         let found = format!("{member}: {}", health.abstention?);
@@ -96,7 +96,10 @@ pub(in crate::engine::doctor) fn members_abstain(facts: &Facts) -> Vec<Hit> {
 }
 
 /// Calls `check` for each member in controller mode.
-fn of_pairs(facts: &Facts, check: impl Fn(PairHealth) -> Option<(Severity, String)>) -> Vec<Hit> {
+fn of_pairs(
+    facts: &ClusterFacts,
+    check: impl Fn(PairHealth) -> Option<(Severity, String)>,
+) -> Vec<Hit> {
     let hits = facts.health().filter_map(|(broker, health)| {
         let (severity, found) = check(health.pair?)?;
         Some(Hit::new(severity, &broker.at.name, found).with("BROKER", &broker.at.name))
@@ -104,7 +107,7 @@ fn of_pairs(facts: &Facts, check: impl Fn(PairHealth) -> Option<(Severity, Strin
     hits.collect()
 }
 
-pub(in crate::engine::doctor) fn alone(facts: &Facts) -> Vec<Hit> {
+pub(in crate::engine::doctor) fn alone(facts: &ClusterFacts) -> Vec<Hit> {
     of_pairs(facts, |pair| {
         let found = match pair.alone? {
             Alone::Serves => "the master acknowledges messages that no other broker has",
@@ -114,7 +117,7 @@ pub(in crate::engine::doctor) fn alone(facts: &Facts) -> Vec<Hit> {
     })
 }
 
-pub(in crate::engine::doctor) fn no_witness(facts: &Facts) -> Vec<Hit> {
+pub(in crate::engine::doctor) fn no_witness(facts: &ClusterFacts) -> Vec<Hit> {
     of_pairs(facts, |pair| {
         let found = match &pair.witness {
             Some(witness) => format!("the witness at {witness} does not answer the master"),
@@ -124,23 +127,23 @@ pub(in crate::engine::doctor) fn no_witness(facts: &Facts) -> Vec<Hit> {
     })
 }
 
-pub(in crate::engine::doctor) fn other_controllers(facts: &Facts) -> Vec<Hit> {
+pub(in crate::engine::doctor) fn other_controllers(facts: &ClusterFacts) -> Vec<Hit> {
     of_pairs(facts, |pair| {
         let found = format!("another member has controllerAddr={}", pair.other_controllers?);
         Some((Severity::Warning, found))
     })
 }
 
-pub(in crate::engine::doctor) fn no_leader(facts: &Facts) -> Vec<Hit> {
+pub(in crate::engine::doctor) fn no_leader(facts: &ClusterFacts) -> Vec<Hit> {
     leaderless(facts, true)
 }
 
-pub(in crate::engine::doctor) fn no_majority(facts: &Facts) -> Vec<Hit> {
+pub(in crate::engine::doctor) fn no_majority(facts: &ClusterFacts) -> Vec<Hit> {
     leaderless(facts, false)
 }
 
 /// Finds the groups of which no leader answers, and of which a majority does or does not answer.
-fn leaderless(facts: &Facts, has_majority: bool) -> Vec<Hit> {
+fn leaderless(facts: &ClusterFacts, has_majority: bool) -> Vec<Hit> {
     let mut groups: BTreeMap<&BrokerName, (BTreeSet<String>, usize)> = BTreeMap::new();
     for (broker, told) in facts.told() {
         if let Some(place) = group_place(&told.figures.0) {

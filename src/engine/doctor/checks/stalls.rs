@@ -4,7 +4,7 @@
 use super::{group_hit, listed, queue_name, span};
 use crate::engine::admin::groups::survey::GroupState;
 use crate::engine::admin::groups::trouble::blockers::{BLOCKED_MS, Blocker};
-use crate::engine::doctor::facts::{AddedFacts, Facts};
+use crate::engine::doctor::facts::ClusterFacts;
 use crate::engine::doctor::rule::{Hit, Severity};
 use crate::engine::protocol::bodies::survey::StallCause;
 use crate::engine::protocol::names::ClientId;
@@ -50,17 +50,17 @@ fn stalls_of<'s>(group: &'s str, blockers: &[Blocker], cause: StallCause) -> Vec
     stalls.collect()
 }
 
-fn hits(added: &AddedFacts, cause: StallCause, describe: fn(&Stall<'_>) -> Hit) -> Vec<Hit> {
+fn hits(facts: &ClusterFacts, cause: StallCause, describe: fn(&Stall<'_>) -> Hit) -> Vec<Hit> {
     let mut hits = Vec::new();
-    for (group, state) in &added.groups {
+    for (group, state) in &facts.group_states {
         hits.extend(stalls_of(group, &state.blockers(), cause).iter().map(describe));
     }
     hits
 }
 
-pub(in crate::engine::doctor) fn blocked(_: &Facts, added: &AddedFacts) -> Vec<Hit> {
+pub(in crate::engine::doctor) fn blocked(facts: &ClusterFacts) -> Vec<Hit> {
     let mut hits = Vec::new();
-    for (group, state) in &added.groups {
+    for (group, state) in &facts.group_states {
         let blockers = state.blockers();
         let in_listener =
             Vec::from_iter(blockers.iter().filter(|own| own.cause == StallCause::Listener));
@@ -100,8 +100,8 @@ fn hanging_message(group: &str, state: &GroupState, blocker: &Blocker) -> Hit {
         .with("OFFSET", offset)
 }
 
-pub(in crate::engine::doctor) fn limited(_: &Facts, added: &AddedFacts) -> Vec<Hit> {
-    hits(added, StallCause::RateLimit, |stall| {
+pub(in crate::engine::doctor) fn limited(facts: &ClusterFacts) -> Vec<Hit> {
+    hits(facts, StallCause::RateLimit, |stall| {
         let found = format!(
             "waiting for a rate limit for up to {}: {}",
             span(stall.longest_ms),
@@ -111,8 +111,8 @@ pub(in crate::engine::doctor) fn limited(_: &Facts, added: &AddedFacts) -> Vec<H
     })
 }
 
-pub(in crate::engine::doctor) fn locked(_: &Facts, added: &AddedFacts) -> Vec<Hit> {
-    hits(added, StallCause::Lock, |stall| {
+pub(in crate::engine::doctor) fn locked(facts: &ClusterFacts) -> Vec<Hit> {
+    hits(facts, StallCause::Lock, |stall| {
         let time = span(stall.longest_ms);
         let client = stall.client.as_deref().unwrap_or("-");
         stall.hit(
@@ -122,8 +122,8 @@ pub(in crate::engine::doctor) fn locked(_: &Facts, added: &AddedFacts) -> Vec<Hi
     })
 }
 
-pub(in crate::engine::doctor) fn unowned(_: &Facts, added: &AddedFacts) -> Vec<Hit> {
-    hits(added, StallCause::NoOwner, |stall| {
+pub(in crate::engine::doctor) fn unowned(facts: &ClusterFacts) -> Vec<Hit> {
+    hits(facts, StallCause::NoOwner, |stall| {
         let found = format!(
             "no member has asked for the messages of {} for {}",
             stall.queues,
@@ -133,8 +133,8 @@ pub(in crate::engine::doctor) fn unowned(_: &Facts, added: &AddedFacts) -> Vec<H
     })
 }
 
-pub(in crate::engine::doctor) fn unpolled(_: &Facts, added: &AddedFacts) -> Vec<Hit> {
-    let unpolled = hits(added, StallCause::NoPoll, |stall| {
+pub(in crate::engine::doctor) fn unpolled(facts: &ClusterFacts) -> Vec<Hit> {
+    let unpolled = hits(facts, StallCause::NoPoll, |stall| {
         let time = span(stall.longest_ms);
         let found = match &stall.client {
             Some(client) => format!(
@@ -145,7 +145,7 @@ pub(in crate::engine::doctor) fn unpolled(_: &Facts, added: &AddedFacts) -> Vec<
         };
         stall.hit(Severity::Warning, found)
     });
-    let uncommitted = hits(added, StallCause::NoCommit, |stall| {
+    let uncommitted = hits(facts, StallCause::NoCommit, |stall| {
         let found = format!(
             "nothing of {} was committed for {}; it is not known whether the application polls and commits later",
             stall.queues,
@@ -156,8 +156,8 @@ pub(in crate::engine::doctor) fn unpolled(_: &Facts, added: &AddedFacts) -> Vec<
     [unpolled, uncommitted].concat()
 }
 
-pub(in crate::engine::doctor) fn unexplained(_: &Facts, added: &AddedFacts) -> Vec<Hit> {
-    let mut hits = hits(added, StallCause::Unknown, |stall| {
+pub(in crate::engine::doctor) fn unexplained(facts: &ClusterFacts) -> Vec<Hit> {
+    let mut hits = hits(facts, StallCause::Unknown, |stall| {
         let found = format!(
             "no progress in {} for {}; the cause is not known",
             stall.queues,
@@ -165,7 +165,7 @@ pub(in crate::engine::doctor) fn unexplained(_: &Facts, added: &AddedFacts) -> V
         );
         stall.hit(Severity::Warning, found)
     });
-    for (group, state) in &added.groups {
+    for (group, state) in &facts.group_states {
         let Some(age_ms) = unmeasured_stall(state) else { continue };
         let found = format!(
             "a message has waited for {}, and none was delivered in the last minute; it is not known whether the members have just started",

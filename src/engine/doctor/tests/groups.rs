@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::{at, healthy, silent};
 use crate::engine::admin::groups::survey::GroupState;
 use crate::engine::admin::groups::trouble::standstills::Standstills;
-use crate::engine::doctor::facts::{AddedFacts, Facts};
+use crate::engine::doctor::facts::ClusterFacts;
 use crate::engine::doctor::finding::Finding;
 use crate::engine::doctor::findings;
 use crate::engine::protocol::bodies::Body;
@@ -55,8 +55,12 @@ fn on_apache(answers: [&str; 2]) -> GroupState {
 }
 
 fn examine(name: &str, state: GroupState) -> Vec<Finding> {
-    let added = AddedFacts { groups: [(name.into(), state)].into(), ..AddedFacts::default() };
-    findings(&Facts { groups: Vec::new(), ..healthy() }, &added, |_| true)
+    let facts = ClusterFacts {
+        group_states: [(name.into(), state)].into(),
+        groups: Vec::new(),
+        ..healthy()
+    };
+    findings(&facts, |_| true)
 }
 
 fn codes(state: GroupState) -> Vec<&'static str> {
@@ -183,9 +187,11 @@ fn on_apache_a_group_behind_a_proxy_is_not_offline() {
     let is_offline = |part: Value, rate: u32, age_ms: u32| {
         let part = merged(part, json!({"online": null}));
         let state = group(part, json!({"finishedTps": rate}), json!({"behindMs": age_ms}));
-        let added = AddedFacts { groups: [("g".into(), state)].into(), ..AddedFacts::default() };
-        let facts = super::with_group(&[], "T:1:9");
-        findings(&facts, &added, |_| true).iter().any(|own| own.code == "group-offline")
+        let facts = ClusterFacts {
+            group_states: [("g".into(), state)].into(),
+            ..super::with_group(&[], "T:1:9")
+        };
+        findings(&facts, |_| true).iter().any(|own| own.code == "group-offline")
     };
     assert!(is_offline(json!({}), 0, 50_000));
     assert!(!is_offline(json!({}), 2, 50_000));

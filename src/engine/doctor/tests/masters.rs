@@ -4,7 +4,7 @@ use super::{details, healthy, surveyed};
 use crate::engine::admin::toolkit::masters::drift::Overdue;
 use crate::engine::admin::toolkit::masters::missed::Missed;
 use crate::engine::admin::toolkit::masters::tests::{account, group, masters, topic};
-use crate::engine::doctor::facts::AddedFacts;
+use crate::engine::doctor::facts::ClusterFacts;
 use crate::engine::protocol::bodies::survey::{AbsentBroker, SharedName};
 use crate::engine::util::clock::TimestampMs;
 
@@ -12,9 +12,9 @@ use crate::engine::util::clock::TimestampMs;
 fn a_shared_name_is_reported_once_with_both_addresses() {
     let shared =
         SharedName { name: "a".into(), id: 0, addresses: vec!["h:1".into(), "h:2".into()] };
-    let added = AddedFacts { shared_names: vec![shared.clone(), shared], ..AddedFacts::default() };
+    let facts = ClusterFacts { shared_names: vec![shared.clone(), shared], ..healthy() };
     assert_eq!(
-        details(&healthy(), &added, "broker-name-shared"),
+        details(&facts, "broker-name-shared"),
         ["error a: these addresses have broker id 0: h:1, h:2"]
     );
 }
@@ -26,8 +26,12 @@ fn a_master_with_the_topic_of_a_group_needs_the_group() {
     let missing = |closed: &[(usize, &str)]| {
         let closed =
             closed.iter().map(|(at, group)| (masters[*at].clone(), [(*group).into()].into()));
-        let added = AddedFacts { closed_masters: closed.collect(), ..surveyed("", &[]) };
-        details(&facts, &added, "group-missing")
+        let facts = ClusterFacts {
+            closed_masters: closed.collect(),
+            brokers: facts.brokers.clone(),
+            ..surveyed("", &[])
+        };
+        details(&facts, "group-missing")
     };
     assert_eq!(missing(&[(0, "g"), (1, "other")]), ["error g: b lacks the group, but has T"]);
     assert!(missing(&[(0, "g"), (1, "g")]).is_empty());
@@ -44,9 +48,9 @@ fn each_setting_in_which_masters_differ_is_named() {
     for (master, value) in cluster.all.iter_mut().zip(["48", "72"]) {
         master.config.insert("fileReservedTime".to_owned(), value.to_owned());
     }
-    let added = AddedFacts { clusters: vec![cluster], ..AddedFacts::default() };
+    let facts = ClusterFacts { clusters: vec![cluster], ..healthy() };
     assert_eq!(
-        details(&healthy(), &added, "masters-differ"),
+        details(&facts, "masters-differ"),
         [
             "warning account shop: the secrets differ",
             "warning group g: retries differs: a=3, b=5",
@@ -62,10 +66,10 @@ fn a_missed_change_is_reported_once_and_only_while_it_is_missing() {
     let cluster = masters(&[&[topic(2, &[]), group(3)], &[topic(2, &[]), group(5)]], &missed);
     let change = Missed::Offsets { group: "h".into(), topic: "T".into() };
     let overdue = vec![Overdue { broker: "b".into(), change }];
-    let added = AddedFacts { clusters: vec![cluster], overdue, ..AddedFacts::default() };
-    assert!(details(&healthy(), &added, "masters-differ").is_empty());
+    let facts = ClusterFacts { clusters: vec![cluster], overdue, ..healthy() };
+    assert!(details(&facts, "masters-differ").is_empty());
     assert_eq!(
-        details(&healthy(), &added, "change-missed"),
+        details(&facts, "change-missed"),
         [
             "warning group g: retries differs: a=3, b=5",
             "warning group h: b still has the old offsets in T"
@@ -78,11 +82,8 @@ fn a_stopped_master_is_noted_when_a_restart_would_have_ended() {
     let since = TimestampMs(TimestampMs::now().0 - 3 * 3_600_000);
     let master =
         AbsentBroker { cluster: "c".into(), name: "z".into(), id: 0, address: "h:1".into(), since };
-    let mut added = AddedFacts { stopped_masters: vec![master.clone()], ..AddedFacts::default() };
-    assert_eq!(
-        details(&healthy(), &added, "broker-stopped"),
-        ["note z: last seen at h:1, 3 h ago"]
-    );
-    added.stopped.push(master);
-    assert!(details(&healthy(), &added, "broker-stopped").is_empty());
+    let mut facts = ClusterFacts { stopped_masters: vec![master.clone()], ..healthy() };
+    assert_eq!(details(&facts, "broker-stopped"), ["note z: last seen at h:1, 3 h ago"]);
+    facts.stopped.push(master);
+    assert!(details(&facts, "broker-stopped").is_empty());
 }

@@ -8,14 +8,13 @@ mod pairs;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::facts::{Broker, Facts, Figures, Group, Known, NameServer, Replica, Told};
+use super::facts::{Broker, ClusterFacts, Figures, Group, Known, NameServer, Replica, Told};
 use super::rule::Severity::{self, Error, Note, Warning};
 use super::{RULES, findings};
 use crate::engine::admin::groups::survey::GroupState;
 use crate::engine::admin::messages::waiting::{Delay, Half};
 use crate::engine::admin::servers::BrokerAt;
 use crate::engine::admin::servers::outcome::Failure;
-use crate::engine::doctor::facts::AddedFacts;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::groups::connections::ConsumerConnection;
 use crate::engine::protocol::bodies::groups::running_info::ConsumerRunningInfo;
@@ -69,24 +68,25 @@ fn silent(message: &str) -> Failure {
 }
 
 /// Two masters and a slave, known to two name servers elsewhere.
-fn healthy() -> Facts {
+fn healthy() -> ClusterFacts {
     let brokers =
         [at("a", 0, "10.0.0.1:10911"), at("a", 1, "10.0.0.2:10911"), at("b", 0, "10.0.0.3:10911")];
-    Facts {
+    ClusterFacts {
         name_servers: vec![
             name_server("10.0.1.1:9876", &brokers, &["T"]),
             name_server("10.0.1.2:9876", &brokers, &["T"]),
         ],
         brokers: brokers.into_iter().map(broker).collect(),
         groups: vec![group(&["{}", "{}"], "T:10:10")],
+        ..ClusterFacts::default()
     }
 }
 
-fn told(facts: &mut Facts, at: usize) -> &mut Told {
+fn told(facts: &mut ClusterFacts, at: usize) -> &mut Told {
     facts.brokers[at].told.as_mut().unwrap()
 }
 
-fn figure(facts: &mut Facts, at: usize, key: &str, value: &str) {
+fn figure(facts: &mut ClusterFacts, at: usize, key: &str, value: &str) {
     told(facts, at).figures.0.insert(key.to_owned(), value.to_owned());
 }
 
@@ -129,15 +129,12 @@ fn group(members: &[&str], queue: &str) -> Group {
 }
 
 /// Returns code, severity and place of all findings.
-fn found(facts: &Facts) -> Vec<(&'static str, Severity, String)> {
-    findings(facts, &AddedFacts::default(), |_| true)
-        .into_iter()
-        .map(|f| (f.code, f.severity, f.place))
-        .collect()
+fn found(facts: &ClusterFacts) -> Vec<(&'static str, Severity, String)> {
+    findings(facts, |_| true).into_iter().map(|f| (f.code, f.severity, f.place)).collect()
 }
 
 #[track_caller]
-fn finds(facts: &Facts, code: &str, severity: Severity, place: &str) {
+fn finds(facts: &ClusterFacts, code: &str, severity: Severity, place: &str) {
     let found = found(facts);
     assert!(
         found.iter().any(|(c, s, p)| *c == code && *s == severity && p == place),
@@ -159,12 +156,12 @@ fn the_worst_comes_first_and_has_its_names_in_the_fix() {
         server.known.as_mut().unwrap().topics.insert("Only".into());
     }
     told(&mut facts, 2).config.insert("brokerPermission".into(), "4".into());
-    let found = findings(&facts, &AddedFacts::default(), |_| true);
+    let found = findings(&facts, |_| true);
     let codes: Vec<&str> = found.iter().map(|f| f.code).collect();
     assert_eq!(codes, ["broker-not-writable", "topic-one-broker"]);
     assert!(found[0].fix.contains("rmq broker add-write b`"), "{}", found[0].fix);
     assert_eq!(found[1].fix, "`rmq topic create Only --like a --cluster C`");
-    assert!(findings(&facts, &AddedFacts::default(), |rule| rule.code == "disk").is_empty());
+    assert!(findings(&facts, |rule| rule.code == "disk").is_empty());
 }
 
 #[test]
@@ -179,8 +176,10 @@ fn name_servers_that_differ() {
     finds(&facts, "namesrv-brokers-differ", Error, "10.0.1.2:9876");
     finds(&facts, "namesrv-topics-differ", Error, "10.0.1.2:9876");
     finds(&facts, "topic-unrouted", Error, "a");
-    let nobody =
-        Facts { name_servers: vec![name_server("10.0.1.1:9876", &[], &[])], ..Facts::default() };
+    let nobody = ClusterFacts {
+        name_servers: vec![name_server("10.0.1.1:9876", &[], &[])],
+        ..ClusterFacts::default()
+    };
     finds(&nobody, "no-broker", Error, "10.0.1.1:9876");
 }
 
@@ -214,8 +213,11 @@ fn brokers_that_clients_cannot_use() {
     let local = at("a", 0, "127.0.0.1:10911");
     let mut here = name_server("127.0.0.1:9876", std::slice::from_ref(&local), &["T"]);
     here.known.as_mut().unwrap().is_here = true;
-    let facts =
-        Facts { name_servers: vec![here], brokers: vec![broker(local)], groups: Vec::new() };
+    let facts = ClusterFacts {
+        name_servers: vec![here],
+        brokers: vec![broker(local)],
+        ..ClusterFacts::default()
+    };
     assert_eq!(found(&facts), [], "on one machine the loopback is an address");
     let mut facts = healthy();
     facts.brokers.remove(0);
@@ -233,7 +235,7 @@ fn a_broker_that_is_being_emptied_says_what_it_still_holds() {
     let (next, max) = (QueueOffset(5), QueueOffset(9));
     told(&mut facts, 0).delays = vec![Delay { level: 3, next, max, due: None }];
     told(&mut facts, 0).figures.0.insert("timerMessages".into(), "2".into());
-    let mut all = findings(&facts, &AddedFacts::default(), |_| true);
+    let mut all = findings(&facts, |_| true);
     all.retain(|finding| finding.code == "broker-not-writable");
     let held: Vec<&str> = all.iter().map(|f| f.found.split_once("; ").unwrap().1).collect();
     let on_a = "it still holds messages: 4 with a delay level, 2 with a delivery time, 7 for g";
@@ -326,8 +328,8 @@ fn a_group_without_a_leader() {
         figure(&mut facts, place, "groupTerm", "2");
         figure(&mut facts, place, "groupMembers", "n0,n1,n2");
     }
-    let of_groups = |facts: &Facts| {
-        let mut all = findings(facts, &AddedFacts::default(), |_| true);
+    let of_groups = |facts: &ClusterFacts| {
+        let mut all = findings(facts, |_| true);
         all.retain(|finding| finding.code.starts_with("group-no-"));
         all
     };
@@ -350,7 +352,7 @@ fn topics_with_odd_queues() {
     };
     finds(&odd(4, 8), "topic-queues-differ", Error, "T");
     finds(&odd(8, 4), "topic-queues-differ", Note, "T");
-    let fix = findings(&odd(8, 4), &AddedFacts::default(), |_| true).remove(0).fix;
+    let fix = findings(&odd(8, 4), |_| true).remove(0).fix;
     assert!(fix.starts_with("`rmq topic update T --read-queues 4 --broker a`"), "{fix}");
 }
 
@@ -381,12 +383,12 @@ fn messages_that_stay() {
     finds(&delay(5, 9, Some(100_000)), "delay-stuck", Error, "a");
     finds(&delay(9, 5, None), "delay-stuck", Error, "a");
     assert_eq!(found(&delay(5, 9, Some(-10_000))), [], "it is not due");
-    let fix = findings(&delay(9, 5, None), &AddedFacts::default(), |_| true).remove(0).fix;
+    let fix = findings(&delay(9, 5, None), |_| true).remove(0).fix;
     assert!(fix.contains("scheduleMessageOffset_3 --broker 10.0.0.1:10911"), "{fix}");
 }
 
-fn with_group(members: &[&str], queue: &str) -> Facts {
-    Facts { groups: vec![group(members, queue)], ..healthy() }
+fn with_group(members: &[&str], queue: &str) -> ClusterFacts {
+    ClusterFacts { groups: vec![group(members, queue)], ..healthy() }
 }
 
 #[test]
@@ -464,13 +466,13 @@ fn a_broker_that_checks_rights_is_advised_to_check_lists_too() {
 }
 
 /// The findings with the code `rule`, each as its severity and its details.
-fn details(facts: &Facts, added: &AddedFacts, rule: &str) -> Vec<String> {
-    let found = findings(facts, added, |own| own.code == rule);
+fn details(facts: &ClusterFacts, rule: &str) -> Vec<String> {
+    let found = findings(facts, |own| own.code == rule);
     found.iter().map(|own| format!("{} {}: {}", own.severity, own.place, own.found)).collect()
 }
 
 /// The group `g` with a lag, these further fields of its queue, and these losses.
-fn surveyed(queue: &str, losses: &[(&str, bool)]) -> AddedFacts {
+fn surveyed(queue: &str, losses: &[(&str, bool)]) -> ClusterFacts {
     let loss = |(cause, known): &(&str, bool)| {
         format!(
             r#"["T",5,{{"cause":"{cause}","offsets":{{"start":0,"end":7}},"messages":7,"time":1,"acknowledged":{known}}}]"#
@@ -481,9 +483,9 @@ fn surveyed(queue: &str, losses: &[(&str, bool)]) -> AddedFacts {
         r#"{{"group":"g","topics":[{{"topic":"T","queues":[{{"next":1,"end":9{queue}}}]}}],"losses":[{losses}]}}"#
     );
     let parts = vec![(healthy().brokers.remove(0).at, serde_json::from_str(&part).unwrap())];
-    AddedFacts {
-        groups: [("g".into(), GroupState { parts, ..GroupState::default() })].into(),
-        ..AddedFacts::default()
+    ClusterFacts {
+        group_states: [("g".into(), GroupState { parts, ..GroupState::default() })].into(),
+        ..healthy()
     }
 }
 
@@ -495,20 +497,17 @@ fn losses_are_announced_and_stay_errors_until_they_are_acknowledged() {
         &[("expired", false), ("expired", false), ("damaged", true), ("stranded", false)],
     );
     assert_eq!(
-        details(&facts, &lost, "group-lost"),
+        details(&lost, "group-lost"),
         ["error g: 14 messages of T on a were deleted unread"]
     );
     assert!(
-        findings(&facts, &lost, |rule| rule.code == "queue-stranded")[0]
+        findings(&lost, |rule| rule.code == "queue-stranded")[0]
             .fix
             .contains("T --read-queues 6 --broker a`")
     );
-    let aged = |facts: &Facts, hours: i64| {
-        details(
-            facts,
-            &surveyed(&format!(r#","behindMs":{}"#, hours * 3_600_000), &[]),
-            "group-expiring",
-        )
+    let aged = |facts: &ClusterFacts, hours: i64| {
+        let surveyed = surveyed(&format!(r#","behindMs":{}"#, hours * 3_600_000), &[]);
+        details(&ClusterFacts { brokers: facts.brokers.clone(), ..surveyed }, "group-expiring")
     };
     assert!(aged(&facts, 47).is_empty());
     assert_eq!(aged(&facts, 60), ["warning g: unread messages of T on a expire in 12 h"]);
@@ -518,16 +517,15 @@ fn losses_are_announced_and_stay_errors_until_they_are_acknowledged() {
 
 #[test]
 fn filtered_messages_come_with_the_command_that_replays_them() {
-    let facts = healthy();
-    let mut added = surveyed("", &[("filtered", false), ("filtered", true)]);
-    let part = &mut added.groups.values_mut().next().unwrap().parts[0].1;
+    let mut facts = surveyed("", &[("filtered", false), ("filtered", true)]);
+    let part = &mut facts.group_states.values_mut().next().unwrap().parts[0].1;
     part.filtered_since.insert("T".into(), TimestampMs(1_700_000_000_001));
-    assert!(details(&facts, &added, "group-lost").is_empty());
+    assert!(details(&facts, "group-lost").is_empty());
     assert_eq!(
-        details(&facts, &added, "group-filtered"),
+        details(&facts, "group-filtered"),
         ["error g: 7 messages of T have reached no member that wanted them"]
     );
-    let fix = &findings(&facts, &added, |rule| rule.code == "group-filtered")[0].fix;
+    let fix = &findings(&facts, |rule| rule.code == "group-filtered")[0].fix;
     assert!(fix.contains("`rmq offset reset g T --to 1700000000000 --backward-only`"), "{fix}");
 }
 
@@ -536,16 +534,14 @@ fn a_stopped_master_is_a_warning_and_a_vanished_one_an_error() {
     let mut facts = healthy();
     let BrokerAt { cluster, name, id, address } = facts.brokers.remove(0).at;
     let absent = vec![AbsentBroker { cluster, name, id, address, since: TimestampMs(NOW) }];
-    let stopped = AddedFacts { stopped: absent.clone(), ..AddedFacts::default() };
-    assert_eq!(
-        details(&facts, &stopped, "broker-no-master"),
-        ["warning a: only slaves are registered"]
-    );
-    let added = AddedFacts {
+    let stopped =
+        ClusterFacts { stopped: absent.clone(), brokers: facts.brokers.clone(), ..healthy() };
+    assert_eq!(details(&stopped, "broker-no-master"), ["warning a: only slaves are registered"]);
+    let facts = ClusterFacts {
         vanished: absent,
         gaps: ["refused".to_owned()].into(),
         certificates: vec![("old".into(), TimestampMs(1)), ("new".into(), TimestampMs(i64::MAX))],
-        ..AddedFacts::default()
+        ..facts
     };
     for (rule, start) in [
         ("broker-no-master", "error a"),
@@ -553,10 +549,7 @@ fn a_stopped_master_is_a_warning_and_a_vanished_one_an_error() {
         ("not-checked", "warning"),
         ("certificate-expires", "error old"),
     ] {
-        assert!(
-            matches!(&details(&facts, &added, rule)[..], [only] if only.starts_with(start)),
-            "{rule}"
-        );
+        assert!(matches!(&details(&facts, rule)[..], [only] if only.starts_with(start)), "{rule}");
     }
 }
 
@@ -564,8 +557,8 @@ fn with_policies(rule: &str, limits: Vec<Limit>, holds: Vec<Hold>) -> String {
     let (owner, at) = (OwnerKind::Group.named("g"), healthy().brokers.remove(0).at);
     let own =
         PoliciesOnBroker { owner, policies: Default::default(), limits, holds, covered: None };
-    let added = AddedFacts { policies: [(at, own)].into(), ..AddedFacts::default() };
-    details(&healthy(), &added, rule).concat()
+    let facts = ClusterFacts { policies: [(at, own)].into(), ..healthy() };
+    details(&facts, rule).concat()
 }
 
 #[test]
@@ -581,8 +574,8 @@ fn a_mark_is_reported_if_no_broker_has_its_topic() {
             };
             (healthy().brokers.remove(0).at, own)
         });
-        let added = AddedFacts { policies: parts.into(), ..AddedFacts::default() };
-        details(&healthy(), &added, "mark-covers-nothing").concat()
+        let facts = ClusterFacts { policies: parts.into(), ..healthy() };
+        details(&facts, "mark-covers-nothing").concat()
     };
     assert_eq!(reported("A B", [&["A"], &["B"]]), "");
     assert_eq!(
@@ -631,13 +624,10 @@ fn an_invalid_policy_and_an_unreadable_purge_are_reported() {
         .into();
     let own =
         PoliciesOnBroker { owner, policies, limits: Vec::new(), holds: Vec::new(), covered: None };
-    let added = AddedFacts {
-        policies: [(facts.brokers[0].at.clone(), own)].into(),
-        ..AddedFacts::default()
-    };
+    facts.policies = vec![(facts.brokers[0].at.clone(), own)];
     figure(&mut facts, 0, "purgesMissed", "true");
     assert_eq!(
-        details(&facts, &added, "policy-without-effect"),
+        details(&facts, "policy-without-effect"),
         [
             "error a: topic T has the invalid value rmq.retention=72",
             "warning a: a purge could not be read"

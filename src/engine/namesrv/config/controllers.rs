@@ -1,6 +1,7 @@
 //! Reads the keys of a name server that list the controllers.
 
-use super::{AddedKeys, ControllerType};
+use super::ControllerType;
+use crate::engine::namesrv::config::keys::NamesrvConfig;
 
 /// The port of a controller whose configuration lists no controllers.
 const DEFAULT_PORT: u16 = 9878;
@@ -18,7 +19,7 @@ pub(crate) struct Controllers {
 
 impl Controllers {
     /// The error says what is wrong with the keys.
-    pub(crate) fn read(keys: &AddedKeys) -> Result<Self, String> {
+    pub(crate) fn read(keys: &NamesrvConfig) -> Result<Self, String> {
         let ((peers, own_id), group) = match keys.controller_type {
             ControllerType::DLedger => (dledger_peers(keys)?, &keys.controller_dleger_group),
             ControllerType::JRaft => (jraft_peers(keys)?, &keys.jraft_group_id),
@@ -38,7 +39,7 @@ impl Controllers {
 }
 
 /// Returns the controllers in the keys of Apache's DLedger, and the id of this one.
-fn dledger_peers(keys: &AddedKeys) -> Result<(Peers, String), String> {
+fn dledger_peers(keys: &NamesrvConfig) -> Result<(Peers, String), String> {
     let own = keys.controller_dleger_self_id.clone().unwrap_or_else(|| "n0".to_owned());
     let mut peers = Peers::new();
     for peer in listed(keys.controller_dleger_peers.as_deref(), ';') {
@@ -56,7 +57,7 @@ fn dledger_peers(keys: &AddedKeys) -> Result<(Peers, String), String> {
 }
 
 /// Like [`dledger_peers`]. Two lists of jRaft have the controllers in the same order.
-fn jraft_peers(keys: &AddedKeys) -> Result<(Peers, String), String> {
+fn jraft_peers(keys: &NamesrvConfig) -> Result<(Peers, String), String> {
     let own = keys.jraft_server_id.as_deref().unwrap_or_default();
     let servers = listed(keys.jraft_init_conf.as_deref(), ',');
     let addresses = listed(keys.jraft_controller_rpc_addr.as_deref(), ',');

@@ -6,13 +6,12 @@ use bytes::Bytes;
 use prost::{DecodeError, Message};
 
 use super::directory::{Directory, Place};
-use crate::engine::protocol::grpc::definition::{Endpoints, Resource};
-use crate::engine::protocol::grpc::service::{
+use crate::engine::protocol::grpc::calls::{
     AckMessageRequest, ChangeInvisibleDurationRequest, EndTransactionRequest,
     ForwardMessageToDeadLetterQueueRequest, QueryAssignmentRequest, QueryRouteRequest,
-    RecallMessageRequest, ReceiveMessageRequest, SendMessageRequest,
+    RecallMessageRequest, ReceiveMessageRequest, SendMessageRequest, SyncLiteSubscriptionRequest,
 };
-use crate::engine::protocol::lite_calls::SyncLiteSubscriptionRequest;
+use crate::engine::protocol::grpc::shared::{Endpoints, Resource};
 use crate::engine::protocol::message::recall_handle::RecallHandle;
 use crate::engine::protocol::message::receipt_handle::ReceiptHandle;
 

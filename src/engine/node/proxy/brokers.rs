@@ -9,11 +9,11 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-use super::config::ProxyConfig;
 use super::directory::Directory;
+use crate::engine::node::proxy::keys::ProxyConfig;
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::protocol::request::signature::Credentials;
-use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::client::Client;
 use crate::engine::remoting::connection::NoRequests;
 use crate::engine::remoting::frame::Request;
@@ -97,7 +97,7 @@ impl Brokers {
 
     /// A switch of access control that the proxy has, and the broker at `address` has not.
     pub async fn missing_switch(&self, address: &str) -> Result<Option<&'static str>, String> {
-        let (client, request) = (self.client(), Request::bare(RequestCode::GetBrokerConfig));
+        let (client, request) = (self.client(), Request::of(RequestKind::GetBrokerConfig));
         let answer =
             client.call(address, &request, PATIENCE).await.map_err(|error| error.to_string())?;
         if answer.response_code() != ResponseCode::Success {

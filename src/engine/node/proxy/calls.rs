@@ -22,13 +22,12 @@ use tonic_prost::ProstCodec;
 use super::aim::{Aim, topic_name};
 use super::brokers::{Brokers, PATIENCE};
 use super::directory::Place;
-use crate::engine::protocol::grpc::definition::{
-    Code, Endpoints, MessageQueue, Resource, Role, Settings, Status,
-};
-use crate::engine::protocol::grpc::service::{
+use crate::engine::protocol::grpc::calls::{
     Command, QueryAssignmentResponse, QueryRouteResponse, StatusResponse, TelemetryCommand,
 };
-use crate::engine::protocol::lite_calls::ServerCommand;
+use crate::engine::protocol::grpc::shared::{
+    Code, Endpoints, MessageQueue, Resource, Role, Settings, Status,
+};
 use crate::engine::remoting::limits;
 use crate::engine::remoting::passing::link::{
     CLIENT_ID, Link, Links, MAX_LEN, Mirrored, SERVICE, Telemetry,
@@ -270,7 +269,7 @@ impl Call {
                 Ok::<_, tonic::Status>(tonic::Response::new(first.chain(rest)))
             }
         });
-        let codec = ProstCodec::<ServerCommand, TelemetryCommand>::default();
+        let codec = ProstCodec::<TelemetryCommand, TelemetryCommand>::default();
         Grpc::new(codec).max_decoding_message_size(MAX_LEN).streaming(service, request).await
     }
 

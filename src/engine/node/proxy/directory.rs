@@ -12,7 +12,7 @@ use crate::engine::client::session::namesrv::NameServers;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::route::{BrokerData, ClusterInfo, TopicRouteData};
 use crate::engine::protocol::names::BrokerName;
-use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::remoting::frame::Request;
 use crate::engine::remoting::passing::last_known::{Answer, LastKnown, NoAnswer, decoded};
 use crate::engine::remoting::passing::routes::Routes;
@@ -71,7 +71,7 @@ impl Directory {
     }
 
     async fn brokers(&self, is_doubted: bool) -> Arc<ClusterInfo> {
-        let fetch = || self.fetch(Request::bare(RequestCode::GetBrokerClusterInfo));
+        let fetch = || self.fetch(Request::of(RequestKind::GetBrokerClusterInfo));
         let known = self.brokers.get((), is_doubted.then_some(DOUBTFUL), fetch).await;
         known.ok().flatten().unwrap_or_default()
     }

@@ -6,8 +6,10 @@
 mod aim;
 mod brokers;
 mod calls;
+#[path = "released.rs"]
 pub mod config;
 mod directory;
+pub(crate) mod keys;
 mod pipe;
 pub(crate) mod process;
 mod requests;
@@ -24,12 +26,12 @@ use tokio::task::JoinSet;
 
 use self::brokers::{Brokers, OwnAccount, PATIENCE};
 use self::calls::Calls;
-use self::config::{AddedKeys, ProxyConfig};
 use self::directory::Directory;
 use self::requests::Requests;
 use crate::engine::client::error::ClientError;
 use crate::engine::client::session::config::NamesrvAddrs;
 use crate::engine::client::session::namesrv::NameServers;
+use crate::engine::node::proxy::keys::ProxyConfig;
 use crate::engine::remoting::address_server::AddressServer;
 use crate::engine::remoting::client::Client;
 use crate::engine::remoting::connection::Router;
@@ -85,11 +87,7 @@ pub(crate) struct Proxy {
 
 impl Proxy {
     /// Opens the ports. Call it on a runtime.
-    pub fn start(
-        config: &ProxyConfig,
-        added: AddedKeys,
-        account: OwnAccount,
-    ) -> Result<Self, StartError> {
+    pub fn start(config: &ProxyConfig, account: OwnAccount) -> Result<Self, StartError> {
         let tls = config.tls.clone().with_file()?;
         let outgoing = tls.is_client().then(|| ClientTls::open(&tls)).transpose()?;
         let client = Client::between_nodes(None, outgoing.clone());
@@ -110,7 +108,7 @@ impl Proxy {
         ];
         let ip = config.bind_address.parse::<IpAddr>();
         let ip = bindable(ip.map_err(|_| StartError::BindAddress(config.bind_address.clone()))?);
-        let balancers = added.trusted_balancers.map(Arc::new);
+        let balancers = config.trusted_balancers.clone().map(Arc::new);
         let admission = Admission { idle_limit: IDLE, tls, balancers, sends_away: None };
         let mut servers = Vec::new();
         for (key, port, router) in ports.into_iter().filter(|(_, port, _)| *port != 0) {

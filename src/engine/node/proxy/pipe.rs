@@ -11,8 +11,8 @@ use tokio::time::timeout;
 
 use super::brokers::{Brokers, PATIENCE};
 use super::directory::Place;
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Reply, Request};
 use crate::engine::remoting::limits::room::Taken;
@@ -95,7 +95,7 @@ async fn connect(
     heartbeat: LastHeartbeat,
 ) -> io::Result<Upstream> {
     brokers.check(address).await.map_err(io::Error::other)?;
-    let mut begin = Request::bare(RequestCode::Unknown(BEGIN_PROXY));
+    let mut begin = Request::of(RequestKind::Other(BEGIN_PROXY));
     begin.fields.set(PROXIED_CLIENT, client.peer().to_string());
     let begin = brokers.client().signed(&begin, &mut Vec::new()).into_owned();
     // A broker that does not know the request takes the proxy for the client.

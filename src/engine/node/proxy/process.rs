@@ -5,20 +5,19 @@ use std::sync::Arc;
 
 use serde_json::{Map, Value};
 
-use super::config::{AddedKeys, ProxyConfig};
 use crate::engine::broker::Broker;
-use crate::engine::broker::config::BrokerConfig;
-use crate::engine::broker::config::added::BrokerSettings;
+use crate::engine::broker::config::keys::BrokerConfig;
 use crate::engine::client::session::config::NamesrvAddrs;
 use crate::engine::node::host::signals::StopSignals;
+use crate::engine::node::proxy::keys::ProxyConfig;
 use crate::engine::node::proxy::{self, Proxy};
-use crate::engine::node::run_dir::{self, Announcement, Registration};
+use crate::engine::node::run_dir::{self, Registration, StartedNode};
 use crate::engine::node::settings::java_properties::Pairs;
 use crate::engine::node::settings::{self, Given, Origin, Warning};
-use crate::engine::node::{BrokerOptions, Role, StartError};
+use crate::engine::node::{BrokerOptions, NodeKind, StartError};
 use crate::engine::protocol::request::signature::Credentials;
 use crate::engine::remoting::tls::ServerTls;
-use crate::engine::util::config_keys::{SetError, When, apache, protection};
+use crate::engine::util::config_keys::{When, apache, protection};
 use crate::engine::util::generics::boxed;
 use crate::engine::util::text::reading::{MAX_FILE_LEN, read_text};
 
@@ -80,7 +79,7 @@ impl ProxyOptions {
     /// For local mode: gives the ports and the settings of the proxy to `broker`. Its own file overrides
     /// them, except where they switch protection on.
     pub fn apply_to(&self, broker: &mut BrokerOptions) -> Result<Vec<Warning>, StartError> {
-        let (mut given, warnings) = (self.given()?, self.load(true)?.2);
+        let (mut given, warnings) = (self.given()?, self.load(true)?.1);
         given
             .iter_mut()
             .filter(|given| given.key == "enableACL")
@@ -101,30 +100,25 @@ impl ProxyOptions {
 
     /// Checks the settings and the files that they name, as a start does.
     pub fn check(&self) -> Result<Vec<Warning>, StartError> {
-        let (config, _, warnings) = self.load(self.local_mode()?.is_some())?;
+        let (config, warnings) = self.load(self.local_mode()?.is_some())?;
         own_account(&config)?;
         config.tls.with_file().and_then(ServerTls::open).map_err(|error| explain(error.into()))?;
         Ok(warnings)
     }
 
-    fn load(&self, has_broker: bool) -> Result<(ProxyConfig, AddedKeys, Vec<Warning>), StartError> {
-        let known: Vec<_> = ProxyConfig::key_names().chain(AddedKeys::key_names()).collect();
+    fn load(&self, has_broker: bool) -> Result<(ProxyConfig, Vec<Warning>), StartError> {
+        let known: Vec<_> = ProxyConfig::key_names().collect();
         let mut given = self.given()?;
         settings::check_supported(&given, &apache::PROXY, false)?;
         given.retain(|given| given.key != MODE && given.key != BROKER_FILE);
         let is_elsewhere =
             |given: &mut Given| !known.contains(&&*given.key) && is_of_brokers(&given.key);
         let elsewhere: Vec<Given> = given.extract_if(.., is_elsewhere).collect();
-        let (mut config, mut added) = (ProxyConfig::default(), AddedKeys::default());
-        let (_, mut warnings) = settings::apply_all(
-            given,
-            known.into_iter(),
-            &apache::PROXY,
-            |key, value| match added.set(key, value) {
-                Err(SetError::Unknown) => config.set(key, value),
-                known => known,
-            },
-        )?;
+        let mut config = ProxyConfig::default();
+        let (_, mut warnings) =
+            settings::apply_all(given, known.into_iter(), &apache::PROXY, |key, value| {
+                config.set(key, value)
+            })?;
         for Given { key, value, origin } in
             elsewhere.into_iter().filter(|given| !has_broker && would_change_broker(given))
         {
@@ -136,7 +130,7 @@ impl ProxyOptions {
             warnings.push(Warning::Other(problem));
         }
         settings::refuse_warnings(self.strict, &warnings)?;
-        Ok((config, added, warnings))
+        Ok((config, warnings))
     }
 }
 
@@ -147,9 +141,9 @@ pub(in crate::engine::node) fn is_of_proxies(key: &str) -> bool {
 }
 
 fn would_change_broker(Given { key, value, .. }: &Given) -> bool {
-    let is_unused = apache::PROXY.has(key)
-        || BrokerSettings::key(key).is_some_and(|key| key.when == When::Never);
-    !is_unused && BrokerSettings::default().value_of(key).as_ref() != Some(value)
+    let is_unused =
+        apache::PROXY.has(key) || BrokerConfig::key(key).is_some_and(|key| key.when == When::Never);
+    !is_unused && BrokerConfig::default().value_of(key).as_ref() != Some(value)
 }
 
 fn own_account(config: &ProxyConfig) -> Result<Option<Credentials>, StartError> {
@@ -161,7 +155,7 @@ fn own_account(config: &ProxyConfig) -> Result<Option<Credentials>, StartError> 
 }
 
 fn is_of_brokers(key: &str) -> bool {
-    BrokerSettings::key_names().any(|known| known == key)
+    BrokerConfig::key_names().any(|known| known == key)
 }
 
 /// Reads a JSON object with settings. Like Apache, skips the lines that begin with `//`.
@@ -205,16 +199,15 @@ pub(crate) struct ProxyNode {
 impl ProxyNode {
     /// Starts the proxy and registers it in the run directory.
     pub async fn start(options: &ProxyOptions) -> Result<Self, StartError> {
-        let (config, added, warnings) = options.load(false)?;
+        let (config, warnings) = options.load(false)?;
         let account = own_account(&config)?;
         let signals = StopSignals::new().map_err(|error| StartError::Role(error.into()))?;
-        let proxy =
-            Proxy::start(&config, added, Box::new(move || account.clone())).map_err(explain)?;
+        let proxy = Proxy::start(&config, Box::new(move || account.clone())).map_err(explain)?;
         proxy.check_brokers().await.map_err(explain)?;
         let addresses = proxy.addresses();
         let none = || StartError::UnknownKeys("both ports of the proxy are 0".to_owned());
-        let record = run_dir::announce(Announcement {
-            role: Role::Proxy,
+        let record = run_dir::register(StartedNode {
+            kind: NodeKind::Proxy,
             name: "proxy".to_owned(),
             broker_id: None,
             address: run_dir::reachable(*addresses.first().ok_or_else(none)?).to_string(),
@@ -250,7 +243,7 @@ pub(in crate::engine::node) fn port_lines(grpc: u16, remoting: u16) -> Vec<Strin
 pub(in crate::engine::node) async fn beside(
     broker: &Arc<Broker>,
 ) -> Result<Option<Proxy>, StartError> {
-    let own = BrokerConfig::clone(&broker.config());
+    let own = BrokerConfig::clone(&broker.settings());
     if own.remoting_listen_port == 0 {
         return Ok(None);
     }
@@ -269,13 +262,13 @@ pub(in crate::engine::node) async fn beside(
         authentication_enabled: own.authentication_enabled,
         authorization_enabled: own.authorization_enabled,
         enable_acl: own.acl_enable,
+        trusted_balancers: own.trusted_balancers,
         tls: own.tls,
         ..ProxyConfig::default()
     };
     let acl = broker.acl.clone();
-    let added =
-        AddedKeys { trusted_balancers: broker.live_config.added().trusted_balancers.clone() };
-    let started = Proxy::start(&config, added, Box::new(move || acl.as_ref()?.own_credentials()));
+
+    let started = Proxy::start(&config, Box::new(move || acl.as_ref()?.own_credentials()));
     if started.is_err() {
         broker.stop().await;
     }
@@ -286,7 +279,8 @@ pub(in crate::engine::node) async fn beside(
         while changes.changed().await.is_ok()
             && let Some(broker) = broker.upgrade()
         {
-            if let Some(Ok(list)) = broker.config().namesrv_addr.as_deref().map(NamesrvAddrs::parse)
+            if let Some(Ok(list)) =
+                broker.settings().namesrv_addr.as_deref().map(NamesrvAddrs::parse)
             {
                 brokers.directory.use_name_servers(list);
             }

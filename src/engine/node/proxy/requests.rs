@@ -20,8 +20,8 @@ use crate::engine::protocol::bodies::json::fastjson::Form;
 use crate::engine::protocol::bodies::route::TopicRouteData;
 use crate::engine::protocol::headers::route::GetRouteInfoHeader;
 use crate::engine::protocol::names::{BrokerName, GroupName, retry_topic};
+use crate::engine::protocol::request::kinds::{Execution, RequestKind};
 use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::protocol::request::table::{Execution, RequestCode};
 use crate::engine::remoting::connection::{Connection, Router};
 use crate::engine::remoting::frame::{Frame, Reply};
 use crate::engine::remoting::http::HttpService;
@@ -112,8 +112,8 @@ impl Router for Requests {
 }
 
 /// Whether producers or consumers send this request to one broker.
-fn is_of_clients(code: RequestCode) -> bool {
-    use RequestCode as R;
+fn is_of_clients(code: RequestKind) -> bool {
+    use RequestKind as R;
     matches!(code.execution(), Execution::Send | Execution::Pull)
         || matches!(
             code,
@@ -160,9 +160,9 @@ struct Client {
 impl Client {
     /// Passes a request on. The error is the answer if no broker gets it.
     async fn pass(&mut self, passed: Passed) -> Result<(), Reply> {
-        match passed.frame.request_code() {
-            RequestCode::GetRouteInfoByTopic => self.route(passed).await,
-            RequestCode::HeartBeat | RequestCode::UnregisterClient => {
+        match passed.frame.request_kind() {
+            RequestKind::GetRouteInfoByTopic => self.route(passed).await,
+            RequestKind::HeartBeat | RequestKind::UnregisterClient => {
                 self.pass_to_all(passed).await
             }
             code if is_of_clients(code) => {
@@ -216,7 +216,7 @@ impl Client {
     /// Passes a heartbeat or a goodbye to the brokers of the subscribed topics, and to those in use.
     async fn pass_to_all(&mut self, passed: Passed) -> Result<(), Reply> {
         let (directory, frame) = (&self.brokers.directory, &passed.frame);
-        let is_heartbeat = frame.request_code() == RequestCode::HeartBeat;
+        let is_heartbeat = frame.request_kind() == RequestKind::HeartBeat;
         let mut places = Vec::new();
         if is_heartbeat {
             self.groups.clear();
@@ -262,27 +262,27 @@ impl Client {
 
     /// The broker that `request` is for.
     async fn place(&self, request: &Frame) -> Result<Place, Reply> {
-        let (directory, code) = (&self.brokers.directory, request.request_code());
+        let (directory, code) = (&self.brokers.directory, request.request_kind());
         let field = |names: &[&str]| {
             let mut values = names.iter().filter_map(|name| request.fields().get(name).ok()?);
             values.find(|value| !value.is_empty()).map(|value| value.into_owned())
         };
         let named = match code {
-            RequestCode::LockBatchMq | RequestCode::UnlockBatchMq => {
+            RequestKind::LockBatchMq | RequestKind::UnlockBatchMq => {
                 let queues = LockBatchBody::decode(request.body())?.mq_set;
                 queues.first().map(|queue| queue.broker_name.to_string())
             }
-            RequestCode::GetConsumerListByGroup => field(&["consumerGroup"])
+            RequestKind::GetConsumerListByGroup => field(&["consumerGroup"])
                 .and_then(|group| self.groups.get(group.as_str()).map(ToString::to_string)),
             // The members report to the brokers of their topics, which create the retry topic.
-            RequestCode::GetConsumerConnectionList => {
+            RequestKind::GetConsumerConnectionList => {
                 let topic = retry_topic(&field(&["consumerGroup"]).unwrap_or_default());
                 directory.of_topic(&topic, 0).await.first().map(|place| place.broker.to_string())
             }
-            RequestCode::QueryAssignment | RequestCode::CheckClientConfig => {
+            RequestKind::QueryAssignment | RequestKind::CheckClientConfig => {
                 self.groups.values().min().map(ToString::to_string)
             }
-            RequestCode::BatchAckMessage => NamedBroker::decode(request.body())?.broker_name,
+            RequestKind::BatchAckMessage => NamedBroker::decode(request.body())?.broker_name,
             _ => field(&["bname", "n", "brokerName"]),
         };
         if let Some(name) = named {
@@ -296,10 +296,10 @@ impl Client {
         // Each broker can answer these.
         let is_for_any = matches!(
             code,
-            RequestCode::GetConsumerListByGroup
-                | RequestCode::GetConsumerConnectionList
-                | RequestCode::QueryAssignment
-                | RequestCode::CheckClientConfig
+            RequestKind::GetConsumerListByGroup
+                | RequestKind::GetConsumerConnectionList
+                | RequestKind::QueryAssignment
+                | RequestKind::CheckClientConfig
         );
         if places.len() > 1 && !is_for_any {
             let remark = "the request names no broker (field bname), and there are several; use a newer \

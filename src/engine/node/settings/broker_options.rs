@@ -6,13 +6,15 @@ use std::path::PathBuf;
 use super::java_properties::Pairs;
 use super::provenance::{Provenance, Setting};
 use super::{Given, Origin, Warning};
-use crate::engine::broker::config::added::BrokerSettings;
-use crate::engine::broker::config::{self, BrokerConfig};
+use crate::engine::broker::config;
+use crate::engine::broker::config::keys::BrokerConfig;
 use crate::engine::node::StartError;
 use crate::engine::node::host::outgoing_address;
 use crate::engine::node::settings;
 use crate::engine::store;
 use crate::engine::util::config_keys::apache;
+
+pub use crate::engine::node::released::Loaded;
 
 /// Options of `rmq broker`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -44,31 +46,12 @@ pub const FIXED_PLACES: &[(&str, &str)] = &[
     ("abortFile", store::ABORT_FILE),
 ];
 
-/// The configuration from the options and the file.
-pub struct Loaded {
-    pub config: BrokerConfig,
-    /// All keys of `config` with their values and origins.
-    pub settings: Vec<Setting>,
-    pub warnings: Vec<Warning>,
-}
-
-/// Like [`Loaded`], with the added keys.
-type LoadedInFull = (BrokerSettings, Vec<Setting>, Vec<Warning>);
+/// The configuration, the origins of its values, and the warnings about it.
+type LoadedConfig = (BrokerConfig, Vec<Setting>, Vec<Warning>);
 
 impl BrokerOptions {
-    /// Returns the configuration and the warnings about it.
-    pub fn load(&self) -> Result<(BrokerConfig, Vec<Warning>), StartError> {
-        let Loaded { config, warnings, .. } = self.accepted()?;
-        Ok((config, warnings))
-    }
-
     /// Returns the configuration. With `strict`, fails if there are warnings.
-    pub fn accepted(&self) -> Result<Loaded, StartError> {
-        let (all, settings, warnings) = self.accepted_in_full()?;
-        Ok(Loaded { config: all.config, settings, warnings })
-    }
-
-    pub(crate) fn accepted_in_full(&self) -> Result<LoadedInFull, StartError> {
+    pub(crate) fn checked(&self) -> Result<LoadedConfig, StartError> {
         let (all, settings, warnings) = self.loaded()?;
         settings::refuse_warnings(self.strict, &warnings)?;
         Ok((all, settings, warnings))
@@ -83,7 +66,7 @@ impl BrokerOptions {
 
     /// Returns the output of `-p`, or with `important` that of `-m`, and the warnings.
     pub fn print_config(&self, important: bool) -> Result<(String, Vec<Warning>), StartError> {
-        let (config, _, warnings) = self.accepted_in_full()?;
+        let (config, _, warnings) = self.checked()?;
         let wanted = |key: &str| !important || IMPORTANT_KEYS.contains(&key);
         let lines = config.entries().filter(|(key, _)| wanted(key));
         Ok((lines.map(|(key, value)| format!("{key}={value}\n")).collect(), warnings))
@@ -108,8 +91,8 @@ impl BrokerOptions {
         Ok((given, warnings))
     }
 
-    fn loaded(&self) -> Result<LoadedInFull, StartError> {
-        let mut config = BrokerSettings::default();
+    fn loaded(&self) -> Result<LoadedConfig, StartError> {
+        let mut config = BrokerConfig::default();
         let (mut given, mut literal) = self.given()?;
         let root = given.iter().rfind(|given| given.key == "storePathRootDir");
         let was_served = store::was_served(root.map_or(config.root(), |root| root.value.as_ref()));
@@ -118,23 +101,22 @@ impl BrokerOptions {
 
         let (applied, warnings) = settings::apply_all(
             given,
-            BrokerSettings::key_names(),
+            BrokerConfig::key_names(),
             &apache::BROKER,
             |key, value| config.set(key, value),
         )?;
         let has_ha_port = applied.iter().any(|given| given.key == "haListenPort");
-        let provenance = Provenance::new(applied, &config);
-        config.added.check_controller_mode(&config).map_err(StartError::UnknownKeys)?;
+        let provenance = Provenance::of(applied, &config);
+        config.check_controller_mode().map_err(StartError::UnknownKeys)?;
         let findings =
-            config.settle_all(has_ha_port).map_err(|error| StartError::Role(error.into()))?;
+            config.settle(has_ha_port).map_err(|error| StartError::Role(error.into()))?;
         let mut warnings: Vec<_> = literal
             .into_iter()
             .chain(warnings)
             .map(|warning| with_value_in_force(warning, &config))
             .collect();
         warnings.extend(findings.iter().map(|finding| Warning::Other(finding.to_string())));
-        let mut settings = provenance.settings(&config);
-        settings.extend(provenance.added_settings(&config.added));
+        let settings = provenance.describe(&config);
         Ok((config, settings, warnings))
     }
 }
@@ -162,7 +144,7 @@ fn own_addresses(given: &[Given], default: Option<&str>) -> Vec<Given> {
 }
 
 /// Adds to `warning` the value that applies instead of the ignored key.
-fn with_value_in_force(mut warning: Warning, config: &BrokerSettings) -> Warning {
+fn with_value_in_force(mut warning: Warning, config: &BrokerConfig) -> Warning {
     if let Warning::UnknownKey { key, meant, in_force, .. } = &mut warning
         && let Some((_, place)) = FIXED_PLACES.iter().find(|(name, _)| name == key)
     {

@@ -10,9 +10,8 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 use super::StartError;
-use crate::engine::broker::config::BrokerConfig;
-use crate::engine::broker::config::added::BrokerSettings;
-use crate::engine::namesrv::config::{AddedKeys, NamesrvConfig};
+use crate::engine::broker::config::keys::BrokerConfig;
+use crate::engine::namesrv::config::keys::NamesrvConfig;
 use crate::engine::util::config_keys::apache::{self, Keys};
 use crate::engine::util::config_keys::protection;
 use crate::engine::util::config_keys::{Key, SetError};
@@ -29,7 +28,7 @@ fn broker_values(config: &BrokerConfig) -> HashMap<&'static str, String> {
 
 /// The defaults of a broker on this machine, as far as there are any.
 pub fn broker_defaults() -> HashMap<&'static str, String> {
-    let defaults = BrokerSettings::default();
+    let defaults = BrokerConfig::default();
     defaults.entries().chain(defaults.tls.entries()).collect()
 }
 
@@ -238,27 +237,27 @@ pub fn refuse_warnings(strict: bool, warnings: &[Warning]) -> Result<(), StartEr
 
 /// The names of all keys that a running broker has, including those without a value.
 pub fn broker_keys() -> Vec<&'static str> {
-    BrokerSettings::keys().map(|key| key.name).collect()
+    BrokerConfig::KEYS.iter().map(|key| key.name).collect()
 }
 
 /// The description of the broker's key `name`; `None` if rmq does not have the key.
 pub(crate) fn broker_key(name: &str) -> Option<&'static Key> {
-    BrokerSettings::key(name)
+    BrokerConfig::key(name)
 }
 
 /// Checks whether a broker accepts `value` for the key `name`.
 pub(crate) fn check_broker_value(name: &str, value: &str) -> Result<(), SetError> {
-    BrokerSettings::default().set(name, value)
+    BrokerConfig::default().set(name, value)
 }
 
 /// Like [`broker_keys`], for name servers.
 pub fn namesrv_keys() -> Vec<&'static str> {
-    NamesrvConfig::KEYS.iter().chain(AddedKeys::KEYS).map(|key| key.name).collect()
+    NamesrvConfig::KEYS.iter().map(|key| key.name).collect()
 }
 
 /// All keys that a broker accepts, including those of Apache that have no effect in rmq.
 fn accepted_broker_keys() -> impl Iterator<Item = &'static str> {
-    BrokerSettings::key_names().chain(apache::BROKER.names())
+    BrokerConfig::key_names().chain(apache::BROKER.names())
 }
 
 /// Whether a broker accepts `key`, with or without an effect.
@@ -268,13 +267,12 @@ pub(crate) fn is_broker_key(key: &str) -> bool {
 
 /// Whether a name server accepts `key`, with or without an effect.
 pub(crate) fn is_namesrv_key(key: &str) -> bool {
-    NamesrvConfig::key_names().chain(AddedKeys::key_names()).any(|known| known == key)
-        || apache::NAMESRV.has(key)
+    NamesrvConfig::key_names().any(|known| known == key) || apache::NAMESRV.has(key)
 }
 
 /// The values of the key `name`, if it has a fixed set of them.
 pub(crate) fn values_of(name: &str) -> Vec<&'static str> {
-    let key = BrokerSettings::key(name).or_else(|| NamesrvConfig::key(name));
+    let key = BrokerConfig::key(name).or_else(|| NamesrvConfig::key(name));
     // Such keys describe their values as `A, B or C`.
     let expected = key.map_or("", |key| key.expected).split([',', ' ']);
     let words: Vec<_> = expected.filter(|word| !word.is_empty()).collect();

@@ -5,8 +5,7 @@ use std::collections::HashMap;
 use serde::Serialize;
 
 use super::{Given, Origin, broker_values};
-use crate::engine::broker::config::BrokerConfig;
-use crate::engine::broker::config::added::AddedKeys;
+use crate::engine::broker::config::keys::BrokerConfig;
 use crate::engine::remoting::tls::TlsSettings;
 use crate::engine::util::config_keys::Key;
 
@@ -83,13 +82,13 @@ pub struct Provenance {
 
 impl Provenance {
     /// `applied` are the settings applied to `config`, in this order. `config` is not settled yet.
-    pub fn new(applied: Vec<Given>, config: &BrokerConfig) -> Self {
+    pub(crate) fn of(applied: Vec<Given>, config: &BrokerConfig) -> Self {
         let origins = applied.into_iter().map(|given| (given.key, given.origin)).collect();
         Self { origins, before: broker_values(config) }
     }
 
     /// Returns all keys with their values in `config`, the settled configuration.
-    pub fn settings(&self, config: &BrokerConfig) -> Vec<Setting> {
+    pub(crate) fn describe(&self, config: &BrokerConfig) -> Vec<Setting> {
         let mut values = broker_values(config);
         let keys = BrokerConfig::KEYS.iter().chain(TlsSettings::KEYS);
         let setting = |key: &Key| {
@@ -98,15 +97,6 @@ impl Provenance {
             Setting { key: key.name, value, source, origin, doc: key.doc }
         };
         keys.map(setting).collect()
-    }
-
-    /// Like [`Provenance::settings`] for the added keys, none of which is computed.
-    pub(super) fn added_settings(&self, added: &AddedKeys) -> impl Iterator<Item = Setting> {
-        AddedKeys::KEYS.iter().map(|key| {
-            let (source, origin) =
-                self.origins.get(key.name).map_or((Source::Default, None), described);
-            Setting { key: key.name, value: added.value_of(key.name), source, origin, doc: key.doc }
-        })
     }
 
     fn source(&self, key: &str, value: Option<&String>) -> (Source, Option<String>) {

@@ -5,7 +5,7 @@
 use std::fmt;
 
 use super::ext::FieldList;
-use super::table::RequestCode;
+use super::kinds::RequestKind;
 use crate::engine::protocol::version::version_name;
 
 /// The field with which a client asks a server of rmq for its abilities, in the request for its settings. The
@@ -60,7 +60,7 @@ pub(crate) enum Availability {
     OnlyRmq,
 }
 
-impl RequestCode {
+impl RequestKind {
     pub(crate) fn availability(self) -> Availability {
         let since = |major, minor, patch| Availability::Since(Release::new(major, minor, patch));
         match self {
@@ -87,17 +87,21 @@ impl RequestCode {
             | Self::GetReplicationStatus
             | Self::GetEpochs => since(5, 0, 0),
             // Resets the flush offset of a master.
-            Self::Unknown(908) => since(5, 0, 0),
+            Self::Other(908) => since(5, 0, 0),
             // Cold reads and read-ahead.
-            Self::Unknown(2001..=2004) => since(5, 1, 2),
+            Self::Other(2001..=2004) => since(5, 1, 2),
             Self::UpdateAndCreateTopicList => since(5, 3, 0),
             code if code.is_about_users() => since(5, 3, 0),
             // 354, 355, 200056 and 5001 maintain RocksDB.
-            Self::UpdateAndCreateGroupList | Self::Unknown(354) => since(5, 3, 1),
-            Self::RecallMessage | Self::Unknown(355 | 200_056) => since(5, 3, 2),
-            Self::Unknown(5001) => since(5, 4, 0),
-            // Lite topics.
-            Self::Unknown(200_074..=200_079) => since(5, 5, 0),
+            Self::UpdateAndCreateGroupList | Self::Other(354) => since(5, 3, 1),
+            Self::RecallMessage | Self::Other(355 | 200_056) => since(5, 3, 2),
+            Self::Other(5001) => since(5, 4, 0),
+            Self::GetBrokerLiteInfo
+            | Self::GetParentTopicInfo
+            | Self::GetLiteTopicInfo
+            | Self::GetLiteClientInfo
+            | Self::GetLiteGroupInfo
+            | Self::TriggerLiteDispatch => since(5, 5, 0),
             code if (51_000..52_000).contains(&code.code()) => Availability::OnlyRmq,
             _ => Availability::Everywhere,
         }

@@ -8,6 +8,8 @@ pub(crate) mod controller;
 pub mod ext;
 pub mod header_macro;
 pub mod json_pairs;
+pub(crate) mod kinds;
 pub mod responses;
 pub mod signature;
+#[path = "released.rs"]
 pub mod table;

@@ -29,9 +29,8 @@ use tonic::{Extensions, Streaming};
 use tonic_prost::ProstCodec;
 
 use super::undecoded::Undecoded;
-use crate::engine::protocol::grpc::definition::Settings;
-use crate::engine::protocol::grpc::service::{Command, TelemetryCommand};
-use crate::engine::protocol::lite_calls::{Instruction, ServerCommand};
+use crate::engine::protocol::grpc::calls::{Command, TelemetryCommand};
+use crate::engine::protocol::grpc::shared::Settings;
 use crate::engine::remoting::http;
 use crate::engine::remoting::tls::ClientTls;
 use crate::engine::util::generics::{boxed, spawn};
@@ -52,14 +51,14 @@ const MAX_ANSWERS: usize = 16;
 const ASKED_BY: char = '@';
 
 /// The sending end of the telemetry stream to a client.
-pub type Telemetry = mpsc::Sender<Result<ServerCommand, tonic::Status>>;
+pub type Telemetry = mpsc::Sender<Result<TelemetryCommand, tonic::Status>>;
 
 /// The telemetry stream of a client.
 pub struct Mirrored {
-    pub settings: Settings,
+    pub(crate) settings: Settings,
     /// The headers with which the stream is opened on other brokers.
     pub headers: HeaderMap,
-    pub commands: Telemetry,
+    pub(crate) commands: Telemetry,
     /// Whether the client has got the answer to its settings. Otherwise it gets those of the brokers.
     pub is_answered: bool,
 }
@@ -136,13 +135,13 @@ impl Links {
     }
 
     /// Ends the telemetry stream `commands`, unless another one has replaced it.
-    pub fn end_mirror(&self, commands: &Telemetry) {
+    pub(crate) fn end_mirror(&self, commands: &Telemetry) {
         let is_it = |stream: &mut Arc<Mirrored>| stream.commands.same_channel(commands);
         self.mirrored.send_if_modified(|stream| stream.take_if(is_it).is_some());
     }
 
     /// Passes an answer of the client on if another broker has asked. Otherwise returns it.
-    pub fn pass_answer(&self, mut answer: TelemetryCommand) -> Option<TelemetryCommand> {
+    pub(crate) fn pass_answer(&self, mut answer: TelemetryCommand) -> Option<TelemetryCommand> {
         let asked = nonce_of_answer(&mut answer).and_then(|nonce| {
             let at = nonce.rfind(ASKED_BY)?;
             Some(nonce.split_off(at))
@@ -249,16 +248,14 @@ impl Link {
         let command = Some(Command::Settings(client.settings.clone()));
         let first = stream::iter([TelemetryCommand { status: None, command }]);
         let sent = first.chain(stream::poll_fn(move |cx| waiting.poll_recv(cx))).boxed();
-        let mut questions: Streaming<ServerCommand> =
+        let mut questions: Streaming<TelemetryCommand> =
             self.begin("Telemetry", client.headers.clone(), sent, ProstCodec::default()).await?;
         while let Some(mut question) = questions.message().await? {
             if let Some(nonce) = nonce_of_question(&mut question) {
                 *nonce = format!("{nonce}{ASKED_BY}{broker}");
             }
             // Like a local question, one that the client does not read is dropped.
-            if !client.is_answered
-                || !matches!(question.instruction, Some(Instruction::Settings(_)))
-            {
+            if !client.is_answered || !matches!(question.command, Some(Command::Settings(_))) {
                 drop(client.commands.try_send(Ok(question)));
             }
         }
@@ -267,13 +264,15 @@ impl Link {
 }
 
 /// The text by which a question and its answer belong together.
-fn nonce_of_question(question: &mut ServerCommand) -> Option<&mut String> {
-    match question.instruction.as_mut()? {
-        Instruction::PrintThreadStackTrace(question) => Some(&mut question.nonce),
-        Instruction::VerifyMessage(question) => Some(&mut question.nonce),
-        Instruction::Settings(_)
-        | Instruction::RecoverOrphanedTransaction(_)
-        | Instruction::Unsubscribe(_) => None,
+fn nonce_of_question(question: &mut TelemetryCommand) -> Option<&mut String> {
+    match question.command.as_mut()? {
+        Command::PrintThreadStackTrace(question) => Some(&mut question.nonce),
+        Command::VerifyMessage(question) => Some(&mut question.nonce),
+        Command::Settings(_)
+        | Command::RecoverOrphanedTransaction(_)
+        | Command::NotifyUnsubscribeLite(_)
+        | Command::ThreadStackTrace(_)
+        | Command::VerifyMessageResult(_) => None,
     }
 }
 

@@ -10,14 +10,14 @@ use crate::engine::protocol::bodies::route::TopicRouteData;
 use crate::engine::protocol::headers::route::{FOR_CLIENT, GetRouteInfoHeader};
 use crate::engine::protocol::name_rules::check_topic;
 use crate::engine::protocol::names::TopicName;
-use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::remoting::frame::Request;
 use crate::engine::util::addresses::Ends;
 
 /// Asks a name server for the route of `topic`.
 pub fn route_request(topic: &str) -> Request {
     let header = GetRouteInfoHeader { topic: topic.into(), accept_standard_json_only: Some(true) };
-    Request::new(RequestCode::GetRouteInfoByTopic, &header)
+    Request::with_header(RequestKind::GetRouteInfoByTopic, &header)
 }
 
 /// Routes by their topic, and by the client for which the `advertise` rules have chosen their addresses.

@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
 use crate::engine::protocol::names::BrokerName;
-use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Reply, Request};
 use crate::engine::remoting::http::{self, HttpStream};
@@ -36,14 +36,14 @@ const SILENCE: Duration = Duration::from_secs(15);
 
 /// Whether a broker may hold `request` until it has messages.
 pub fn is_poll(request: &Frame) -> bool {
-    use RequestCode::{LitePullMessage, Notification, PopMessage, PullMessage};
-    matches!(request.request_code(), PullMessage | LitePullMessage | PopMessage | Notification)
+    use RequestKind::{LitePullMessage, Notification, PopMessage, PullMessage};
+    matches!(request.request_kind(), PullMessage | LitePullMessage | PopMessage | Notification)
 }
 
 /// Tells `client` that no broker gets its `request`.
 pub fn refuse(client: &Connection, request: &Frame, refusal: &Reply) {
     // Java clients take any refusal of this query for a group without an offset.
-    if request.request_code() != RequestCode::QueryConsumerOffset {
+    if request.request_kind() != RequestKind::QueryConsumerOffset {
         client.reply(request, refusal);
     }
 }
@@ -54,11 +54,11 @@ pub struct LastHeartbeat(pub Option<Frame>);
 
 impl LastHeartbeat {
     pub fn note(&mut self, request: &Frame) {
-        match request.request_code() {
-            RequestCode::HeartBeat if request.wire_len() <= limits::MAX_HEARTBEAT => {
+        match request.request_kind() {
+            RequestKind::HeartBeat if request.wire_len() <= limits::MAX_HEARTBEAT => {
                 self.0 = Some(request.detached());
             }
-            RequestCode::HeartBeat | RequestCode::UnregisterClient => self.0 = None,
+            RequestKind::HeartBeat | RequestKind::UnregisterClient => self.0 = None,
             _ => {}
         }
     }
@@ -113,8 +113,8 @@ impl Upstream {
     }
 
     /// Sends what is left and the one-way request `last`, and ends the connection.
-    pub async fn close(mut self, last: Option<RequestCode>) -> io::Result<()> {
-        self.unsent.extend(last.into_iter().flat_map(|code| Request::bare(code).encode(0, true)));
+    pub async fn close(mut self, last: Option<RequestKind>) -> io::Result<()> {
+        self.unsent.extend(last.into_iter().flat_map(|code| Request::of(code).encode(0, true)));
         let ending = async {
             self.writer.write_all_buf(&mut self.unsent).await?;
             self.writer.shutdown().await?;
@@ -193,7 +193,7 @@ impl Upstream {
         while let Some(frame) = Frame::take(&mut self.input).map_err(io::Error::other)? {
             match &self.broker {
                 _ if frame.is_response() => return Ok(Some(frame)),
-                Some(name) if frame.request_code() == RequestCode::CheckTransactionState => {
+                Some(name) if frame.request_kind() == RequestKind::CheckTransactionState => {
                     // The producer copies this field into its decision, which then finds the broker.
                     let Ok(mut check) = request_in(&frame) else { continue };
                     check.fields.set("bname", name.as_str());
@@ -221,9 +221,9 @@ async fn answer_of(client: &Connection, question: &Frame) -> Option<Vec<u8>> {
 
 /// The request in `frame`, to be sent on.
 pub fn request_in(frame: &Frame) -> Result<Request, Reply> {
-    let (code, language) = (frame.request_code(), frame.language);
+    let (code, language) = (frame.request_kind(), frame.language);
     Ok(Request {
-        code,
+        code: code.to_code(),
         fields: frame.fields().to_list()?,
         body: frame.body().to_vec().into(),
         language,

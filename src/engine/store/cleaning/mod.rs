@@ -37,7 +37,7 @@ use super::recovery::checkpointer::Checkpointer;
 use super::threads::wakeup::Wakeup;
 use crate::engine::protocol::name_rules::holds_state;
 use crate::engine::protocol::names::PhysicalOffset;
-use crate::engine::store::error::Fault;
+use crate::engine::store::error::Unavailable;
 use crate::engine::store::log::removed::{self, REMOVED_BY_HAND};
 use crate::engine::util::clock::TimestampMs;
 
@@ -114,7 +114,7 @@ impl Cleaning {
         let (_round, _patching) = (self.state.round.lock(), self.log.damaged.patching.lock());
         for segment in removed::missing_files(&self.log)? {
             if !is_closing && segment.end() > self.log.written() {
-                self.space.refusals.poison(Fault::Removed.reading(&segment.path));
+                self.space.refusals.poison(Unavailable::Removed.reading(&segment.path));
             }
             removed::write_again(&*self.space.disk, &self.log, &segment)?;
         }

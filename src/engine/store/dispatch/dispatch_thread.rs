@@ -15,8 +15,8 @@ use super::waiting_rounds::{AppendedRound, WaitingRounds, Work};
 use crate::engine::store::append::next_file::NextFile;
 use crate::engine::store::append::refusals::Refusals;
 use crate::engine::store::config::LiveConfig;
-use crate::engine::store::error::Fault;
 use crate::engine::store::error::StoreError;
+use crate::engine::store::error::Unavailable;
 use crate::engine::store::log::CommitLog;
 use crate::engine::store::log::scan::ScanItem;
 use crate::engine::store::log::scan::{AtDamage, Scan};
@@ -170,7 +170,7 @@ impl DispatchThread {
         dispatcher.publish_round(listener, log)?;
         if let Some(at) = damaged {
             progress.set(at.max(from), timestamp);
-            return Err(Fault::AwaitsRepair(at).reading(log.segments.dir()));
+            return Err(Unavailable::AwaitsRepair(at).reading(log.segments.dir()));
         }
         let reached = end.at;
         dispatcher.end_recovery();

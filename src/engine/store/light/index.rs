@@ -15,7 +15,7 @@ use crate::engine::protocol::message::record::Record;
 use crate::engine::protocol::names::{PhysicalOffset, TopicName};
 use crate::engine::store::append::group::Entries;
 use crate::engine::store::disk::Disk;
-use crate::engine::store::error::{Fault, StoreError};
+use crate::engine::store::error::{StoreError, Unavailable};
 use crate::engine::store::layout::LIGHT_DIR;
 use crate::engine::store::log::CommitLog;
 
@@ -217,7 +217,7 @@ impl LightIndex {
     ) -> Result<Option<LightQueue<'_>>, StoreError> {
         let table = self.names.lock();
         if table.covered_to().is_none_or(|covered| covered < end) {
-            return Err(Fault::LightBehind.reading(&self.dir));
+            return Err(Unavailable::LightBehind.reading(&self.dir));
         }
         let generation = table.generation;
         Ok(table.head(name).map(|head| LightQueue {
@@ -241,7 +241,7 @@ impl LightIndex {
         read: Result<T, StoreError>,
     ) -> Result<T, StoreError> {
         if self.names.lock().generation != generation {
-            return Err(Fault::LightBehind.reading(&self.dir));
+            return Err(Unavailable::LightBehind.reading(&self.dir));
         }
         if read.as_ref().is_err_and(|error| error.is_damaged_file() || error.is_light_unit()) {
             self.is_damaged.store(true, Ordering::Release);

@@ -16,7 +16,7 @@ use super::names::UnitId;
 use crate::engine::protocol::light::Digest;
 use crate::engine::protocol::names::{PhysicalOffset, QueueOffset};
 use crate::engine::store::disk::{Disk, DiskFile};
-use crate::engine::store::error::{Fault, IoContext, StoreError};
+use crate::engine::store::error::{IoContext, StoreError, Unavailable};
 use crate::engine::store::layout::UNFINISHED;
 
 const UNIT_LEN: usize = 36;
@@ -141,7 +141,7 @@ impl Units {
 
     /// Reads a unit of `queue`. `None` if its message is deleted.
     pub fn get(&self, id: UnitId, queue: Digest) -> Result<Option<Unit>, StoreError> {
-        let damaged = || Fault::LightUnit.reading(&self.dir);
+        let damaged = || Unavailable::LightUnit.reading(&self.dir);
         let mut bytes = [0; UNIT_LEN];
         let state = self.state.read();
         if id < state.first {

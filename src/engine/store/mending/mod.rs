@@ -22,7 +22,7 @@ use self::scrub::{Pass, Scrub};
 use self::units::Rebuild;
 use super::cleaning::Cleaning;
 use super::dispatch::dispatch_thread::DispatchThread;
-use super::error::{Fault, StoreError};
+use super::error::{StoreError, Unavailable};
 use super::index::Index;
 use super::queues::consume_queue::queue::Queue;
 use super::threads::wakeup::Wakeup;
@@ -154,7 +154,7 @@ impl Mender {
         offset: QueueOffset,
     ) -> Result<(), StoreError> {
         if self.rebuilds.lock().contains_key(&queue.uid()) {
-            return Err(Fault::Rebuilding.reading(self.repair.queues.files.root()));
+            return Err(Unavailable::Rebuilding.reading(self.repair.queues.files.root()));
         }
         let goes_on = |scanned| {
             if scanned > READER_SCANS {

@@ -25,7 +25,7 @@ use crate::engine::protocol::names::{PhysicalOffset, QueueOffset};
 use crate::engine::store::append::refusals::Refusals;
 use crate::engine::store::config::FlushMode;
 use crate::engine::store::disk::{Disk, create_dir_durably, data_len};
-use crate::engine::store::error::{Fault, IoContext, StoreError};
+use crate::engine::store::error::{IoContext, StoreError, Unavailable};
 use crate::engine::store::layout::{self, DAMAGED_DIR, UNFINISHED, Unit};
 use crate::engine::store::log::CommitLog;
 use crate::engine::store::log::records::{Records, consistent_record, is_lost_record};
@@ -108,7 +108,7 @@ impl Repair {
             self.give_up(at..at.plus(WINDOW), false)?;
         }
         match self.log.damaged.contains(at) {
-            true => Err(Fault::AwaitsRepair(at).reading(self.log.segments.dir())),
+            true => Err(Unavailable::AwaitsRepair(at).reading(self.log.segments.dir())),
             false => Ok(()),
         }
     }
@@ -289,7 +289,7 @@ impl Repair {
             return Ok(());
         }
         let range = window.start..window.at(window.bytes.len());
-        let awaits_repair = || Fault::AwaitsRepair(range.start).reading(&window.file.path);
+        let awaits_repair = || Unavailable::AwaitsRepair(range.start).reading(&window.file.path);
         if !by_operator {
             // A failed read proves nothing about the bytes.
             if let Some(error) = window.unreadable.take() {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use crate::engine::protocol::names::{PhysicalOffset, QueueOffset};
 use crate::engine::store::config::StoreConfig;
 use crate::engine::store::dispatch::dispatcher::tags_code_of;
-use crate::engine::store::error::{Fault, StoreError};
+use crate::engine::store::error::{StoreError, Unavailable};
 use crate::engine::store::layout::Unit;
 use crate::engine::store::log::CommitLog;
 use crate::engine::store::log::scan::{AtDamage, Scan, ScanItem, ScannedRecord};
@@ -140,7 +140,7 @@ impl Rebuild<'_> {
             Ok(!is_done && (self.goes_on)(scanned.offset.since(part.start)))
         })?;
         if !is_done && end.at < part.end {
-            return Err(Fault::Rebuilding.reading(self.queues.files.root()));
+            return Err(Unavailable::Rebuilding.reading(self.queues.files.root()));
         }
         Ok(FoundUnits { units: found, damage })
     }

@@ -85,12 +85,12 @@ pub enum SetError {
 macro_rules! config_keys {
     (
         $(#[$attribute:meta])*
-        pub struct $config:ident $(with $other:ident: $other_type:ty)?;
+        $visibility:vis struct $config:ident $(with $other:ident: $other_type:ty)?;
         $($key:literal $field:ident: $type:ty = $default:expr, $unit:ident, $when:ident, $doc:literal;)*
     ) => {
         $(#[$attribute])*
         #[derive(Clone, Debug, PartialEq, Eq)]
-        pub struct $config {
+        $visibility struct $config {
             $( #[doc = $doc] pub $field: $type, )*
             $(
                 /// The keys of another table. Requests neither show nor change them.
@@ -116,7 +116,20 @@ macro_rules! config_keys {
                     doc: $doc,
                 },
             )*];
+        }
 
+        $crate::engine::util::config_keys::key_functions! {
+            $config $(with $other: $other_type)?; $($key $field)*
+        }
+    };
+}
+pub(crate) use config_keys;
+
+/// Implements the access by name for a struct that has the constant `KEYS`.
+macro_rules! key_functions {
+    ($config:ident $(with $other:ident: $other_type:ty)?; $($key:literal $field:ident)*) => {
+        #[allow(dead_code, reason = "not every table needs every function")]
+        impl $config {
             /// The key called `name`, if it is in this table.
             pub fn key(name: &str) -> Option<&'static $crate::engine::util::config_keys::Key> {
                 Self::KEYS.iter().find(|key| key.name == name)
@@ -163,4 +176,4 @@ macro_rules! config_keys {
         }
     };
 }
-pub(crate) use config_keys;
+pub(crate) use key_functions;

@@ -1,6 +1,5 @@
 //! Holds the configuration of a running server, and changes it while the server runs.
 
-use std::collections::HashMap;
 use std::fmt;
 use std::io;
 use std::path::Path;
@@ -117,18 +116,6 @@ impl<C> Change<'_, C> {
     /// The configuration at the next start without this change.
     pub(crate) fn earlier_next_start(&self) -> &C {
         &self.locked
-    }
-
-    /// Also reports and saves `other`, which was prepared from the same settings for a second table.
-    pub(crate) fn include<O>(&mut self, other: &Change<'_, O>) {
-        self.entries.extend_from_slice(&other.entries);
-        self.keys.live.extend_from_slice(&other.keys.live);
-        self.keys.at_start.extend_from_slice(&other.keys.at_start);
-        self.keys.unused.extend_from_slice(&other.keys.unused);
-        let unknown: HashMap<_, _> = other.keys.unknown.iter().cloned().collect();
-        self.keys.unknown.retain_mut(|(name, meant)| {
-            unknown.get(name).inspect(|other| *meant = meant.or(**other)).is_some()
-        });
     }
 
     /// Also saves the settings in `given` that only Apache uses.

@@ -19,7 +19,13 @@ use std::os::unix::fs::FileExt;
 
 use nix::libc;
 
-pub use self::system::*;
+pub use self::system::{
+    FLUSHES_MAPPINGS, MAX_OPEN_FILES, RESERVES_BY_WRITING, UNKNOWN_PROCESS, boot_id, command,
+    exchange, find_lock, is_bridge, listener, lock, next_data, opener, own_memory, process_start,
+    reserve, resident_memory, sync_file_system, total_memory, try_lock, try_lock_shared, unlock,
+    will_need, zero,
+};
+pub(crate) use self::system::{is_frozen, memory_limit, overwrites_in_place};
 
 /// When the file was created, in milliseconds. A copy of it has another time. `None` if the file system
 /// does not record it.

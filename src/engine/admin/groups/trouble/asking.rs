@@ -17,8 +17,8 @@ use crate::engine::protocol::bodies::groups::running_info::{ConsumerRunningInfo,
 use crate::engine::protocol::bodies::survey::MemberProfile;
 use crate::engine::protocol::headers::offsets::QueryConsumerOffsetHeader;
 use crate::engine::protocol::names::{ClientId, GroupName, QueueId, TopicName};
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::protocol::version::{Language, version_number};
 use crate::engine::remoting::frame::Request;
 use crate::engine::util::generics::SortIndirect;
@@ -168,7 +168,7 @@ impl Admin {
                     topic: topic.clone(),
                     queue_id,
                 };
-                let request = Request::new(RequestCode::QueryConsumerOffset, &header);
+                let request = Request::with_header(RequestKind::QueryConsumerOffset, &header);
                 let request = with_field(request, "setZeroIfNotFound", false);
                 match self.session().ask(address, None, &request).await {
                     Err(ClientError::Broker { code: ResponseCode::QueryNotFound, .. }) => {

@@ -16,7 +16,7 @@ use crate::engine::admin::servers::outcome::Outcome;
 use crate::engine::protocol::bodies::survey::{Loss, LossCause};
 use crate::engine::protocol::headers::own::{AcknowledgeLossesHeader, MessageOfGroupHeader};
 use crate::engine::protocol::names::{BrokerName, GroupName, MessageQueue, TopicName};
-use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::remoting::frame::Request;
 use crate::engine::util::clock::TimestampMs;
 
@@ -94,7 +94,7 @@ impl Admin {
             MessageOfGroupHeader { group: group.clone(), topic, queue_id, offset: blocker.offset };
         self.change_each(
             std::slice::from_ref(broker),
-            Request::new(RequestCode::UnblockQueue, &header),
+            Request::with_header(RequestKind::UnblockQueue, &header),
         )
         .await
     }
@@ -107,7 +107,7 @@ impl Admin {
     ) -> Vec<Outcome> {
         self.change_each(
             std::slice::from_ref(broker),
-            Request::new(RequestCode::AcknowledgeLosses, &selection),
+            Request::with_header(RequestKind::AcknowledgeLosses, &selection),
         )
         .await
     }

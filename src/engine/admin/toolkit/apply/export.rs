@@ -16,7 +16,7 @@ use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::acl::{AclConfig, PlainAccessConfig};
 use crate::engine::protocol::bodies::users::user_in;
 use crate::engine::protocol::headers::users::ListAclsHeader;
-use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::remoting::frame::Request;
 use crate::engine::util::generics::CollectSorted;
 use crate::engine::util::properties;
@@ -29,8 +29,8 @@ pub(crate) struct Accounts {
 
 /// Returns `None`, and warns, if the release of the broker cannot list its accounts.
 pub(crate) async fn accounts_at(admin: &Admin, address: &str) -> Result<Option<Accounts>> {
-    let code = RequestCode::GetBrokerClusterAclConfig;
-    let answer = match admin.session().ask(address, None, &Request::bare(code)).await {
+    let code = RequestKind::GetBrokerClusterAclConfig;
+    let answer = match admin.session().ask(address, None, &Request::of(code)).await {
         Err(error) if error.is_unsupported() => {
             admin.warn(format!("existing accounts and the white list are not read: {error}"));
             return Ok(None);

@@ -19,7 +19,7 @@ use crate::engine::protocol::bodies::topic_config::{
     MESSAGE_TYPE, PERM_READ, PERM_WRITE, TopicConfig,
 };
 use crate::engine::protocol::names::{BrokerName, DEAD_LETTER_TOPIC_PREFIX, TopicName};
-use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::remoting::frame::Request;
 use crate::engine::util::generics::CollectSorted;
 use crate::engine::util::text::INPUT_LOG;
@@ -53,7 +53,7 @@ impl Creation {
         for (broker, group) in &self.groups {
             let request = |attributes| {
                 let body = SubscriptionGroupConfig { attributes, ..group.clone() }.encode();
-                Request::bare(RequestCode::UpdateAndCreateSubscriptionGroup).with_body(body)
+                Request::of(RequestKind::UpdateAndCreateSubscriptionGroup).with_body(body)
             };
             let what = format!("consumer group {} on {broker}", group.group_name);
             create((target, broker), what, &group.attributes, request).await?;
@@ -65,7 +65,7 @@ impl Creation {
                     let attributes = Some(changes.join(",")).filter(|text| !text.is_empty());
                     let header =
                         TopicSpec { attributes, ..spec(topic) }.header(topic.topic_filter_type);
-                    Request::new(RequestCode::UpdateAndCreateTopic, &header)
+                    Request::with_header(RequestKind::UpdateAndCreateTopic, &header)
                 };
                 let what = format!("topic {} on {broker}", topic.topic_name);
                 create((target, broker), what, &topic.attributes, request)

@@ -13,7 +13,7 @@ use crate::engine::admin::toolkit::transfer::site::Site;
 use crate::engine::client::error::ClientError;
 use crate::engine::protocol::bodies::topic_config::MAX_QUEUES;
 use crate::engine::protocol::names::BrokerName;
-use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::protocol::request::kinds::RequestKind;
 
 /// The name of a mirror without `--name`. Restores share its notes.
 pub(crate) const DEFAULT_NAME: &str = "default";
@@ -98,7 +98,7 @@ impl<N: Note> Notes<N> {
         serde_json::from_str(value).map_err(|error| {
             let problem =
                 format!("a value in the namespace {} is invalid: {error}", self.namespace);
-            ClientError::bad_answer(RequestCode::GetKvConfig, "the name server", problem)
+            ClientError::bad_answer(RequestKind::GetKvConfig, "the name server", problem)
         })
     }
 

@@ -12,8 +12,8 @@ use crate::engine::protocol::message::record::Record;
 use crate::engine::protocol::message::sys_flag;
 use crate::engine::protocol::name_rules::AUTO_CREATE_TOPIC;
 use crate::engine::protocol::names::{MessageQueue, QueueOffset};
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Request;
 
 /// Timeout of a send, within the patience. A send that is stored after its timeout can be repeated.
@@ -100,13 +100,13 @@ pub(crate) fn request(queue: &MessageQueue, first: &Record<'_>, content: Content
     let mut marks = String::new();
     let (code, properties, body) = match content {
         Content::Single(properties) => {
-            (RequestCode::SendMessageV2, properties, first.body.to_vec())
+            (RequestKind::SendMessageV2, properties, first.body.to_vec())
         }
-        Content::Batch(body) => (RequestCode::SendBatchMessage, "", body),
+        Content::Batch(body) => (RequestKind::SendBatchMessage, "", body),
         Content::DelayedBatch(body) => {
             push_property(&mut marks, property::DELAY, "1");
             push_property(&mut marks, property::OWN_DELAYS, "true");
-            (RequestCode::SendBatchMessage, marks.as_str(), body)
+            (RequestKind::SendBatchMessage, marks.as_str(), body)
         }
     };
     let header = SendMessageHeader {
@@ -123,10 +123,10 @@ pub(crate) fn request(queue: &MessageQueue, first: &Record<'_>, content: Content
         unit_mode: false,
         // A copy for a retry topic must not become a dead letter.
         max_reconsume_times: Some(i32::MAX),
-        batch: code == RequestCode::SendBatchMessage,
+        batch: code == RequestKind::SendBatchMessage,
         broker_name: Some(Cow::Borrowed(&queue.broker_name)),
     };
-    Request::short(code, &header).with_body(body)
+    Request::with_short_header(code, &header).with_body(body)
 }
 
 /// Sends once. Returns the offset of the first message.
@@ -143,9 +143,9 @@ pub(crate) async fn send(site: &Site, address: &str, request: &Request) -> Resul
         | ResponseCode::FlushSlaveTimeout
         | ResponseCode::SlaveNotAvailable => {
             let reply: SendMessageReply =
-                answer.header().map_err(unreadable(request.code, address))?;
+                answer.header().map_err(unreadable(request.kind(), address))?;
             Ok(reply.queue_offset)
         }
-        _ => Err(ClientError::refused(request.code, &answer, address, None)),
+        _ => Err(ClientError::refused(request.kind(), &answer, address, None)),
     }
 }

@@ -25,7 +25,7 @@ use crate::engine::protocol::bodies::survey::TopicOnBroker;
 use crate::engine::protocol::bodies::topic_config::TopicConfig;
 use crate::engine::protocol::name_rules::SELF_TEST_TOPIC;
 use crate::engine::protocol::names::{BrokerName, TopicName};
-use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::remoting::frame::Request;
 use crate::engine::util::generics::{SortIndirect, join_all};
 
@@ -136,7 +136,7 @@ impl Master {
         }
         let site = Site::of_broker(admin.clone(), &master.at);
         master.committed = site.committed(master.name()).await?;
-        let survey = admin.survey_of(&master.at, Request::bare(RequestCode::SurveyTopics)).await?;
+        let survey = admin.survey_of(&master.at, Request::of(RequestKind::SurveyTopics)).await?;
         for TopicOnBroker { topic, messages, is_locked, .. } in survey.into_iter().flatten() {
             master.locked.extend(is_locked.then(|| topic.clone()));
             master.stored.insert(topic, messages);
@@ -147,7 +147,7 @@ impl Master {
     /// Reads the topics first. A master that joins gets them last, so no group of theirs is missing.
     pub(super) async fn read_catalog(&mut self, admin: &Admin) -> Result<()> {
         let address = &self.at.address;
-        let request = Request::bare(RequestCode::GetAllTopicConfig);
+        let request = Request::of(RequestKind::GetAllTopicConfig);
         let topics: AllTopics = admin.body_of(address, None, &request, PATIENCE).await?;
         let reserved = admin.system_topics(address).await?;
         self.mapped.extend(topics.topic_queue_mapping_detail_map.unwrap_or_default().into_keys());

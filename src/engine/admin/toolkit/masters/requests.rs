@@ -30,8 +30,8 @@ use crate::engine::protocol::bodies::policy::OwnerKind;
 use crate::engine::protocol::bodies::topic_config::{PERM_WRITE, TopicConfig};
 use crate::engine::protocol::headers::groups::GroupTopicHeader;
 use crate::engine::protocol::names::{MessageQueue, QueueOffset, TopicName};
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Request;
 
 /// Most topics or groups in a request.
@@ -135,7 +135,7 @@ impl Run<'_> {
         let Part { master, changes, .. } = self.part;
         let groups = positions.iter().filter_map(|at| group_update(&changes[*at]));
         let list = GroupConfigList { group_config_list: groups.collect() };
-        let request = Request::bare(RequestCode::UpdateAndCreateGroupList).with_body(list.encode());
+        let request = Request::of(RequestKind::UpdateAndCreateGroupList).with_body(list.encode());
         let are_stored = match self.ask(master, [request]).await {
             Err(error) if error.response_code().is_none() => {
                 return self.note(positions, Err(error));
@@ -144,8 +144,8 @@ impl Run<'_> {
             result => result.is_ok(),
         };
         for (at, group) in positions.iter().zip(&list.group_config_list) {
-            let code = RequestCode::UpdateAndCreateSubscriptionGroup;
-            let single = (!are_stored).then(|| Request::bare(code).with_body(group.encode()));
+            let code = RequestKind::UpdateAndCreateSubscriptionGroup;
+            let single = (!are_stored).then(|| Request::of(code).with_body(group.encode()));
             let requests = single.into_iter().chain(topic_rules(&changes[*at]));
             let result = self.ask(master, Vec::from_iter(requests)).await;
             self.note(&[*at], result);
@@ -261,13 +261,13 @@ fn topic_rules(change: &Change) -> Vec<Request> {
     for topic in new.forbidden_topics.difference(&old.forbidden_topics) {
         let readable = Some(false);
         let header = GroupTopicHeader { group: group.clone(), topic: topic.clone(), readable };
-        requests.push(Request::new(RequestCode::UpdateGroupForbidden, &header));
+        requests.push(Request::with_header(RequestKind::UpdateGroupForbidden, &header));
     }
     for topic in new.pop_topics.symmetric_difference(&old.pop_topics) {
         let mode =
             if new.pop_topics.contains(topic) { ReceiveMode::Pop } else { ReceiveMode::Pull };
         let body = ReceiveModeBody { consumer_group: group.clone(), mode, topic: topic.clone() };
-        requests.push(Request::bare(RequestCode::SetReceiveMode).with_body(body.encode()));
+        requests.push(Request::of(RequestKind::SetReceiveMode).with_body(body.encode()));
     }
     requests
 }
@@ -281,7 +281,7 @@ fn topic_update(change: &Change) -> Option<AddedTopic> {
 }
 
 pub(in crate::engine::admin::toolkit) fn add_topics(body: &AddedTopics) -> Request {
-    Request::bare(RequestCode::AddTopics).with_body(body.encode())
+    Request::of(RequestKind::AddTopics).with_body(body.encode())
 }
 
 fn topic_list<'c>(changes: impl Iterator<Item = &'c Change>) -> Request {
@@ -308,7 +308,10 @@ fn topic_steps(master: &BrokerAt, change: &Change) -> Vec<Request> {
     let Some(AddedTopic { settings, changes }) = topic_update(change) else { return offsets };
     let request = |perm: i32, attributes: Option<String>| {
         let spec = TopicSpec { perm, attributes, ..TopicSpec::of(&settings) };
-        Request::new(RequestCode::UpdateAndCreateTopic, &spec.header(settings.topic_filter_type))
+        Request::with_header(
+            RequestKind::UpdateAndCreateTopic,
+            &spec.header(settings.topic_filter_type),
+        )
     };
     let attributes = Some(changes).filter(|changes| !changes.is_empty());
     if offsets.is_empty() || change.old.is_some() {

@@ -27,7 +27,7 @@ use crate::engine::protocol::headers::groups::GroupTopicHeader;
 use crate::engine::protocol::names::{
     BrokerName, GroupName, QueueId, TopicName, is_group_topic, retry_topic,
 };
-use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::remoting::frame::Request;
 
 /// What an operator has chosen.
@@ -181,11 +181,11 @@ impl Retirement {
     ) -> ClientResult<Reader> {
         let header =
             GroupTopicHeader { group: group.clone(), topic: topic.clone(), readable: None };
-        self.site.body(broker, &Request::new(RequestCode::SurveyReader, &header)).await
+        self.site.body(broker, &Request::with_header(RequestKind::SurveyReader, &header)).await
     }
 
     async fn release(&self, release: &Release) -> ClientResult<()> {
-        let request = Request::bare(RequestCode::ReleaseMessages).with_body(release.encode());
+        let request = Request::of(RequestKind::ReleaseMessages).with_body(release.encode());
         self.site.ask(&self.name, &request).await.map(drop)
     }
 

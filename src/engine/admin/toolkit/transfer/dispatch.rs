@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 use super::site::Site;
 use crate::engine::client::error::{ClientError, Result};
 use crate::engine::protocol::names::BrokerName;
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::util::text::INPUT_LOG;
 
 const PAUSE: Duration = Duration::from_millis(20);
@@ -81,7 +81,7 @@ impl Site {
 
     fn stalled(&self, broker: &BrokerName, remark: &str) -> Result<ClientError> {
         Ok(ClientError::Broker {
-            request: RequestCode::GetMaxOffset,
+            request: RequestKind::GetMaxOffset.to_code(),
             code: ResponseCode::ServiceNotAvailable,
             remark: remark.to_owned(),
             broker: Some(broker.clone()),

@@ -4,7 +4,7 @@ use super::site::Site;
 use crate::engine::client::error::Result;
 use crate::engine::protocol::bodies::five::lite::{LiteBroker, PlainQueues};
 use crate::engine::protocol::names::BrokerName;
-use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::remoting::frame::Request;
 use crate::engine::util::properties;
 
@@ -36,7 +36,7 @@ impl Site {
         }
         let mut info = LiteBroker::default();
         if reports && (is_enabled || needs_lite) {
-            info = self.body(broker, &Request::bare(RequestCode::GetBrokerLiteInfo)).await?;
+            info = self.body(broker, &Request::of(RequestKind::GetBrokerLiteInfo)).await?;
         }
         let plain = info.plain_queues.unwrap_or_default();
         Ok(LightContent::Known { plain, unfinished_names: info.offset_table_size })

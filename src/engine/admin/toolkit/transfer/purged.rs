@@ -7,16 +7,16 @@ use crate::engine::client::error::{ClientError, Result, unreadable};
 use crate::engine::protocol::bodies::policy::PURGED_TO;
 use crate::engine::protocol::headers::offsets::TopicQueueHeader;
 use crate::engine::protocol::names::{MessageQueue, QueueOffset, RETRY_TOPIC_PREFIX};
-use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::remoting::frame::Request;
 
 impl Site {
     /// The offset before which `queue` is purged; 0 on Apache.
     pub(crate) async fn purged_to(&self, queue: &MessageQueue) -> Result<QueueOffset> {
-        let code = RequestCode::GetMinOffset;
+        let code = RequestKind::GetMinOffset;
         let broker = &queue.broker_name;
         let header = TopicQueueHeader { topic: queue.topic.clone(), queue_id: queue.queue_id };
-        let answer = self.ask(broker, &Request::new(code, &header)).await?;
+        let answer = self.ask(broker, &Request::with_header(code, &header)).await?;
         let Some(text) = answer.fields().get(PURGED_TO).map_err(unreadable(code, broker))? else {
             return Ok(QueueOffset(0));
         };

@@ -17,8 +17,8 @@ use crate::engine::protocol::message::record::{Record, RecordError};
 use crate::engine::protocol::message::sys_flag;
 use crate::engine::protocol::name_rules::{TOOLS_GROUP, holds_state};
 use crate::engine::protocol::names::{MessageQueue, QueueOffset};
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Request;
 use crate::engine::util::generics::join_all;
 
@@ -160,8 +160,8 @@ impl Site {
             expression_type: Some(Cow::Borrowed(EXPRESSION_TAG)),
         };
         let (code, broker, session) =
-            (RequestCode::PullMessage, &queue.broker_name, self.admin.session());
-        let request = &for_broker(Request::new(code, &header), broker);
+            (RequestKind::PullMessage, &queue.broker_name, self.admin.session());
+        let request = &for_broker(Request::with_header(code, &header), broker);
         let timeout = wait + session.config.call_timeout;
         let pull = |address: String| async move {
             let answer = session.pull_within_limits(&address, request, timeout).await?;
@@ -200,7 +200,7 @@ impl Site {
         };
         let EntryRecords { records, next, purged } = self.patiently(broker, read).await?;
         check_records(&records).map_err(|error| {
-            ClientError::bad_answer(RequestCode::ViewMessageById, broker, error)
+            ClientError::bad_answer(RequestKind::ViewMessageById, broker, error)
         })?;
         Ok(ReadByUnits { chunk: Chunk { records, next, max }, purged })
     }

@@ -17,8 +17,8 @@ use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::route::BrokerData;
 use crate::engine::protocol::headers::offsets::{OffsetReply, TopicQueueHeader};
 use crate::engine::protocol::names::{BrokerName, ClusterName, MessageQueue, QueueOffset};
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::{Frame, Request};
 use crate::engine::util::text::INPUT_LOG;
 
@@ -222,20 +222,20 @@ impl Site {
     /// Like [`Site::ask`], and decodes the body of the answer.
     pub(crate) async fn body<B: Body>(&self, broker: &BrokerName, request: &Request) -> Result<B> {
         let answer = self.ask(broker, request).await?;
-        B::decode(answer.body()).map_err(unreadable_body(request.code, broker))
+        B::decode(answer.body()).map_err(unreadable_body(request.kind(), broker))
     }
 
     /// Returns the offset of the first message of `queue`, and that after the last one.
     pub(crate) async fn ends(&self, queue: &MessageQueue) -> Result<(QueueOffset, QueueOffset)> {
         let header = TopicQueueHeader { topic: queue.topic.clone(), queue_id: queue.queue_id };
         let ask = async |code| {
-            let answer = self.ask(&queue.broker_name, &Request::new(code, &header)).await?;
+            let answer = self.ask(&queue.broker_name, &Request::with_header(code, &header)).await?;
             let reply: OffsetReply =
                 answer.header().map_err(unreadable(code, &queue.broker_name))?;
             Ok::<_, ClientError>(reply.offset.unwrap_or_default().max(QueueOffset(0)))
         };
-        let min = ask(RequestCode::GetMinOffset).await?;
-        Ok((min, ask(RequestCode::GetMaxOffset).await?.max(min)))
+        let min = ask(RequestKind::GetMinOffset).await?;
+        Ok((min, ask(RequestKind::GetMaxOffset).await?.max(min)))
     }
 }
 

@@ -14,7 +14,7 @@ use crate::engine::protocol::bodies::topic_config::{MAX_QUEUES, TopicConfig};
 use crate::engine::protocol::names::{
     BrokerName, GroupName, MessageQueue, QueueId, QueueOffset, TopicName,
 };
-use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::remoting::frame::Request;
 
 /// The committed offsets on one broker.
@@ -38,13 +38,13 @@ pub(crate) fn queues_of(
 impl Site {
     /// Returns the runtime figures of `broker`.
     pub(crate) async fn figures(&self, broker: &BrokerName) -> Result<BTreeMap<String, String>> {
-        let request = Request::bare(RequestCode::GetBrokerRuntimeInfo);
+        let request = Request::of(RequestKind::GetBrokerRuntimeInfo);
         Ok(self.body::<KvTable>(broker, &request).await?.table)
     }
 
     /// Returns the offsets of all groups on `broker`.
     pub(crate) async fn committed(&self, broker: &BrokerName) -> Result<Committed> {
-        let request = Request::bare(RequestCode::GetAllConsumerOffset);
+        let request = Request::of(RequestKind::GetAllConsumerOffset);
         let table: ConsumerOffsetTable = self.body(broker, &request).await?;
         let mut committed = Committed::new();
         for (key, mut offsets) in table.offset_table {

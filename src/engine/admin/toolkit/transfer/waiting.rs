@@ -20,7 +20,7 @@ use crate::engine::protocol::message::recall_handle::RecallHandle;
 use crate::engine::protocol::message::record::Record;
 use crate::engine::protocol::name_rules::{REVIVE_TOPIC_PREFIX, SCHEDULE_TOPIC, TIMER_TOPIC};
 use crate::engine::protocol::names::{BrokerName, MessageQueue, QueueId, QueueOffset, TopicName};
-use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::remoting::frame::Request;
 use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::properties;
@@ -152,7 +152,7 @@ impl Site {
             return Ok(empty);
         }
         self.until_rescued(broker).await?;
-        let request = Request::bare(RequestCode::GetAllDelayOffset);
+        let request = Request::of(RequestKind::GetAllDelayOffset);
         let progress: DelayOffsetTable = self.body(broker, &request).await?;
         let delivered = match progress.timer {
             Some(timer) => Delivered { next: timer.next, until: timer.until },
@@ -177,13 +177,15 @@ impl Site {
             topic: topic.as_str().into(),
             recall_handle: RecallHandle::new(topic, broker_name, after, &message.id()).to_string(),
         };
-        self.ask(broker_name, &Request::new(RequestCode::RecallMessage, &header)).await.map(drop)
+        self.ask(broker_name, &Request::with_header(RequestKind::RecallMessage, &header))
+            .await
+            .map(drop)
     }
 
     /// Reads the checkpoint of Apache 5. Other brokers have delivered no timer message if they do not
     /// report it with their delay levels.
     pub(super) async fn delivered_by_apache(&self, broker: &BrokerName) -> Result<Delivered> {
-        let answer = match self.ask(broker, &Request::bare(TIMER_CHECKPOINT.into())).await {
+        let answer = match self.ask(broker, &Request::of(TIMER_CHECKPOINT.into())).await {
             Err(error @ ClientError::Broker { .. }) if !error.is_refused() => {
                 return Ok(Delivered::default());
             }

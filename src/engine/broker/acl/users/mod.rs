@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 
 use self::policy::{Pattern, User, is_default_policy};
 use super::AclError;
-use crate::engine::broker::config::BrokerConfig;
+use crate::engine::broker::config::keys::BrokerConfig;
 use crate::engine::broker::parts::catalog::table_file::{TableFile, TableFolder};
 use crate::engine::protocol::bodies::users::{PolicyInfo, UserInfo, UserRecord, UserTable};
 use crate::engine::util::generics::CollectSorted;

@@ -19,7 +19,7 @@ use crate::engine::protocol::headers::messages::send::SendMessageHeader;
 use crate::engine::protocol::name_rules::is_reply_topic;
 use crate::engine::protocol::names::RETRY_TOPIC_PREFIX;
 use crate::engine::protocol::request::acl_rule::AclRule;
-use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::remoting::frame::Frame;
 
 const PUB: Actions = Actions::PUB;
@@ -52,8 +52,8 @@ const GROUP: Named = Named::Field(Kind::Group, "group");
 const CONSUMER: Named = Named::Field(Kind::Group, "consumerGroup");
 
 /// The rule that Apache 5.5.0 has for a request.
-fn of_apache(code: RequestCode) -> Option<(Actions, &'static [Named])> {
-    use RequestCode as R;
+fn of_apache(code: RequestKind) -> Option<(Actions, &'static [Named])> {
+    use RequestKind as R;
     Some(match code {
         R::SendMessage | R::SendMessageV2 | R::SendBatchMessage => (PUB, &[Named::Destination]),
         R::RecallMessage | R::EndTransaction => (PUB, &[TOPIC]),
@@ -101,8 +101,8 @@ fn of_apache(code: RequestCode) -> Option<(Actions, &'static [Named])> {
 }
 
 /// The rule for a request that needs a right only with `strictAuthorization`.
-fn if_strict(code: RequestCode) -> Option<(Actions, &'static [Named])> {
-    use RequestCode as R;
+fn if_strict(code: RequestKind) -> Option<(Actions, &'static [Named])> {
+    use RequestKind as R;
     Some(match code {
         R::GetAllTopicConfig | R::GetTimerMetrics | R::GetSystemTopicListFromBroker => {
             (LIST, &[Named::All(Kind::Topic)])
@@ -122,15 +122,15 @@ fn if_strict(code: RequestCode) -> Option<(Actions, &'static [Named])> {
 }
 
 /// Whether the answer is about the whole broker, and not about the topics and groups that a request names.
-pub(in crate::engine::broker::acl) fn is_about_others(code: RequestCode) -> bool {
+pub(in crate::engine::broker::acl) fn is_about_others(code: RequestKind) -> bool {
     matches!(
         code,
-        RequestCode::SurveyGroups
-            | RequestCode::SurveyTopics
-            | RequestCode::SurveyPolicies
-            | RequestCode::SurveySpace
-            | RequestCode::GetEpochs
-            | RequestCode::GetBrokerLiteInfo
+        RequestKind::SurveyGroups
+            | RequestKind::SurveyTopics
+            | RequestKind::SurveyPolicies
+            | RequestKind::SurveySpace
+            | RequestKind::GetEpochs
+            | RequestKind::GetBrokerLiteInfo
     ) || matches!(
         if_strict(code).or_else(|| of_apache(code)),
         Some((_, [Named::All(_) | Named::Cluster, ..]))
@@ -138,8 +138,8 @@ pub(in crate::engine::broker::acl) fn is_about_others(code: RequestCode) -> bool
 }
 
 /// The rule for any other request.
-fn stricter(code: RequestCode) -> (Actions, &'static [Named]) {
-    use RequestCode as R;
+fn stricter(code: RequestKind) -> (Actions, &'static [Named]) {
+    use RequestKind as R;
     match code {
         R::LitePullMessage => (SUB, &[TOPIC, CONSUMER]),
         R::PurgeTopic => (DELETE, &[TOPIC]),
@@ -168,8 +168,8 @@ fn stricter(code: RequestCode) -> (Actions, &'static [Named]) {
 }
 
 /// Whether the right to update the cluster replaces the right to read the topics and groups of a request.
-fn is_open_to_operators(code: RequestCode) -> bool {
-    use RequestCode as R;
+fn is_open_to_operators(code: RequestKind) -> bool {
+    use RequestKind as R;
     matches!(
         code,
         R::SurveyReader
@@ -188,7 +188,7 @@ pub(in crate::engine::broker::acl) fn for_each_need(
     (cluster, is_strict): (&str, bool),
     check: &dyn Fn(Need<'_>) -> Result<(), String>,
 ) -> Result<(), String> {
-    let code = request.request_code();
+    let code = request.request_kind();
     let rule = of_apache(code).or_else(|| if_strict(code).filter(|_| is_strict));
     let (actions, places) = rule.unwrap_or_else(|| stricter(code));
     if is_open_to_operators(code) && check(Need::new(Kind::Cluster, cluster, UPDATE)).is_ok() {
@@ -196,7 +196,7 @@ pub(in crate::engine::broker::acl) fn for_each_need(
     }
     // Consumers ask for these offsets to find their start.
     let is_for_start =
-        matches!(code, RequestCode::SearchOffsetByTimestamp | RequestCode::GetMaxOffset);
+        matches!(code, RequestKind::SearchOffsetByTimestamp | RequestKind::GetMaxOffset);
     let check_name = |kind, name: &str| match check(Need::new(kind, name, actions)) {
         Err(_) if is_for_start && check(Need::new(kind, name, SUB)).is_ok() => Ok(()),
         decision => decision,
@@ -204,7 +204,7 @@ pub(in crate::engine::broker::acl) fn for_each_need(
     let field =
         |name: &str| fields.get(name).map(|value| &**value).filter(|value| !value.is_empty());
     // With a topic, this survey is about that topic alone.
-    if code == RequestCode::SurveySpace
+    if code == RequestKind::SurveySpace
         && field("topic").is_some_and(|topic| check_name(Kind::Topic, topic).is_ok())
     {
         return Ok(());
@@ -238,48 +238,48 @@ pub(in crate::engine::broker::acl) fn for_each_need(
 }
 
 /// The topics and groups in the body of a request.
-fn in_body(code: RequestCode, body: &[u8]) -> Result<Vec<(Kind, String)>, BodyError> {
+fn in_body(code: RequestKind, body: &[u8]) -> Result<Vec<(Kind, String)>, BodyError> {
     let topic = |name: &str| (Kind::Topic, name.to_owned());
     let group = |name: &str| (Kind::Group, name.to_owned());
     let mut names = Vec::new();
     match code {
-        RequestCode::HeartBeat => {
+        RequestKind::HeartBeat => {
             for consumer in HeartbeatData::decode(body)?.consumer_data_set {
                 names.push(group(&consumer.group_name));
                 names.extend(consumer.subscription_data_set.iter().map(|data| topic(&data.topic)));
             }
         }
-        RequestCode::LockBatchMq | RequestCode::UnlockBatchMq => {
+        RequestKind::LockBatchMq | RequestKind::UnlockBatchMq => {
             let lock = LockBatchBody::decode(body)?;
             names.push(group(&lock.consumer_group));
             names.extend(lock.mq_set.iter().map(|queue| topic(&queue.topic)));
         }
-        RequestCode::BatchAckMessage => {
+        RequestKind::BatchAckMessage => {
             let acks = BatchAckBody::decode(body)?.acks;
             names.extend(acks.iter().flat_map(|ack| [topic(&ack.topic), group(&ack.group)]));
         }
-        RequestCode::UpdateAndCreateTopicList => {
+        RequestKind::UpdateAndCreateTopicList => {
             let topics = TopicConfigList::decode(body)?.topic_config_list;
             names.extend(topics.iter().map(|settings| topic(&settings.topic_name)));
         }
-        RequestCode::UpdateAndCreateGroupList => {
+        RequestKind::UpdateAndCreateGroupList => {
             let groups = GroupConfigList::decode(body)?.group_config_list;
             names.extend(groups.iter().map(|settings| group(&settings.group_name)));
         }
-        RequestCode::DeleteTopicList => {
+        RequestKind::DeleteTopicList => {
             names.extend(TopicList::decode(body)?.topic_list.iter().map(|name| topic(name)))
         }
-        RequestCode::DeleteGroupList => names
+        RequestKind::DeleteGroupList => names
             .extend(GroupsToDelete::decode(body)?.group_name_list.iter().map(|name| group(name))),
-        RequestCode::QueryAssignment => {
+        RequestKind::QueryAssignment => {
             let asked = QueryAssignmentBody::decode(body)?;
             names.extend([topic(&asked.topic), group(&asked.consumer_group)]);
         }
-        RequestCode::CheckClientConfig => {
+        RequestKind::CheckClientConfig => {
             let asked = CheckClientBody::decode(body)?;
             names.extend([topic(&asked.subscription_data.topic), group(&asked.group)]);
         }
-        RequestCode::SetReceiveMode => {
+        RequestKind::SetReceiveMode => {
             names.push(group(&ReceiveModeBody::decode(body)?.consumer_group));
         }
         _ => names.push(group(&SubscriptionGroupConfig::decode(body)?.group_name)),

@@ -7,7 +7,7 @@ use super::Users;
 use super::policy::User;
 use crate::engine::broker::acl::permission::split;
 use crate::engine::broker::acl::{Acl, AclError};
-use crate::engine::broker::config::BrokerConfig;
+use crate::engine::broker::config::keys::BrokerConfig;
 use crate::engine::protocol::bodies::acl::PlainAccessConfig;
 use crate::engine::protocol::bodies::users::{
     CUSTOM, DEFAULT, EntryInfo, NORMAL, PolicyInfo, SUPER, UserInfo, UserRecord,

@@ -17,7 +17,7 @@ pub fn expired_queues(
     _: &Frame,
 ) -> Result<Reply, Reply> {
     let queues = broker.store.remove_expired_queues().map_err(refused)?;
-    if !broker.config().is_slave() {
+    if !broker.settings().is_slave() {
         light::plain::remove_expired(broker).map_err(refused)?;
     }
     tracing::info!(queues, from = %connection.peer(), "expired queues removed");
@@ -53,7 +53,7 @@ pub fn unused_topics(
         lifecycle::forget_topic(broker, name);
         broker.tables().check_saved()?;
         broker.store.delete_topic(name).map_err(refused)?;
-        if broker.config().auto_delete_unused_stats {
+        if broker.settings().auto_delete_unused_stats {
             broker.stats.forget_topic(name);
         }
     }

@@ -4,8 +4,9 @@
 use std::sync::Arc;
 
 use crate::engine::broker::Broker;
+use crate::engine::broker::config::keys::BrokerConfig;
 use crate::engine::broker::config::live::ChangeError;
-use crate::engine::broker::config::{BrokerConfig, startable};
+use crate::engine::broker::config::startable;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::headers::admin::GetBrokerConfigReply;
 use crate::engine::protocol::request::availability::{
@@ -37,7 +38,7 @@ pub fn update(
 ) -> Result<Reply, Reply> {
     let given = properties::parse(&String::from_utf8_lossy(request.body()));
     let apply = |config: &BrokerConfig| broker.store.reconfigure(&config.store_config());
-    let changed = broker.live_config.change(&given, startable::check, apply).map_err(|error| {
+    let changed = broker.live_config.update(&given, startable::check, apply).map_err(|error| {
         let code = match error {
             ChangeError::Fixed(_) => ResponseCode::NoPermission,
             _ => ResponseCode::SystemError,
@@ -50,7 +51,7 @@ pub fn update(
         broker.topics.touch();
     }
     if is_changed("autoCreateTopicEnable") {
-        broker.topics.add_built_in(&broker.config());
+        broker.topics.create_built_in(&broker.settings());
     }
     Ok(Reply { remark: Some(changed.to_string().into()), ..Reply::success() })
 }

@@ -211,7 +211,7 @@ fn remove(
         lifecycle::forget_group(broker, &group);
         share(broker, |changed| changed.without_offsets.insert(group.to_string()))?;
     }
-    if broker.config().auto_delete_unused_stats {
+    if broker.settings().auto_delete_unused_stats {
         broker.stats.forget_group(&group);
     }
     Ok(())
@@ -225,7 +225,7 @@ pub fn all(broker: &Broker, _: &Arc<Connection>, _: &Frame) -> Reply {
 /// GET_SUBSCRIPTIONGROUP_CONFIG (352) of RocketMQ 5.
 pub fn get(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
     let GroupHeader { group } = request.header()?;
-    let settings = broker.groups.find(&broker.config(), &group).ok_or_else(|| {
+    let settings = broker.groups.get_or_create(&broker.settings(), &group).ok_or_else(|| {
         let remark = format!("No group in this broker. group: {group}");
         Reply::refuse(ResponseCode::SubscriptionGroupNotExist, remark)
     })?;

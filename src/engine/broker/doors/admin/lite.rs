@@ -76,7 +76,7 @@ fn groups_of(broker: &Broker, parent: &str) -> Vec<GroupName> {
 
 /// GET_BROKER_LITE_INFO (200074).
 pub fn broker(broker: &Broker, _: &Arc<Connection>, _: &Frame) -> Result<Reply, Reply> {
-    let (_, most) = broker.live_config.added().light_queue_limit(&broker.config());
+    let (_, most) = broker.settings().light_queue_limit();
     let mut info = LiteBroker {
         store_type: "default".to_owned(),
         plain_queues: plain::count(broker)?,
@@ -136,7 +136,7 @@ pub fn topic(broker: &Arc<Broker>, _: &Arc<Connection>, request: &Frame) -> Resu
     }
     let route = route_of(broker.clone(), parent_topic.clone())?;
     let chosen = route.and_then(|route| Some(route.queue_for(&lite_topic)?.0.clone()));
-    let sharding_to_broker = chosen.is_none_or(|chosen| *chosen == *broker.config().broker_name);
+    let sharding_to_broker = chosen.is_none_or(|chosen| *chosen == *broker.settings().broker_name);
     let info = LiteTopic { lite_topic, parent_topic, sharding_to_broker, subscriber, topic_offset };
     Ok(Reply::with_body(info.encode()))
 }

@@ -41,7 +41,7 @@ pub fn time_span(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Resul
         let remark = format!("topic[{topic}] not exist");
         return Err(Reply::refuse(ResponseCode::TopicNotExist, remark));
     };
-    let queues = queues_of(&broker.config(), &topic, settings.write_queue_nums);
+    let queues = queues_of(&broker.settings(), &topic, settings.write_queue_nums);
     let spans = queues.map(|queue| span(&broker.store, &broker.offsets, queue, &group));
     Ok(Reply::with_body(ConsumeTimeSpanBody { consume_time_span_set: spans.collect() }.encode()))
 }
@@ -67,7 +67,7 @@ pub fn all_groups(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Resu
         return Ok(Reply::with_body(stats_of_all_groups(broker, pairs, is_order)?.encode()));
     }
     let all = stats_of_all_groups(broker, broker.offsets.pairs(), is_order)?;
-    let broker_addr = broker.config().broker_address();
+    let broker_addr = broker.settings().broker_address();
     let mut list = ConsumeStatsList { broker_addr, ..ConsumeStatsList::default() };
     for (group, topics) in all.consume_stats_list.into_iter().flatten() {
         let mut by_topic = Vec::new();

@@ -15,7 +15,7 @@ use crate::engine::remoting::frame::{Frame, Reply};
 
 /// Only a master that has loaded the cursors knows what is acknowledged.
 fn check_serving(broker: &Broker) -> Result<(), Reply> {
-    let is_serving = !broker.config().is_slave() && *broker.pops.is_ready.borrow();
+    let is_serving = !broker.settings().is_slave() && *broker.pops.is_ready.borrow();
     if is_serving { Ok(()) } else { Err(not_serving()) }
 }
 

@@ -120,7 +120,7 @@ fn counters(stats: &Stats, table: &mut Table) {
 /// Numbers of waiting requests, under the keys of Apache's thread pools. Sends that wait for the
 /// append thread are included.
 fn lanes(broker: &Broker, table: &mut Table) {
-    let config = broker.config();
+    let config = broker.settings();
     for (name, class) in [("send", Class::Send), ("pull", Class::Pull), ("query", Class::Query)] {
         let (mut requests, mut oldest) = broker.blocking.load(class);
         if class == Class::Send {
@@ -129,11 +129,11 @@ fn lanes(broker: &Broker, table: &mut Table) {
             oldest = oldest.max(appends.oldest.unwrap_or_default());
         }
         table.put(format!("{name}ThreadPoolQueueSize"), requests);
-        table.put(format!("{name}ThreadPoolQueueCapacity"), class.capacity(&config));
+        table.put(format!("{name}ThreadPoolQueueCapacity"), class.queue_capacity(&config));
         table.put(format!("{name}ThreadPoolQueueHeadWaitTimeMills"), oldest.as_millis());
     }
     table.put("EndTransactionQueueSize", broker.blocking.load(Class::Transaction).0);
-    let capacity = Class::Transaction.capacity(&config);
+    let capacity = Class::Transaction.queue_capacity(&config);
     table.put("EndTransactionThreadPoolQueueCapacity", capacity);
     table.put("startAcceptSendRequestTimeStamp", config.start_accept_send_request_time_stamp);
     // rmq has no transient store pool. Apache shows this value if its pool is off.
@@ -143,7 +143,7 @@ fn lanes(broker: &Broker, table: &mut Table) {
 /// Keys that the tools of RocketMQ 5 read.
 fn keys_of_version_5(broker: &Broker, table: &mut Table) {
     table.put("getTransferredTps", broker.stats.rates().text(|s| s.got));
-    table.put("brokerActive", !broker.config().is_slave());
+    table.put("brokerActive", !broker.settings().is_slave());
     table.put("timerCongestNum", broker.timers.waiting());
     let pace = broker.timers.pace(&broker.store);
     table.put("timerReadBehind", pace.late_ms / 1000);
@@ -160,7 +160,7 @@ fn keys_of_version_5(broker: &Broker, table: &mut Table) {
 
 fn store(broker: &Broker, table: &mut Table) {
     let store = &broker.store;
-    let config = broker.config();
+    let config = broker.settings();
     table.put("commitLogMinOffset", store.min_physical_offset());
     table.put("commitLogMaxOffset", store.max_physical_offset());
     table.put("dispatchBehindBytes", store.dispatch_behind_bytes());

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::engine::broker::Broker;
-use crate::engine::broker::config::BrokerConfig;
+use crate::engine::broker::config::keys::BrokerConfig;
 use crate::engine::broker::doors::pull::query::await_dispatch;
 use crate::engine::broker::operations::light::read::OpenQueue;
 use crate::engine::broker::operations::progress::lag::{Lag, LightLag};
@@ -47,7 +47,7 @@ pub fn topic(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Re
         return Err(Reply::refuse(ResponseCode::TopicNotExist, remark));
     };
     await_dispatch(&broker.store);
-    let queues = queues_of(&broker.config(), &topic, settings.write_queue_nums);
+    let queues = queues_of(&broker.settings(), &topic, settings.write_queue_nums);
     let offset_table = queues.map(|queue| {
         let min_offset = broker.store.min_offset(&topic, queue.queue_id).max(QueueOffset(0));
         let max_offset = broker.store.max_offset(&topic, queue.queue_id).max(QueueOffset(0));
@@ -58,7 +58,8 @@ pub fn topic(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Re
     if !reads_fields_of_5(request) {
         return Ok(Reply::with_body(TopicStatsTable { offset_table }.encode()));
     }
-    let puts = broker.stats.figures(&broker.config().broker_cluster_name, "TOPIC_PUT_NUMS", &topic);
+    let puts =
+        broker.stats.figures(&broker.settings().broker_cluster_name, "TOPIC_PUT_NUMS", &topic);
     let topic_put_tps = puts.map_or(0.0, |puts| puts.stats_minute.tps);
     Ok(Reply::with_body(TopicStats { offset_table, topic_put_tps }.encode()))
 }
@@ -71,7 +72,8 @@ fn of_light_queue(broker: &Broker, name: &TopicName) -> Result<Reply, Reply> {
         max_offset: queue.end(),
         min_offset: queue.start()?,
     };
-    let offset_table = queues_of(&broker.config(), name, 1).map(|queue| (queue, offsets)).collect();
+    let offset_table =
+        queues_of(&broker.settings(), name, 1).map(|queue| (queue, offsets)).collect();
     Ok(Reply::with_body(TopicStatsTable { offset_table }.encode()))
 }
 
@@ -103,7 +105,7 @@ pub(super) fn light_stats(
     let mut stats = consume_stats(broker, group, &lag.listed)?;
     if lag.unlisted_messages > 0 {
         let rest = Lag::all(QueueOffset(0)..QueueOffset(lag.unlisted_messages));
-        for queue in queues_of(&broker.config(), &LIGHT_QUEUE_PREFIX.into(), 1) {
+        for queue in queues_of(&broker.settings(), &LIGHT_QUEUE_PREFIX.into(), 1) {
             stats.offset_table.insert(queue, progress_with(&rest, TimestampMs(0)));
         }
     }
@@ -171,7 +173,7 @@ pub fn consume_stats(
     for topic in topics {
         if is_light_queue(topic) {
             let progress = progress_in_light_queue(broker, Reader { queue: topic, group })?;
-            for queue in queues_of(&broker.config(), topic, 1) {
+            for queue in queues_of(&broker.settings(), topic, 1) {
                 stats.offset_table.insert(queue, progress);
             }
         }
@@ -184,7 +186,7 @@ pub fn consume_stats(
             return Err(too_many_rows());
         }
         let cursors = broker.pops.get(topic, group);
-        for queue in queues_of(&broker.config(), topic, settings.read_queue_nums) {
+        for queue in queues_of(&broker.settings(), topic, settings.read_queue_nums) {
             let lag = Lag::of(broker, (group, topic, queue.queue_id));
             let last_timestamp = last_store_time(&broker.store, &queue, lag.offsets.start);
             let mut progress = progress_with(&lag, last_timestamp);
@@ -215,7 +217,7 @@ pub fn consumed_by_whom(
 /// VIEW_BROKER_STATS_DATA (315).
 pub fn figures(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
     let ViewBrokerStatsHeader { stats_name: name, stats_key: key } = request.header()?;
-    let figures = broker.stats.figures(&broker.config().broker_cluster_name, &name, &key);
+    let figures = broker.stats.figures(&broker.settings().broker_cluster_name, &name, &key);
     let figures = figures.ok_or_else(|| {
         let remark = format!("The stats <{name}> <{key}> not exist");
         Reply::refuse(ResponseCode::SystemError, remark)

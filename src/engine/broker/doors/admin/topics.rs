@@ -301,7 +301,7 @@ fn remove(broker: &Broker, connection: &Connection, topic: TopicName) -> Result<
     })?;
     lite::expiry::forget_deleted(broker, &topic);
     light::plain::forget_deleted(broker);
-    if broker.config().auto_delete_unused_stats {
+    if broker.settings().auto_delete_unused_stats {
         broker.stats.forget_topic(&topic);
     }
     Ok(())

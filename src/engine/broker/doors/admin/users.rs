@@ -12,8 +12,8 @@ use crate::engine::protocol::bodies::users::{AclInfo, UserInfo, subject_of, user
 use crate::engine::protocol::headers::users::{
     ListAclsHeader, ListUsersHeader, SubjectHeader, UserHeader,
 };
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Reply};
 
@@ -36,9 +36,9 @@ pub(crate) fn change(
     connection: &Arc<Connection>,
     request: &Frame,
 ) -> Result<Reply, Reply> {
-    let (users, code) = (users_of(&broker.users)?, request.request_code());
+    let (users, code) = (users_of(&broker.users)?, request.request_kind());
     let caller = Caller::of(&broker.acl, connection, request);
-    let may_repeat = broker.group.get().is_some() || broker.config().is_slave();
+    let may_repeat = broker.group.get().is_some() || broker.settings().is_slave();
     let editor = Editor { is_super: caller.is_super(), may_repeat };
     let (UserHeader { username }, header) = (request.header()?, request.header::<SubjectHeader>()?);
     let user = || {
@@ -47,10 +47,10 @@ pub(crate) fn change(
         Ok::<_, Reply>(UserInfo { username: username.clone(), ..info })
     };
     let changed = match code {
-        RequestCode::CreateUser => users.create(&user()?, editor),
-        RequestCode::UpdateUser => users.update(&user()?, editor),
-        RequestCode::DeleteUser => users.delete(&username, editor),
-        RequestCode::DeleteAcl => {
+        RequestKind::CreateUser => users.create(&user()?, editor),
+        RequestKind::UpdateUser => users.update(&user()?, editor),
+        RequestKind::DeleteUser => users.delete(&username, editor),
+        RequestKind::DeleteAcl => {
             let entry = (header.policy_type.as_deref(), header.resource.as_deref());
             users.remove_entries(name_in(&header.subject)?, entry, editor)
         }
@@ -82,7 +82,7 @@ pub(crate) fn show(
         true => UserInfo { password: None, ..user.info() },
         false => user.info(),
     };
-    if request.request_code() == RequestCode::GetUser {
+    if request.request_kind() == RequestKind::GetUser {
         let UserHeader { username } = request.header()?;
         return Ok(answer(users.get(&username).map(info)));
     }

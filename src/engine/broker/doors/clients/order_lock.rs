@@ -6,12 +6,12 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use crate::engine::broker::Broker;
-use crate::engine::broker::config::BrokerConfig;
+use crate::engine::broker::config::keys::BrokerConfig;
 use crate::engine::broker::operations::blocking::run_blocking;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::groups::lock_batch::{LockBatchBody, LockBatchReply};
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Reply};
 
@@ -25,7 +25,7 @@ fn body(request: &Frame) -> Result<LockBatchBody, Reply> {
 pub(crate) fn serve(broker: &Arc<Broker>, connection: &Arc<Connection>, request: Frame) {
     let answer = |broker: &Arc<Broker>, connection: &Arc<Connection>, request: Frame| {
         let handler =
-            if request.request_code() == RequestCode::LockBatchMq { lock } else { unlock };
+            if request.request_kind() == RequestKind::LockBatchMq { lock } else { unlock };
         connection.reply(&request, &handler(broker, connection, &request).into());
     };
     match broker.group.get() {
@@ -41,7 +41,7 @@ pub fn lock(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Rep
     let mut named = HashSet::new();
     mq_set.retain(|queue| named.insert(queue.clone()));
     let (locks, group) = (&broker.order_locks, broker.group.get());
-    check_leader(&broker.config())?;
+    check_leader(&broker.settings())?;
     let held = locks.count_held(&consumer_group, &client_id, &mq_set);
     let locked = locks.lock(&consumer_group, &client_id, mq_set, Instant::now());
     if let Some(group) = group.filter(|_| locked.len() > held) {
@@ -54,7 +54,7 @@ pub fn lock(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Rep
 /// UNLOCK_BATCH_MQ (42). In a group, blocks like [`lock`].
 pub fn unlock(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
     let LockBatchBody { client_id, consumer_group, mq_set } = body(request)?;
-    check_leader(&broker.config())?;
+    check_leader(&broker.settings())?;
     let held = broker.order_locks.count_held(&consumer_group, &client_id, &mq_set);
     broker.order_locks.unlock(&consumer_group, &client_id, &mq_set);
     if let Some(group) = broker.group.get().filter(|_| held > 0) {

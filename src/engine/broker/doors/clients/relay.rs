@@ -58,7 +58,7 @@ fn forward_message(
     })?;
     Caller::of(&broker.acl, connection, request).check_record(&message, Actions::SUB)?;
     let mut asked = forwarded(request)?;
-    asked.fields.set("brokerName", broker.config().broker_name.as_str());
+    asked.fields.set("brokerName", broker.settings().broker_name.as_str());
     asked.body = message;
     // Like Apache, writes `null` in the remark if the request names no client.
     let client = header.client_id.as_deref().unwrap_or("null");

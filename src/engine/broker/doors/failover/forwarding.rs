@@ -20,8 +20,8 @@ use crate::engine::broker::parts::waiting::busy::{OVERLOAD, busy};
 use crate::engine::consensus::transport::{CLIENT_ADDRESS, CLIENT_REQUEST};
 use crate::engine::protocol::headers::members::ChangeMembersHeader;
 use crate::engine::protocol::headers::messages::pop::PopMessageHeader;
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::connection::{Connection, Router};
 use crate::engine::remoting::frame::{Frame, Reply, Request};
 use crate::engine::remoting::limits::room::Taken;
@@ -39,7 +39,7 @@ impl GroupPlace {
     /// Whether `request` has to wait for the next leader, or behind requests that do.
     pub fn must_hold(&self, broker: &Broker, request: &Frame) -> bool {
         is_for_leader(request)
-            && (self.is_leader_changing(broker.config().is_slave())
+            && (self.is_leader_changing(broker.settings().is_slave())
                 || !self.held.waiting.lock().is_empty())
     }
 
@@ -66,7 +66,7 @@ impl GroupPlace {
     }
 
     async fn release(self, broker: Arc<Broker>) {
-        while self.is_leader_changing(broker.config().is_slave()) {
+        while self.is_leader_changing(broker.settings().is_slave()) {
             tokio::time::sleep(TRANSFER_CHECK).await;
         }
         // Locked to the end, so that later requests do not overtake these.
@@ -93,8 +93,8 @@ impl GroupPlace {
         let Some(room) = broker.relayed.take(request.wire_len()) else {
             return connection.reply(request, &busy(OVERLOAD));
         };
-        let code = RequestCode::Unknown(CLIENT_REQUEST);
-        let mut passed_on = Request::bare(code).with_body(request.detached().into_bytes());
+        let code = RequestKind::Other(CLIENT_REQUEST);
+        let mut passed_on = Request::of(code).with_body(request.detached().into_bytes());
         passed_on.fields.set(CLIENT_ADDRESS, connection.peer().to_string());
         let patience = self.member.timing.scaled(PATIENCE) + polling_time(request);
         let passing = self.keys.client().in_order(
@@ -147,7 +147,7 @@ impl Router for PassedOn {
 
 /// How long the leader may hold `request` until it has a message.
 fn polling_time(request: &Frame) -> Duration {
-    let is_pop = request.request_code() == RequestCode::PopMessage;
+    let is_pop = request.request_kind() == RequestKind::PopMessage;
     let header = is_pop.then(|| request.header::<PopMessageHeader<'_>>().ok()).flatten();
     let ms = header.and_then(|header| u64::try_from(header.poll_time).ok());
     Duration::from_millis(ms.unwrap_or(0)).min(LONGEST_POLLING)
@@ -156,35 +156,35 @@ fn polling_time(request: &Frame) -> Duration {
 /// Whether only the leader can handle `request`. Other requests for the leader come to it
 /// by the route of the clients.
 fn is_for_leader(request: &Frame) -> bool {
-    let code = request.request_code();
-    if code == RequestCode::ChangeGroupMembers {
+    let code = request.request_kind();
+    if code == RequestKind::ChangeGroupMembers {
         // The last known leader can be among the lost members.
         return request.header::<ChangeMembersHeader>().is_ok_and(|change| change.lost.is_none());
     }
     matches!(
         code,
-        RequestCode::SendMessage
-            | RequestCode::SendMessageV2
-            | RequestCode::SendBatchMessage
-            | RequestCode::ConsumerSendMsgBack
-            | RequestCode::EndTransaction
-            | RequestCode::UpdateConsumerOffset
-            | RequestCode::LockBatchMq
-            | RequestCode::UnlockBatchMq
-            | RequestCode::PopMessage
-            | RequestCode::AckMessage
-            | RequestCode::BatchAckMessage
-            | RequestCode::ChangeInvisibleTime
-            | RequestCode::RecallMessage
-            | RequestCode::UpdateAndCreateAclConfig
-            | RequestCode::DeleteAclConfig
-            | RequestCode::UpdateGlobalWhiteAddrsConfig
-            | RequestCode::CreateUser
-            | RequestCode::UpdateUser
-            | RequestCode::DeleteUser
-            | RequestCode::CreateAcl
-            | RequestCode::UpdateAcl
-            | RequestCode::DeleteAcl
-            | RequestCode::TransferLeader
+        RequestKind::SendMessage
+            | RequestKind::SendMessageV2
+            | RequestKind::SendBatchMessage
+            | RequestKind::ConsumerSendMsgBack
+            | RequestKind::EndTransaction
+            | RequestKind::UpdateConsumerOffset
+            | RequestKind::LockBatchMq
+            | RequestKind::UnlockBatchMq
+            | RequestKind::PopMessage
+            | RequestKind::AckMessage
+            | RequestKind::BatchAckMessage
+            | RequestKind::ChangeInvisibleTime
+            | RequestKind::RecallMessage
+            | RequestKind::UpdateAndCreateAclConfig
+            | RequestKind::DeleteAclConfig
+            | RequestKind::UpdateGlobalWhiteAddrsConfig
+            | RequestKind::CreateUser
+            | RequestKind::UpdateUser
+            | RequestKind::DeleteUser
+            | RequestKind::CreateAcl
+            | RequestKind::UpdateAcl
+            | RequestKind::DeleteAcl
+            | RequestKind::TransferLeader
     )
 }

@@ -6,14 +6,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use crate::engine::broker::Broker;
-use crate::engine::broker::config::BrokerConfig;
+use crate::engine::broker::config::keys::BrokerConfig;
 use crate::engine::broker::parts::failover::{GroupPlace, Master};
 use crate::engine::broker::parts::registration::Registration;
 use crate::engine::consensus::leader::Leadership;
 use crate::engine::consensus::transport::{CLIENT_ADDRESS, for_broker};
 use crate::engine::consensus::types::MemberId;
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Reply, Request};
 
@@ -41,7 +41,7 @@ pub async fn watch(broker: Arc<Broker>, place: GroupPlace) {
         roles.mark_unchanged();
         let other = leader.filter(|leader| *leader != place.member.storage.member);
         if other.is_none() || asked != Some((term, other)) {
-            let serves = leader.is_some() && other.is_none() && !broker.config().is_slave();
+            let serves = leader.is_some() && other.is_none() && !broker.settings().is_slave();
             publish(&place, if serves { Master::Here } else { Master::Unknown });
             asked = None;
         }
@@ -82,7 +82,7 @@ fn publish(place: &GroupPlace, new: Master) {
 
 /// Asks `leader` until it has named its address.
 async fn address_of(place: &GroupPlace, registration: &Registration, leader: MemberId) -> String {
-    let request = for_broker(&Request::bare(RequestCode::Unknown(ASK_MASTER)));
+    let request = for_broker(&Request::of(RequestKind::Other(ASK_MASTER)));
     let mut pause = PAUSE.0;
     loop {
         tokio::time::sleep(pause).await;

@@ -32,9 +32,10 @@ use self::pair::meeting::{Seat, take_seat};
 use self::settings::BrokerSettings;
 use self::thread::{FlushThread, GroupThread};
 use crate::engine::broker::Broker;
+use crate::engine::broker::config::BrokerRole;
+use crate::engine::broker::config::keys::BrokerConfig;
 use crate::engine::broker::config::rules::GroupMember;
 use crate::engine::broker::config::start_error::{StartError, listen_address, not_bound};
-use crate::engine::broker::config::{BrokerConfig, BrokerRole};
 use crate::engine::broker::parts::failover::addresses::MemberAddresses;
 use crate::engine::broker::parts::failover::keys::{MemberKeys, SigningDial};
 use crate::engine::broker::parts::failover::pair::Pair;
@@ -85,9 +86,9 @@ impl Enrolment {
 
     /// Waits until a new broker has founded its group or was let in. `was_master` is the role in its file.
     pub async fn by_controllers(broker: &Broker, was_master: bool) -> Result<Self, StartError> {
-        let mut journal = open_journal(&broker.config()).map_err(failed)?;
+        let mut journal = open_journal(&broker.settings()).map_err(failed)?;
         let seat = take_seat(broker, &mut journal, was_master).await.map_err(failed)?;
-        let group = seat.group(broker.config().ha_address());
+        let group = seat.group(broker.settings().ha_address());
         broker.live_config.set_role(BrokerRole::Slave, group.follower_id());
         Ok(Self { group, journal, seat: Some(seat) })
     }
@@ -114,7 +115,7 @@ impl Membership {
         tls: &Arc<ServerTls>,
         clients: Arc<dyn Router>,
     ) -> Result<Self, StartError> {
-        let enrolment = Enrolment::listed(&broker.config(), group)?;
+        let enrolment = Enrolment::listed(&broker.settings(), group)?;
         Self::start_with(broker, enrolment, tls, clients).await
     }
 
@@ -142,7 +143,7 @@ impl Membership {
         drop(broker.group.set(place.clone()));
         let role = role::keep(broker.clone(), place.clone(), follower_id, stop.subscribe());
         tasks.spawn(boxed(master::watch(broker.clone(), place.clone())));
-        if broker.config().group_address.is_some() {
+        if broker.settings().group_address.is_some() {
             tasks.spawn(boxed(wake_consumers::run(broker.clone(), place.clone())));
         }
         Ok(Self { _thread: thread, place, server, tasks, role: spawn(role), stop })
@@ -180,7 +181,7 @@ impl Joining {
     async fn join(self) -> Result<(GroupPlace, Server, JoinSet<()>), StartError> {
         let Self { broker, enrolment, tls, clients, held, runtime, stop } = self;
         let Enrolment { group, journal, seat } = enrolment;
-        let config = broker.config();
+        let config = broker.settings();
         let (to_do, work) = mpsc::unbounded_channel();
         let settings = BrokerSettings::watch(&broker, to_do.clone());
         let storage = storage_of(&broker, group.id, journal, &settings, to_do.clone())?;

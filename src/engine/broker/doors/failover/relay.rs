@@ -30,8 +30,8 @@ use crate::engine::broker::parts::waiting::busy::{OVERLOAD, busy};
 use crate::engine::consensus::transport::CLIENT_ADDRESS;
 use crate::engine::protocol::headers::messages::pull::PullMessageHeader;
 use crate::engine::protocol::message::sys_flag::PULL_SUSPEND;
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::connection::{Connection, Router};
 use crate::engine::remoting::frame::{Frame, Reply, Request};
 use crate::engine::remoting::limits::room::{Room, Taken};
@@ -67,7 +67,7 @@ impl Asked {
     /// Whether the request is a pull whose client has offered to wait for messages.
     fn is_long_pull(&self) -> bool {
         let may_wait = |pull: PullMessageHeader| pull.sys_flag & PULL_SUSPEND != 0;
-        matches!(self.frame.request_code(), RequestCode::PullMessage | RequestCode::LitePullMessage)
+        matches!(self.frame.request_kind(), RequestKind::PullMessage | RequestKind::LitePullMessage)
             && self.frame.header().is_ok_and(may_wait)
     }
 }
@@ -278,7 +278,7 @@ impl Relay {
         mut master: watch::Receiver<Master>,
     ) -> Option<Upstream> {
         let connecting = async {
-            let mut begin = Request::bare(RequestCode::Unknown(BEGIN_RELAY));
+            let mut begin = Request::of(RequestKind::Other(BEGIN_RELAY));
             begin.fields.set(CLIENT_ADDRESS, self.client.connection.peer().to_string());
             begin.fields.set(RELAYING_MEMBER, self.group.member.storage.member.to_string());
             let (tls, begin) = (self.broker.registration.tls(), self.group.keys.sign(&begin));
@@ -361,7 +361,7 @@ impl Relay {
                 return if *leaves.borrow() {
                     Ok(())
                 } else {
-                    upstream.close(Some(RequestCode::Unknown(END_RELAY))).await
+                    upstream.close(Some(RequestKind::Other(END_RELAY))).await
                 };
             }
             if is_replaced || *leaves.borrow() {
@@ -375,7 +375,7 @@ impl Relay {
                 let is_quiet = have_pulls_ended && last_use.elapsed() >= QUIET;
                 if is_done && is_quiet && !is_replaced {
                     self.reset();
-                    return upstream.close(Some(RequestCode::Unknown(MOVE_RELAY))).await;
+                    return upstream.close(Some(RequestKind::Other(MOVE_RELAY))).await;
                 }
                 if Instant::now() >= ends_at || (is_done && is_replaced) {
                     return Ok(());

@@ -47,7 +47,8 @@ pub async fn keep(
                 // A panic is already reported.
                 drop(spawn_blocking(move || lifecycle::become_master(&leader)).await);
                 shared::inherit(&broker, &changes);
-                if broker.config().group_address.is_some() && member.transferred_term().is_none() {
+                if broker.settings().group_address.is_some() && member.transferred_term().is_none()
+                {
                     for group in changes.consumers.lock().iter() {
                         cut_off.add(group, |_| true, Instant::now().into_std());
                     }

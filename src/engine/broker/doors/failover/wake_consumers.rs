@@ -10,7 +10,7 @@ use crate::engine::broker::parts::failover::cut_off::CutOff;
 use crate::engine::broker::parts::online::consumers::Consumers;
 use crate::engine::consensus::transport::for_broker;
 use crate::engine::protocol::names::{ClientId, GroupName};
-use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::remoting::frame::{Frame, Reply, Request};
 use crate::engine::util::generics::spawn;
 
@@ -54,7 +54,7 @@ pub fn note_lost(consumers: &Consumers, cut_off: &CutOff, connection: u64) {
 
 fn tell_others(place: &GroupPlace, batch: &[(GroupName, ClientId)]) {
     let Ok(body) = serde_json::to_vec(batch) else { return };
-    let request = for_broker(&Request::bare(RequestCode::Unknown(WAKE)).with_body(body));
+    let request = for_broker(&Request::of(RequestKind::Other(WAKE)).with_body(body));
     let (own, silent) = (place.member.storage.member, place.member.silent_members());
     for (member, address) in place.member.members() {
         if member != own && !silent.contains(&member) {

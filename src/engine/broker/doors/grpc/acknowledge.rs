@@ -17,12 +17,12 @@ use crate::engine::broker::operations::pop::receive::not_serving;
 use crate::engine::broker::operations::pop::save_progress::save;
 use crate::engine::broker::operations::retry::bury_at;
 use crate::engine::broker::parts::pop::Progress;
-use crate::engine::protocol::grpc::definition::{Code, Resource, Status};
-use crate::engine::protocol::grpc::service::{
+use crate::engine::protocol::grpc::calls::{
     AckMessageEntry, AckMessageRequest, AckMessageResponse, AckMessageResultEntry,
-    ChangeInvisibleDurationResponse, ForwardMessageToDeadLetterQueueRequest, StatusResponse,
+    ChangeInvisibleDurationRequest, ChangeInvisibleDurationResponse,
+    ForwardMessageToDeadLetterQueueRequest, StatusResponse,
 };
-use crate::engine::protocol::lite_calls::HideRequest;
+use crate::engine::protocol::grpc::shared::{Code, Resource, Status};
 use crate::engine::protocol::message::receipt_handle::ReceiptHandle;
 use crate::engine::store::RefusedReason;
 
@@ -202,7 +202,7 @@ async fn save_in_group(call: &Call, noted: Vec<Noted>) -> Result<(), Status> {
 /// ChangeInvisibleDuration.
 pub async fn change_invisible(
     call: Call,
-    request: HideRequest,
+    request: ChangeInvisibleDurationRequest,
 ) -> Result<ChangeInvisibleDurationResponse, Status> {
     let (topic, group) = allowed(&call, &request.topic, &request.group).await?;
     let time = request.invisible_duration.as_ref().map(duration).unwrap_or_default();

@@ -11,7 +11,7 @@ use super::status::{refused, status};
 use crate::engine::broker::Broker;
 use crate::engine::broker::acl::{Acl, Checks};
 use crate::engine::broker::operations::caller::Caller;
-use crate::engine::protocol::grpc::definition::{Code, Status};
+use crate::engine::protocol::grpc::shared::{Code, Status};
 use crate::engine::protocol::names::ClientId;
 use crate::engine::protocol::version::{Language, version_number};
 use crate::engine::remoting::http::Lifeline;
@@ -69,8 +69,11 @@ pub fn identify(
         }
     });
     let origin = Origin::of(headers, client, by_admin);
-    let entrance =
-        if broker.config().grpc_server_port == 0 { Entrance::Broker } else { Entrance::LocalProxy };
+    let entrance = if broker.settings().grpc_server_port == 0 {
+        Entrance::Broker
+    } else {
+        Entrance::LocalProxy
+    };
     let origin = origin.unwrap_or(Origin { ends: connection, hops: 0, is_placed: false, entrance });
     let Ends { peer, local } = origin.ends;
     let audited = |status: &Status| {

@@ -11,13 +11,12 @@ use crate::engine::broker::operations::lite::subscribe::{Change, Start, Subscrib
 use crate::engine::broker::operations::send::light::not_a_parent;
 use crate::engine::broker::parts::lite::members::Client;
 use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
-use crate::engine::protocol::grpc::definition::{Code, Status};
-use crate::engine::protocol::grpc::service::StatusResponse;
-use crate::engine::protocol::light::check_lite_name;
-use crate::engine::protocol::lite_calls::{
-    Instruction, LiteCode, OffsetChoice, OffsetPolicy, SubscriptionAction,
-    SyncLiteSubscriptionRequest, UnsubscribeCommand,
+use crate::engine::protocol::grpc::calls::{
+    Command, NotifyUnsubscribeLiteCommand, OffsetChoice, OffsetPolicy, StatusResponse,
+    SubscriptionAction, SyncLiteSubscriptionRequest,
 };
+use crate::engine::protocol::grpc::shared::{Code, Status};
+use crate::engine::protocol::light::check_lite_name;
 use crate::engine::protocol::names::{QueueOffset, TopicName};
 use crate::engine::remoting::passing::origin::Origin;
 use crate::engine::util::clock::TimestampMs;
@@ -30,7 +29,9 @@ pub fn client(call: &Call) -> Client {
     let session = Arc::downgrade(&call.session);
     let evict = move |name: &str| {
         if let Some(session) = session.upgrade() {
-            session.command(Instruction::Unsubscribe(UnsubscribeCommand { name: name.to_owned() }));
+            session.command(Command::NotifyUnsubscribeLite(NotifyUnsubscribeLiteCommand {
+                name: name.to_owned(),
+            }));
         }
     };
     Client {
@@ -74,7 +75,7 @@ pub async fn synchronize(
     let (parent, group) =
         topic_and_group(&call, request.topic.as_ref(), request.group.as_ref()).await;
     call.caller.check_consumer(&parent, &group).map_err(refused)?;
-    let mut brokers = vec![call.broker.config().broker_name.as_str().into()];
+    let mut brokers = vec![call.broker.settings().broker_name.as_str().into()];
     if !call.origin.is_placed {
         let unknown = |_| {
             status(Code::ProxyTimeout, format!("no name server has sent the route of {parent}"))
@@ -111,14 +112,16 @@ async fn change_here(
         return Err(status(Code::TopicNotFound, format!("the topic {parent} does not exist")));
     }
     let change = change_of(request)?;
-    let keys = Arc::clone(&call.broker.live_config.added());
+    let keys = Arc::clone(&call.broker.settings());
     if request.names.len() as u64 > keys.max_lite_subscription_count {
-        return Err(LiteCode::TooManySubscriptions
-            .status("the request has more names than maxLiteSubscriptionCount"));
+        return Err(status(
+            Code::LiteSubscriptionQuotaExceeded,
+            "the request has more names than maxLiteSubscriptionCount",
+        ));
     }
     let checked =
         request.names.iter().try_for_each(|name| check_lite_name(name, keys.max_lite_topic_size));
-    checked.map_err(|error| LiteCode::IllegalName.status(error.to_string()))?;
+    checked.map_err(|error| status(Code::IllegalLiteTopic, error.to_string()))?;
     let (parent, client, names) = (TopicName::from(parent), client(call), request.names.clone());
     let changing = blocking(&call.broker, move |broker| {
         Ok(Subscriber { broker, parent: &parent, group: &group, client: &client }

@@ -3,11 +3,10 @@
 use md5::{Digest as _, Md5};
 use prost_types::Timestamp;
 
-use crate::engine::protocol::grpc::definition::{
+use crate::engine::protocol::grpc::shared::{
     Digest, DigestType, Encoding, Message, MessageType, Resource, SystemProperties,
 };
 use crate::engine::protocol::light::has_light_queues;
-use crate::engine::protocol::lite_calls::LITE_MESSAGE;
 use crate::engine::protocol::message::properties::{property, property_values};
 use crate::engine::protocol::message::received::ReceivedMessage;
 use crate::engine::protocol::message::record::upper_hex;
@@ -104,7 +103,7 @@ pub fn translate(message: &ReceivedMessage, topic: Option<Resource>) -> Message 
         body_digest: Some(Digest { r#type: DigestType::Md5.into(), checksum }),
         body_encoding: Encoding::Identity.into(),
         message_type: lite_topic
-            .map_or_else(|| type_of(&message.properties).into(), |_| LITE_MESSAGE),
+            .map_or_else(|| type_of(&message.properties).into(), |_| MessageType::Lite.into()),
         lite_topic: lite_topic.map(str::to_owned),
         born_timestamp: Some(timestamp(message.born_timestamp)),
         born_host: born_host.map_or_else(|| message.born_host.ip().to_string(), str::to_owned),

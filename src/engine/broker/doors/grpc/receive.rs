@@ -16,10 +16,10 @@ use crate::engine::broker::operations::pop::receive;
 use crate::engine::broker::operations::pop::receive::{Subscription, Wish};
 use crate::engine::broker::parts::pop::cursor::{RENEWAL_MS, Recipient};
 use crate::engine::protocol::bodies::groups::heartbeat::{EXPRESSION_SQL92, SUBSCRIBE_ALL};
-use crate::engine::protocol::grpc::definition::{Code, FilterType, Resource, Status};
-use crate::engine::protocol::grpc::service::{
+use crate::engine::protocol::grpc::calls::{
     ReceiveMessageRequest, ReceiveMessageResponse, Received,
 };
+use crate::engine::protocol::grpc::shared::{Code, FilterType, Resource, Status};
 use crate::engine::protocol::headers::messages::pop::PopMessageReply;
 use crate::engine::protocol::message::received::ReceivedMessage;
 use crate::engine::protocol::version::version_number;
@@ -44,7 +44,7 @@ fn polling_time(call: &Call, request: &ReceiveMessageRequest) -> Result<Duration
     // Older SDKs only set a deadline: the time to wait plus their timeout for requests.
     let by_deadline = || Some(left?.saturating_sub(*call.session.request_timeout.lock() / 2));
     let asked = request.long_polling_timeout.as_ref().map(duration).or_else(by_deadline);
-    let (shortest, longest) = call.broker.live_config.added().polling_limits();
+    let (shortest, longest) = call.broker.settings().polling_limits();
     let wait = asked.unwrap_or(longest).clamp(shortest, longest);
     match left {
         // A call that was passed on has used a part of its time.
@@ -111,8 +111,7 @@ async fn receive_here(
     (topic, group): (&str, &str),
     deadline: Instant,
 ) -> Result<Vec<ReceiveMessageResponse>, Status> {
-    let shortest =
-        Duration::from_millis(call.broker.live_config.added().min_invisible_time_mills_for_recv);
+    let shortest = Duration::from_millis(call.broker.settings().min_invisible_time_mills_for_recv);
     let invisible_time = match &request.invisible_duration {
         _ if request.auto_renew => RENEWAL_MS,
         Some(time) if (shortest..=LONGEST_INVISIBLE).contains(&duration(time)) => {
@@ -214,7 +213,7 @@ fn delivered(
                 continue;
             }
         };
-        let handle = delivery.handle_of(&message, &call.broker.config().broker_name);
+        let handle = delivery.handle_of(&message, &call.broker.settings().broker_name);
         let mut translated = translate(&message, topic.cloned());
         if let Some(properties) = &mut translated.system_properties {
             properties.receipt_handle = Some(handle.to_string());

@@ -19,7 +19,7 @@ use super::routes::names::topic_name;
 use super::status::{of_code, ok, overall, refused, status};
 use super::transaction::transaction_id;
 use crate::engine::broker::acl::Actions;
-use crate::engine::broker::config::added::AddedKeys;
+use crate::engine::broker::config::keys::BrokerConfig;
 use crate::engine::broker::operations::blocking::blocking;
 use crate::engine::broker::operations::send::checks::{NotAccepted, Outgoing};
 use crate::engine::broker::operations::send::light::not_a_parent;
@@ -29,16 +29,15 @@ use crate::engine::broker::operations::timers::recall;
 use crate::engine::broker::parts::limiters::{LONGEST_HOLD, REFUSAL_PAUSE};
 use crate::engine::broker::parts::timers;
 use crate::engine::protocol::bodies::topic_config::{TopicConfig, TopicType};
-use crate::engine::protocol::grpc::definition::{
-    Code, DigestType, Encoding, Message, MessageType, Status, SystemProperties,
-};
-use crate::engine::protocol::grpc::service::{
+use crate::engine::protocol::grpc::calls::{
     RecallMessageRequest, RecallMessageResponse, SendMessageRequest, SendMessageResponse,
     SendResultEntry,
 };
+use crate::engine::protocol::grpc::shared::{
+    Code, DigestType, Encoding, Message, MessageType, Status, SystemProperties,
+};
 use crate::engine::protocol::headers::messages::send::SendMessageHeader;
 use crate::engine::protocol::light::check_lite_name;
-use crate::engine::protocol::lite_calls::LiteCode;
 use crate::engine::protocol::message::compression::{DEFLATED_FLAGS, MAX_PLAIN_LEN, deflate};
 use crate::engine::protocol::message::properties::{
     NAME_VALUE_SEPARATOR, PROPERTY_SEPARATOR, property, push_property,
@@ -129,13 +128,13 @@ async fn store(
 ) -> Result<SendMessageResponse, Status> {
     let missing = || status(Code::TopicNotFound, format!("the topic {topic} does not exist"));
     let settings = call.broker.topics.get(topic).ok_or_else(missing)?;
-    let max_body = usize::try_from(call.broker.config().longest_body()).unwrap_or(0);
-    let checks_type = call.broker.config().enable_topic_message_type_check;
+    let max_body = usize::try_from(call.broker.settings().longest_body()).unwrap_or(0);
+    let checks_type = call.broker.settings().enable_topic_message_type_check;
     let mut room = Room {
         max_body,
         inflated: MAX_PLAIN_LEN,
         checks_type,
-        keys: Arc::clone(&call.broker.live_config.added()),
+        keys: Arc::clone(&call.broker.settings()),
     };
     let prepared =
         messages.iter().map(|message| Prepared::of(message, &settings, placement, &mut room));
@@ -175,7 +174,7 @@ async fn store(
     for _ in &prepared {
         let Some((number, result)) = results.recv().await else { break };
         entries[number] = Some(match result {
-            Ok(stored) => prepared[number].entry(&stored, &call.broker.config().broker_name),
+            Ok(stored) => prepared[number].entry(&stored, &call.broker.settings().broker_name),
             Err(refusal) => SendResultEntry { status: Some(refusal), ..SendResultEntry::default() },
         });
     }
@@ -201,7 +200,7 @@ struct Room {
     /// Whether a message must have the type of its topic.
     checks_type: bool,
     max_body: usize,
-    keys: Arc<AddedKeys>,
+    keys: Arc<BrokerConfig>,
     /// What decompressing may still produce.
     inflated: usize,
 }
@@ -335,7 +334,7 @@ fn check_digest(body: &[u8], system: &SystemProperties) -> Result<(), Status> {
 
 fn user_properties(
     given: &std::collections::HashMap<String, String>,
-    keys: &AddedKeys,
+    keys: &BrokerConfig,
 ) -> Result<String, Status> {
     let (most, most_bytes) = (keys.user_property_max_num, keys.max_user_property_size);
     let len: usize = given.iter().map(|(name, value)| name.len() + value.len()).sum();
@@ -362,7 +361,7 @@ fn push_system_properties(
     text: &mut String,
     system: &SystemProperties,
     topic: &str,
-    keys: &AddedKeys,
+    keys: &BrokerConfig,
 ) -> Result<(), Status> {
     let is_illegal = |value: &str| value.trim().is_empty() || has_separator(value);
     push_property(text, property::UNIQUE_KEY, &system.message_id);
@@ -389,7 +388,7 @@ fn push_system_properties(
     }
     if let Some(name) = lite_topic(system) {
         let checked = check_lite_name(name, keys.max_lite_topic_size);
-        checked.map_err(|error| LiteCode::IllegalName.status(error.to_string()))?;
+        checked.map_err(|error| status(Code::IllegalLiteTopic, error.to_string()))?;
         push_property(text, property::LITE_TOPIC, name);
     }
     if let Some(priority) = system.priority {

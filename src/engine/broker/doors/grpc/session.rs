@@ -17,7 +17,7 @@ use crate::engine::broker::Broker;
 use crate::engine::broker::operations::presence;
 use crate::engine::broker::parts::online::members::Member;
 use crate::engine::protocol::bodies::groups::heartbeat::HeartbeatData;
-use crate::engine::protocol::lite_calls::{Instruction, ServerCommand};
+use crate::engine::protocol::grpc::calls::{Command, TelemetryCommand};
 use crate::engine::protocol::names::ClientId;
 use crate::engine::protocol::version::Language;
 use crate::engine::remoting::connection::{Connection, NoRequests};
@@ -170,12 +170,12 @@ impl Session {
     }
 
     /// Uses `telemetry` for commands to the client.
-    pub fn open_telemetry(&self, telemetry: Telemetry) {
+    pub(crate) fn open_telemetry(&self, telemetry: Telemetry) {
         *self.telemetry.lock() = Some(telemetry);
     }
 
     /// Stops using `telemetry`, because its stream has ended.
-    pub fn close_telemetry(&self, telemetry: &Telemetry) {
+    pub(crate) fn close_telemetry(&self, telemetry: &Telemetry) {
         let mut open = self.telemetry.lock();
         if open.as_ref().is_some_and(|open| open.same_channel(telemetry)) {
             *open = None;
@@ -184,8 +184,8 @@ impl Session {
     }
 
     /// Sends a command to the client. Drops it if the client has no telemetry stream or does not read it.
-    pub fn command(&self, instruction: Instruction) {
-        let command = ServerCommand { status: Some(ok()), instruction: Some(instruction) };
+    pub(crate) fn command(&self, command: Command) {
+        let command = TelemetryCommand { status: Some(ok()), command: Some(command) };
         let telemetry = self.telemetry.lock();
         if telemetry.as_ref().is_none_or(|open| open.try_send(Ok(command)).is_err()) {
             tracing::debug!(client = %self.client, "the client receives no commands");
@@ -194,7 +194,7 @@ impl Session {
 }
 
 /// A new telemetry stream.
-pub fn telemetry() -> (Telemetry, mpsc::Receiver<Result<ServerCommand, tonic::Status>>) {
+pub fn telemetry() -> (Telemetry, mpsc::Receiver<Result<TelemetryCommand, tonic::Status>>) {
     mpsc::channel(limits::MAX_COMMANDS)
 }
 

@@ -19,29 +19,27 @@ use crate::engine::protocol::bodies::groups::heartbeat::{
 };
 use crate::engine::protocol::bodies::groups::retry_policy::{GroupRetryPolicy, RetryPolicyType};
 use crate::engine::protocol::delay_level::DelayLevels;
-use crate::engine::protocol::grpc::definition::{
-    Backoff, ClientType, Code, CustomizedBackoff, ExponentialBackoff, FilterExpression, FilterType,
-    Metric, Resource, RetryPolicy, Role, Settings, Status, Subscription, SubscriptionEntry,
-};
-use crate::engine::protocol::grpc::service::{
+use crate::engine::protocol::grpc::calls::{
     HeartbeatRequest, NotifyClientTerminationRequest, StatusResponse,
 };
-use crate::engine::protocol::lite_calls::{
-    Instruction, LITE_PUSH_CONSUMER, LITE_SIMPLE_CONSUMER, LiteLimits,
+use crate::engine::protocol::grpc::shared::{
+    Backoff, ClientType, Code, CustomizedBackoff, ExponentialBackoff, FilterExpression, FilterType,
+    Metric, Resource, RetryPolicy, Role, Settings, Status, Subscription, SubscriptionEntry,
 };
 use crate::engine::protocol::names::{GroupName, TopicName, retry_topic};
 use crate::engine::remoting::frame::Reply;
 use crate::engine::remoting::limits;
 use crate::engine::util::clock::TimestampMs;
 
-/// Checks that a consumer is a lite consumer if and only if its group is a lite group. Returns its limits then.
-fn lite_limits(
+/// Checks that a consumer is a lite consumer if and only if its group is a lite group. Returns the number of lite
+/// topics to which a lite consumer may subscribe.
+fn lite_quota(
     call: &Call,
-    kind: i32,
+    kind: ClientType,
     consumer: &ConsumerData,
-) -> Result<Option<LiteLimits>, Status> {
+) -> Result<Option<i32>, Status> {
     let name = &consumer.group_name;
-    if ![LITE_PUSH_CONSUMER, LITE_SIMPLE_CONSUMER].contains(&kind) {
+    if !matches!(kind, ClientType::LitePushConsumer | ClientType::LiteSimpleConsumer) {
         return match call.broker.groups.get(name).filter(|group| group.lite_parent().is_some()) {
             Some(_) => Err(status(
                 Code::IllegalConsumerGroup,
@@ -54,32 +52,28 @@ fn lite_limits(
         return Err(status(Code::IllegalTopic, "a lite consumer has one parent topic"));
     };
     let group = lite::bound_group(call, &wanted.topic, name)?;
-    let longest_name = call.broker.live_config.added().max_lite_topic_size;
-    Ok(Some(LiteLimits {
-        quota: Some(group.lite_quota().try_into().unwrap_or(i32::MAX)),
-        longest_name: Some(longest_name.try_into().unwrap_or(i32::MAX)),
-    }))
+    Ok(Some(group.lite_quota().try_into().unwrap_or(i32::MAX)))
 }
 
 /// Completes the settings of a client, and registers it.
-pub async fn accept(call: &Call, mut settings: Settings) -> Result<Instruction, Status> {
-    let (broker, keys) = (&call.broker, Arc::clone(&call.broker.live_config.added()));
+pub async fn accept(call: &Call, mut settings: Settings) -> Result<Settings, Status> {
+    let (broker, keys) = (&call.broker, Arc::clone(&call.broker.settings()));
     let kind = settings.client_type.unwrap_or_default();
-    if !(0..=LITE_SIMPLE_CONSUMER).contains(&kind) {
+    let Ok(kind) = ClientType::try_from(kind) else {
         return Err(status(
             Code::UnrecognizedClientType,
             format!("the type of client {kind} is unknown"),
         ));
-    }
+    };
     let groups = Arc::new(groups_of(call, &settings).await?);
     check_rights(call, &groups)?;
-    let limits =
-        groups.consumer_data_set.first().map_or(Ok(None), |own| lite_limits(call, kind, own))?;
+    let quota =
+        groups.consumer_data_set.first().map_or(Ok(None), |own| lite_quota(call, kind, own))?;
     register(call, groups.clone()).await?;
     match &mut settings.pub_sub {
         Some(Role::Publishing(publishing)) => {
-            publishing.max_body_size = broker.config().longest_body();
-            publishing.validate_message_type = broker.config().enable_topic_message_type_check;
+            publishing.max_body_size = broker.settings().longest_body();
+            publishing.validate_message_type = broker.settings().enable_topic_message_type_check;
             let backoff = ExponentialBackoff {
                 initial: Some(pause(keys.grpc_client_producer_backoff_initial_millis)),
                 max: Some(pause(keys.grpc_client_producer_backoff_max_millis)),
@@ -98,6 +92,9 @@ pub async fn accept(call: &Call, mut settings: Settings) -> Result<Instruction, 
                 status(Code::ConsumerGroupNotFound, format!("the group {name} does not exist"))
             })?;
             subscription.fifo = Some(group.consume_message_orderly);
+            let longest_name = keys.max_lite_topic_size.try_into().unwrap_or(i32::MAX);
+            subscription.lite_subscription_quota = quota;
+            subscription.max_lite_topic_size = quota.and(Some(longest_name));
             subscription.receive_batch_size =
                 Some(keys.grpc_client_consumer_long_polling_batch_size.max(1));
             subscription.long_polling_timeout = Some(pause(ms(keys.polling_limits().1)));
@@ -113,7 +110,7 @@ pub async fn accept(call: &Call, mut settings: Settings) -> Result<Instruction, 
     if let Some(timeout) = &settings.request_timeout {
         *call.session.request_timeout.lock() = duration(timeout);
     }
-    Ok(Instruction::settings(settings, limits))
+    Ok(settings)
 }
 
 fn pause(ms: i64) -> Duration {
@@ -174,8 +171,10 @@ async fn groups_of(call: &Call, settings: &Settings) -> Result<HeartbeatData, St
             }
         }
         Some(Role::Subscription(subscription)) => {
-            let pushed = [ClientType::PushConsumer.into(), LITE_PUSH_CONSUMER];
-            let is_push = settings.client_type.is_some_and(|kind| pushed.contains(&kind));
+            let is_push = matches!(
+                settings.client_type(),
+                ClientType::PushConsumer | ClientType::LitePushConsumer
+            );
             let kind = if is_push { ConsumeType::Passively } else { ConsumeType::Actively };
             data.consumer_data_set = consumers_of(call, subscription, kind).await?;
         }

@@ -2,13 +2,12 @@
 
 use crate::engine::broker::operations::caller::Refusal;
 use crate::engine::broker::operations::pop::acknowledge::NotAcknowledged;
-use crate::engine::protocol::grpc::definition::{Code, Status};
-use crate::engine::protocol::grpc::service::{
+use crate::engine::protocol::grpc::calls::{
     AckMessageResponse, ChangeInvisibleDurationResponse, QueryAssignmentResponse,
     QueryRouteResponse, RecallMessageResponse, ReceiveMessageResponse, Received,
     SendMessageResponse, StatusResponse,
 };
-use crate::engine::protocol::lite_calls::LiteCode;
+use crate::engine::protocol::grpc::shared::{Code, Status};
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::remoting::frame::Reply;
 
@@ -97,10 +96,8 @@ pub fn not_acknowledged(error: NotAcknowledged) -> Status {
 pub fn of_code(code: ResponseCode, remark: String) -> Status {
     let code = match code {
         ResponseCode::Success => return ok(),
-        ResponseCode::LIGHT_QUEUE_QUOTA => return LiteCode::TooManyNames.status(remark),
-        ResponseCode::LITE_SUBSCRIPTION_QUOTA => {
-            return LiteCode::TooManySubscriptions.status(remark);
-        }
+        ResponseCode::LIGHT_QUEUE_QUOTA => Code::LiteTopicQuotaExceeded,
+        ResponseCode::LITE_SUBSCRIPTION_QUOTA => Code::LiteSubscriptionQuotaExceeded,
         ResponseCode::SystemBusy | ResponseCode::FlowControl => Code::TooManyRequests,
         ResponseCode::FlushDiskTimeout => Code::MasterPersistenceTimeout,
         ResponseCode::FlushSlaveTimeout => Code::SlavePersistenceTimeout,

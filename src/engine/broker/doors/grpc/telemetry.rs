@@ -17,15 +17,14 @@ use crate::engine::protocol::bodies::groups::running_info::{
     ConsumerRunningInfo, DirectConsumeOutcome, DirectConsumeResult, ProcessQueueInfo, property,
 };
 use crate::engine::protocol::bodies::json::queue_map::QueueMap;
-use crate::engine::protocol::grpc::definition::{Code, Resource};
-use crate::engine::protocol::grpc::service::{
+use crate::engine::protocol::grpc::calls::{
     Command, PrintThreadStackTraceCommand, TelemetryCommand, VerifyMessageCommand,
 };
+use crate::engine::protocol::grpc::shared::{Code, Resource};
 use crate::engine::protocol::headers::clients::ConsumerRunningInfoHeader;
-use crate::engine::protocol::lite_calls::{Instruction, ServerCommand};
 use crate::engine::protocol::message::received::ReceivedMessage;
 use crate::engine::protocol::names::{MessageQueue, QueueId};
-use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::protocol::version::version_name;
 use crate::engine::remoting::frame::{Frame, HeaderForm, Reply};
 use crate::engine::remoting::passing::link::Mirrored;
@@ -35,7 +34,7 @@ use crate::engine::util::generics::spawn;
 pub fn open(
     call: Call,
     mut incoming: tonic::Streaming<TelemetryCommand>,
-) -> Receiver<Result<ServerCommand, tonic::Status>> {
+) -> Receiver<Result<TelemetryCommand, tonic::Status>> {
     let (telemetry, commands) = session::telemetry();
     call.session.open_telemetry(telemetry.clone());
     spawn(async move {
@@ -58,7 +57,10 @@ pub fn open(
                     call.session.links.mirror(Some(mirrored));
                     let call = call.clone();
                     spawn(async move { forward::link_to_master(&call).await });
-                    Ok(ServerCommand { status: Some(ok()), instruction: Some(completed) })
+                    Ok(TelemetryCommand {
+                        status: Some(ok()),
+                        command: Some(Command::Settings(completed)),
+                    })
                 }
                 Err(refusal) => Err(tonic::Status::invalid_argument(refusal.message)),
             };
@@ -75,25 +77,25 @@ pub fn open(
 /// Passes a question of the broker on to the client.
 pub fn ask(broker: &Broker, session: &Session, question: &Frame) {
     let nonce = question.opaque.to_string();
-    match question.request_code() {
-        RequestCode::CheckTransactionState => {
-            transaction::ask(&broker.config().broker_name, session, question)
+    match question.request_kind() {
+        RequestKind::CheckTransactionState => {
+            transaction::ask(&broker.settings().broker_name, session, question)
         }
-        RequestCode::GetConsumerRunningInfo => {
+        RequestKind::GetConsumerRunningInfo => {
             let header = question.header::<ConsumerRunningInfoHeader>();
             if header.is_ok_and(|header| header.jstack_enable) {
                 let command = PrintThreadStackTraceCommand { nonce };
-                session.command(Instruction::PrintThreadStackTrace(command));
+                session.command(Command::PrintThreadStackTrace(command));
             } else {
                 answer(session, &nonce, &running_info(broker, session, None));
             }
         }
-        RequestCode::ConsumeMessageDirectly => {
+        RequestKind::ConsumeMessageDirectly => {
             let Ok(message) = ReceivedMessage::decode(&question.body_bytes()) else { return };
             let topic = Resource { name: message.topic.to_string(), ..Resource::default() };
             let message = Some(translate(&message, Some(topic)));
             let command = VerifyMessageCommand { nonce, message };
-            session.command(Instruction::VerifyMessage(command));
+            session.command(Command::VerifyMessage(command));
         }
         // Clients of RocketMQ 5 ask for their assignment regularly.
         code => {
@@ -158,7 +160,7 @@ fn running_info(broker: &Broker, session: &Session, jstack: Option<String>) -> C
             let held = ProcessQueueInfo { commit_offset, ..ProcessQueueInfo::default() };
             let queue = MessageQueue {
                 topic: topic.topic_name.as_str().into(),
-                broker_name: broker.config().broker_name.as_str().into(),
+                broker_name: broker.settings().broker_name.as_str().into(),
                 queue_id,
             };
             queues.insert(queue, held);

@@ -14,13 +14,12 @@ use crate::engine::broker::operations::blocking::blocking;
 use crate::engine::broker::operations::transactions::decide;
 use crate::engine::broker::parts::appends::hidden_messages::records_with_id;
 use crate::engine::broker::parts::transactions::Decision;
-use crate::engine::protocol::grpc::definition::{Code, Resource, Status};
-use crate::engine::protocol::grpc::service::{
-    AT_BROKER, EndTransactionRequest, RecoverOrphanedTransactionCommand, StatusResponse,
+use crate::engine::protocol::grpc::calls::{
+    AT_BROKER, Command, EndTransactionRequest, RecoverOrphanedTransactionCommand, StatusResponse,
     TransactionResolution,
 };
+use crate::engine::protocol::grpc::shared::{Code, Resource, Status};
 use crate::engine::protocol::headers::messages::transaction::EndTransactionHeader;
-use crate::engine::protocol::lite_calls::Instruction;
 use crate::engine::protocol::message::properties::{property, property_values};
 use crate::engine::protocol::message::received::ReceivedMessage;
 use crate::engine::protocol::message::record::Record;
@@ -127,5 +126,5 @@ pub fn ask(broker: &str, session: &Session, request: &Frame) {
         transaction_id(&half.message_id(), (half.queue_offset, half.physical_offset), broker);
     let message = Some(translate(&half, Some(topic)));
     let question = RecoverOrphanedTransactionCommand { message, transaction_id };
-    session.command(Instruction::RecoverOrphanedTransaction(question));
+    session.command(Command::RecoverOrphanedTransaction(question));
 }

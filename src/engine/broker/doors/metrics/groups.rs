@@ -69,7 +69,7 @@ impl Behind {
 /// Unlike Apache's broker, this one also shows groups without members, so that somebody notices them and
 /// an autoscaler can start a first member.
 pub fn progress(broker: &Broker, metrics: &mut Metrics) {
-    let all = if broker.config().is_slave() { Vec::new() } else { all_groups(broker) };
+    let all = if broker.settings().is_slave() { Vec::new() } else { all_groups(broker) };
     let mut gauges = |name: &str, help, value: fn(&Behind) -> Option<i64>| {
         let values =
             all.iter().filter_map(|(labels, behind)| Some((labels.clone(), value(behind)? as f64)));

@@ -26,7 +26,7 @@ const ELECTION: Duration = Duration::from_secs(4);
 
 impl Monitored for Broker {
     fn is_monitored(&self) -> bool {
-        self.config().monitor_enable
+        self.settings().monitor_enable
     }
 
     fn failure(&self) -> Option<String> {
@@ -34,7 +34,7 @@ impl Monitored for Broker {
     }
 
     fn labels(&self) -> Labels {
-        let config = self.config();
+        let config = self.settings();
         vec![
             ("cluster", config.broker_cluster_name.clone()),
             ("node_type", "broker".to_owned()),
@@ -43,7 +43,7 @@ impl Monitored for Broker {
     }
 
     fn configured_labels(&self) -> Vec<(String, String)> {
-        self.config().metrics_label.clone().map(|labels| labels.0).unwrap_or_default()
+        self.settings().metrics_label.clone().map(|labels| labels.0).unwrap_or_default()
     }
 
     fn collect(&self, metrics: &mut Metrics) {
@@ -71,12 +71,12 @@ impl Monitored for Broker {
         if matches!(*self.phase.borrow(), Phase::Leaving | Phase::Closing) {
             return Some("the broker is stopping".to_owned());
         }
-        if self.config().group_address.is_some() {
+        if self.settings().group_address.is_some() {
             // Its clients need no name server to stay connected.
             let is_alone = self.group.get().is_none_or(|group| group.lacks_master_for(ELECTION));
             return is_alone.then(|| "this member knows no leader of its group".to_owned());
         }
-        if !self.config().is_slave() && self.topics.keeps_producers_away() {
+        if !self.settings().is_slave() && self.topics.keeps_producers_away() {
             return Some("the broker is joining its cluster".to_owned());
         }
         let servers = self.registration.status();
@@ -134,7 +134,7 @@ fn of_group(topic: &TopicName, group: &GroupName) -> Labels {
 }
 
 fn storage(broker: &Broker, metrics: &mut Metrics) {
-    let (store, config) = (&broker.store, broker.config());
+    let (store, config) = (&broker.store, broker.settings());
     let mut gauge = |name, help, value| metrics.gauge(name, help, value);
     let permission = "Permission of the broker: 4 read, 2 write, 6 both";
     gauge("rocketmq_broker_permission", permission, f64::from(config.broker_permission));

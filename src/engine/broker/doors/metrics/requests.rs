@@ -2,8 +2,8 @@
 
 use crate::engine::broker::parts::waiting::lanes::{BlockingLanes, Class};
 use crate::engine::broker::stats::requests::{BOUNDS_MS, Exchange, RequestTimes};
+use crate::engine::protocol::request::kinds::{Execution, RequestKind};
 use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::protocol::request::table::{Execution, RequestCode};
 use crate::engine::util::monitor::{Labels, Metrics};
 
 pub fn times(times: &RequestTimes, metrics: &mut Metrics) {
@@ -12,8 +12,8 @@ pub fn times(times: &RequestTimes, metrics: &mut Metrics) {
     let help = "Time from the arrival of a request to its answer";
     metrics.histograms("rocketmq_rpc_latency_milliseconds", help, &BOUNDS_MS, labelled.collect());
     for (what, code) in [
-        ("topic", RequestCode::UpdateAndCreateTopic),
-        ("consumer_group", RequestCode::UpdateAndCreateSubscriptionGroup),
+        ("topic", RequestKind::UpdateAndCreateTopic),
+        ("consumer_group", RequestKind::UpdateAndCreateSubscriptionGroup),
     ] {
         let succeeded = all
             .iter()
@@ -29,7 +29,7 @@ fn labels(exchange: Exchange) -> Labels {
     let (protocol, request, response, may_wait) = match exchange {
         Exchange::Remoting(request, response) => {
             let may_wait = request.execution() == Execution::Pull
-                || matches!(request, RequestCode::PopMessage | RequestCode::Notification);
+                || matches!(request, RequestKind::PopMessage | RequestKind::Notification);
             ("remoting", request.name().to_lowercase(), response.name().to_lowercase(), may_wait)
         }
         Exchange::Grpc(call, code) => {

@@ -75,7 +75,7 @@ pub fn timers(broker: &Broker, events: &[(TopicName, OfTopic)], metrics: &mut Me
 }
 
 pub fn transactions(broker: &Broker, events: &[(TopicName, OfTopic)], metrics: &mut Metrics) {
-    let mut open = if broker.config().is_slave() {
+    let mut open = if broker.settings().is_slave() {
         Default::default()
     } else {
         census::open_transactions(broker)

@@ -48,7 +48,7 @@ pub fn commit(
         );
         return Err(Reply::refuse(ResponseCode::SystemError, remark));
     }
-    if broker.config().is_slave() && broker.group.get().is_none() {
+    if broker.settings().is_slave() && broker.group.get().is_none() {
         let is_first = offsets.get(group, topic, queue).is_none() && broker.is_young(topic, queue);
         offsets.commit_on_slave((group, topic, queue), is_first.then_some(QueueOffset(0)), offset);
     } else {
@@ -115,7 +115,7 @@ fn is_move(consumers: &Consumers, group: &str, connection: &Connection, request:
 /// Serves UPDATE_CONSUMER_OFFSET (15). The commit of an operator is answered when it is saved, if its loss
 /// would skip messages; in a group always, and when a majority has it.
 pub(crate) fn serve_update(broker: &Arc<Broker>, connection: &Arc<Connection>, request: Frame) {
-    let may_move = !request.is_oneway() && !broker.config().is_slave();
+    let may_move = !request.is_oneway() && !broker.settings().is_slave();
     let header = may_move.then(|| request.header::<UpdateConsumerOffsetHeader>().ok()).flatten();
     let moved = header
         // The clients of light queues commit without being members.

@@ -23,8 +23,8 @@ use crate::engine::protocol::headers::clients::ConsumerStatusHeader;
 use crate::engine::protocol::headers::offsets::{ResetOffsetHeader, ResetQueueHeader};
 use crate::engine::protocol::light::is_light_queue;
 use crate::engine::protocol::names::{BrokerName, MessageQueue, QueueId, QueueOffset};
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::protocol::request::responses::{NO_REMARK, ResponseCode};
-use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::protocol::version::Language;
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Reply, Request};
@@ -63,7 +63,7 @@ pub fn reset(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Re
         return Err(Reply::refuse(ResponseCode::ConsumerNotOnline, remark));
     }
     let body = ResetOffsetBody { offset_table };
-    if !broker.config().is_slave() {
+    if !broker.settings().is_slave() {
         move_group(broker, &header, &body, has_pull_consumer(&broker.consumers, &header))?;
     }
     // Like Apache, forwards all fields except `isForce`.
@@ -113,7 +113,7 @@ pub(super) fn tell_members(
             Language::Cpp => body.encode_list(),
             _ => body.encode(),
         };
-        let request = Request::new(RequestCode::ResetConsumerClientOffset, header);
+        let request = Request::with_header(RequestKind::ResetConsumerClientOffset, header);
         member.connection.send_oneway(&request.with_body(body));
     }
 }
@@ -130,7 +130,7 @@ fn reset_in_broker(
     queue: QueueId,
     offset: Option<QueueOffset>,
 ) -> Result<Reply, Reply> {
-    let (ResetOffsetHeader { topic, group, .. }, config) = (header, broker.config());
+    let (ResetOffsetHeader { topic, group, .. }, config) = (header, broker.settings());
     if config.is_slave() {
         return Err(Reply::refuse(ResponseCode::SystemError, "offsets are reset on the master"));
     }
@@ -191,7 +191,7 @@ fn targets(broker: &Broker, header: &ResetOffsetHeader) -> Result<QueueMap<Queue
             "[reset-offset] reset offset failed, no topic in this broker. topic={topic}"
         ))
     })?;
-    let broker_name = BrokerName::from(broker.config().broker_name.as_str());
+    let broker_name = BrokerName::from(broker.settings().broker_name.as_str());
     let mut offsets = QueueMap::default();
     let committed = broker.offsets.of_group(group, topic);
     if committed.is_empty() {
@@ -233,7 +233,8 @@ fn ask_members(
     }
     let only = header.client_addr.clone().filter(|client| !client.trim().is_empty());
     let header = ConsumerStatusHeader { client_addr: None, ..header };
-    let question = Arc::new(Request::new(RequestCode::GetConsumerStatusFromClient, &header));
+    let question =
+        Arc::new(Request::with_header(RequestKind::GetConsumerStatusFromClient, &header));
     let mut asked = JoinSet::new();
     for member in members {
         if only.as_ref().is_none_or(|only| *only == member.client_id) {

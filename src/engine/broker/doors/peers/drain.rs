@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::engine::broker::config::BrokerConfig;
+use crate::engine::broker::config::keys::BrokerConfig;
 use crate::engine::broker::parts::failover::{GroupPlace, Master};
 use crate::engine::broker::{Broker, Phase};
 use crate::engine::protocol::bodies::route::TopicRouteData;
@@ -31,7 +31,7 @@ impl Broker {
     /// messages, and on a slave. The leader of a group hands over, and then serves the clients that still
     /// use its address, for up to `groupDrainSeconds`.
     pub async fn drain(self: &Arc<Self>) {
-        let config = self.config();
+        let config = self.settings();
         let time = Duration::from_secs(config.drain_seconds.max(0).unsigned_abs().into());
         let until = Instant::now() + time;
         if let Some(group) = self.group.get() {

@@ -8,7 +8,7 @@ use tokio::sync::watch;
 
 use crate::engine::broker::Broker;
 use crate::engine::broker::acl::Acl;
-use crate::engine::broker::config::BrokerConfig;
+use crate::engine::broker::config::keys::BrokerConfig;
 use crate::engine::broker::config::start_error::{
     REPLICATION_PORT, StartError, listen_address, not_bound,
 };
@@ -26,12 +26,12 @@ pub fn listen(broker: &Arc<Broker>, config: &BrokerConfig) -> Result<Option<Mast
     let address = listen_address(config, config.ha_listen_port)?;
     let settings = {
         let broker = broker.clone();
-        move || master_settings(&broker.config())
+        move || master_settings(&broker.settings())
     };
     let (store, acknowledged) = (broker.store.clone(), broker.acknowledged.clone());
     let admission = {
         let broker = broker.clone();
-        move |peer| admission(&broker.config(), broker.acl.clone(), peer)
+        move |peer| admission(&broker.settings(), broker.acl.clone(), peer)
     };
     let bound = Master::bind(address, store, acknowledged, settings, admission);
     bound.map(Some).map_err(|source| not_bound(REPLICATION_PORT, address, source))
@@ -62,7 +62,7 @@ fn master_settings(config: &BrokerConfig) -> MasterSettings {
 /// Returns a function that copies the master's log until `stop` is true or its sender is dropped.
 /// The function blocks, so it needs its own thread.
 pub fn following(broker: &Broker, stop: watch::Receiver<bool>) -> impl FnOnce() + Send + 'static {
-    let config = broker.config();
+    let config = broker.settings();
     let settings = SlaveSettings {
         heartbeat: ms(config.ha_send_heartbeat_interval),
         housekeeping: ms(config.ha_housekeeping_interval),

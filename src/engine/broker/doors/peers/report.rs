@@ -72,14 +72,14 @@ pub fn answer(broker: &Broker, connection: &Connection, request: &Frame) -> Resu
         {
             acl.consider(Some(report.member), &offer);
         }
-        if broker.config().is_slave() {
+        if broker.settings().is_slave() {
             // The follower would replace the moves and losses of entries that this member lacks.
             let remark = "this member does not lead its group";
             return Err(Reply::refuse(ResponseCode::ServiceNotAvailable, remark));
         }
         return Ok(Reply::with_body(broker.offsets.to_answer()));
     }
-    if !broker.config().is_slave() && Caller::of(&broker.acl, connection, request).is_broker() {
+    if !broker.settings().is_slave() && Caller::of(&broker.acl, connection, request).is_broker() {
         for part in &report.consumed {
             let (_, topic, queue) = &part.place;
             if part.to <= broker.store.max_offset(topic, *queue) {

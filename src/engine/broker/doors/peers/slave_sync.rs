@@ -33,8 +33,8 @@ use crate::engine::protocol::bodies::health::HealthReport;
 use crate::engine::protocol::bodies::lists::KvTable;
 use crate::engine::protocol::bodies::{Body, BodyError};
 use crate::engine::protocol::names::PhysicalOffset;
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::client::Client;
 use crate::engine::remoting::connection::{CallError, NoRequests};
 use crate::engine::remoting::frame::Request;
@@ -104,7 +104,7 @@ pub async fn run(broker: Arc<Broker>, mut stop: watch::Receiver<bool>) {
     let mut copied = Copied::default();
     loop {
         let registered = master.borrow_and_update().clone();
-        let is_member = broker.config().enable_dleger_commit_log;
+        let is_member = broker.settings().enable_dleger_commit_log;
         // The name servers can still name a former leader, which lacks the latest entries.
         let address = if is_member { serving_leader(&broker) } else { registered };
         let mut pause = if is_member { GROUP_PERIOD } else { PERIOD };
@@ -145,7 +145,7 @@ async fn copy_all(
     // Read in every round, because the accounts may have changed.
     let credentials = broker.acl.as_ref().and_then(|acl| acl.own_credentials());
     let client = Client::secured(Arc::new(NoRequests), credentials, broker.registration.tls());
-    let is_member = broker.config().enable_dleger_commit_log;
+    let is_member = broker.settings().enable_dleger_commit_log;
     let trust = if is_member { Trust::Always } else { Trust::wait(broker).await? };
     let mut round = Round { broker, client: &client, master, trust, first_error: None };
     let result = round.copy(is_member, copied).await;
@@ -322,7 +322,7 @@ impl Round<'_> {
     async fn request_queue_ends(&self) -> Result<Page, NotCopied> {
         let mut all = Page { has_more: true, ..Page::default() };
         while all.has_more {
-            let mut request = Request::bare(RequestCode::GetAllConsumerOffset);
+            let mut request = Request::of(RequestKind::GetAllConsumerOffset);
             request.fields.set(queue_ends::FIELD, all.queue_ends.len().to_string());
             let page = Page::decode(&self.ask(&request).await?)?;
             all.log_end = page.log_end;
@@ -336,8 +336,8 @@ impl Round<'_> {
         let mut answers = Vec::new();
         for code in table.requests {
             answers.push(match code {
-                RequestCode::GetAllConsumerOffset => self.report(false).await?,
-                _ => self.ask(&Request::bare(*code)).await?,
+                RequestKind::GetAllConsumerOffset => self.report(false).await?,
+                _ => self.ask(&Request::of(*code)).await?,
             });
         }
         Ok((table.decode)(&answers)?)
@@ -350,7 +350,7 @@ impl Round<'_> {
             Trust::After(Comparison::Never) => Report::default(),
             _ => self.blocking(move |broker| Report::of(broker, needs_tables)).await?,
         };
-        let request = Request::bare(RequestCode::GetAllConsumerOffset).with_body(report.encode());
+        let request = Request::of(RequestKind::GetAllConsumerOffset).with_body(report.encode());
         self.trust.check(self.broker)?;
         let offsets = self.ask(&request).await?;
         self.broker.offsets.forget_reported(&report.consumed);
@@ -358,7 +358,7 @@ impl Round<'_> {
     }
 
     async fn runtime_info(&self) -> Result<KvTable, NotCopied> {
-        let answer = self.ask(&Request::bare(RequestCode::GetBrokerRuntimeInfo)).await?;
+        let answer = self.ask(&Request::of(RequestKind::GetBrokerRuntimeInfo)).await?;
         Ok(KvTable::decode(&answer)?)
     }
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use super::deadline;
 use crate::engine::broker::Broker;
-use crate::engine::broker::config::BrokerConfig;
+use crate::engine::broker::config::keys::BrokerConfig;
 use crate::engine::broker::operations::pop::receive::{
     Looked, MAX_MESSAGES, Subscription, admit, first_offset, inherited, poll,
 };
@@ -49,7 +49,7 @@ pub async fn peek(
     let (progress, only) = (broker.pops.of(&topic, &consumer_group), subscription.only);
     let (broker, max) = (broker.clone(), max_msg_nums.clamp(1, MAX_MESSAGES));
     let read =
-        spawn_blocking(move || Backlog::of(&broker, &progress).read(only, max, &broker.config()))
+        spawn_blocking(move || Backlog::of(&broker, &progress).read(only, max, &broker.settings()))
             .await;
     let (body, rest_num) =
         read.map_err(|panic| Reply::refuse(ResponseCode::SystemError, panic.to_string()))?;

@@ -23,8 +23,8 @@ use crate::engine::protocol::headers::messages::pop::{
 };
 use crate::engine::protocol::names::{ClientId, RETRY_TOPIC_PREFIX};
 use crate::engine::protocol::request::ext::{FieldSink, Header, Spelling};
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Head, Reply};
 use crate::engine::util::generics::spawn;
@@ -37,9 +37,9 @@ pub fn serve(broker: &Arc<Broker>, connection: &Arc<Connection>, request: Frame)
     };
     let (broker, connection) = (broker.clone(), connection.clone());
     spawn(async move {
-        let reply = match request.request_code() {
-            RequestCode::PeekMessage => look::peek(&broker, &connection, &request).await,
-            RequestCode::Notification => look::notify(&broker, &connection, &request).await,
+        let reply = match request.request_kind() {
+            RequestKind::PeekMessage => look::peek(&broker, &connection, &request).await,
+            RequestKind::Notification => look::notify(&broker, &connection, &request).await,
             _ => match deliver(&broker, &connection, &request).await {
                 Ok(()) => return drop(room),
                 Err(refusal) => Err(refusal),

@@ -27,7 +27,7 @@ pub fn put_off(
         wanted: limits.max_messages.min(limits.memory_count) as i64,
         waiting: broker.store.max_offset(&header.topic, header.queue_id).since(header.queue_offset),
     };
-    let Some(pause) = arriving.pause(broker.live_config.added().gather_messages_millis) else {
+    let Some(pause) = arriving.pause(broker.settings().gather_messages_millis) else {
         return false;
     };
     let frame = frame.without_body();

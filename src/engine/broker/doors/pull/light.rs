@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::{Answer, Attempt, Outcome, Thread, code_of, hold, keep_offset, limited};
 use crate::engine::broker::Broker;
-use crate::engine::broker::config::BrokerConfig;
+use crate::engine::broker::config::keys::BrokerConfig;
 use crate::engine::broker::filter::message_filter::MessageFilter;
 use crate::engine::broker::operations::light::read::OpenQueue;
 use crate::engine::broker::operations::policies::limits::{account_of, for_pulling};

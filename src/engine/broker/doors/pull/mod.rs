@@ -20,7 +20,7 @@ use tokio::time::MissedTickBehavior;
 use self::light::LightPull;
 use self::own_filter::Filters;
 use crate::engine::broker::Broker;
-use crate::engine::broker::config::BrokerConfig;
+use crate::engine::broker::config::keys::BrokerConfig;
 use crate::engine::broker::filter::message_filter::MessageFilter;
 use crate::engine::broker::operations::blocking::run_blocking;
 use crate::engine::broker::operations::policies::limits::{account_of, for_pulling};
@@ -105,7 +105,7 @@ fn create_group_and_serve(
     run_blocking(broker, connection, frame, move |broker, connection, frame| {
         let created =
             frame.header::<PullMessageHeader<'_>>().map_err(Reply::from).and_then(|header| {
-                create_group(&broker.groups, &broker.config(), &header.consumer_group)
+                create_group(&broker.groups, &broker.settings(), &header.consumer_group)
             });
         match created {
             Ok(()) => serve_on(broker, connection, frame, attempt, Thread::OfConnection),
@@ -135,7 +135,7 @@ fn run(
 ) -> Result<Outcome, NotServed> {
     let header: PullMessageHeader<'_> = frame.header()?;
     broker.long_polls.check_open()?;
-    let config = broker.config();
+    let config = broker.settings();
     let (topic_config, group, filter) = check(broker, &config, &header, connection.peer())?;
     let (topic, queue, group_name) = (&*header.topic, header.queue_id, &*header.consumer_group);
     if is_light_queue(topic) {

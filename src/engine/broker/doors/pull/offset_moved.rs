@@ -1,7 +1,7 @@
 //! Stores an event in topic `OFFSET_MOVED_EVENT` for each pull whose offset was out of range
 //! (`broker.md` 5.5, Apache's `PullMessageProcessor.generateOffsetMovedEvent`).
 
-use crate::engine::broker::config::BrokerConfig;
+use crate::engine::broker::config::keys::BrokerConfig;
 use crate::engine::broker::parts::appends::Appender;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::groups::offsets::OffsetMovedEvent;

@@ -35,7 +35,7 @@ impl Filters {
         let own = match header.sys_flag & sys_flag::PULL_SUBSCRIPTION {
             // The broker ignores a heartbeat that a newer one of the same member has overtaken.
             0 if checked.is_from(connection) || checked.is_same(&own) => checked,
-            0 if own.needs_record() && !broker.config().enable_property_filter => checked,
+            0 if own.needs_record() && !broker.settings().enable_property_filter => checked,
             0 => own,
             // The pull names its filter.
             _ => checked,

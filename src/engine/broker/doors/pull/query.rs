@@ -33,7 +33,7 @@ use crate::engine::protocol::request::responses::{NO_REMARK, ResponseCode};
 use crate::engine::protocol::version::VERSION_5;
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, MAX_FRAME_LEN, Reply};
-use crate::engine::store::{Store, StoreError, Unit};
+use crate::engine::store::{Store, StoreErrorKind, Unit};
 use crate::engine::util::clock::TimestampMs;
 
 /// Maximum time that an answer waits for dispatch, which usually takes a few milliseconds.
@@ -48,7 +48,7 @@ const HEADER_ROOM: usize = 64 * 1024;
 /// QUERY_MESSAGE (12). With `indexType=T`, the key is a tag.
 pub fn by_key(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
     let header: QueryMessageHeader = request.header()?;
-    let config = broker.config();
+    let config = broker.settings();
     let wanted = match header.unique_key {
         Some(true) => config.default_query_max_num,
         _ => header.max_num,
@@ -116,7 +116,14 @@ pub fn by_id(
             return Err(Reply::refuse(ResponseCode::SystemError, remark));
         }
         Ok(Some(record)) => record,
-        Err(error @ StoreError::Io { .. }) => return Err(error.into()),
+        Err(error)
+            if matches!(
+                error.kind(),
+                StoreErrorKind::Io { .. } | StoreErrorKind::Unavailable(_)
+            ) =>
+        {
+            return Err(error.into());
+        }
         found => {
             // Clients can send any offset, so this is not an error of the store.
             if let Err(error) = found {

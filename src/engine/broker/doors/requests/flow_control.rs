@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
 use crate::engine::broker::Broker;
-use crate::engine::broker::config::BrokerConfig;
+use crate::engine::broker::config::keys::BrokerConfig;
 use crate::engine::broker::parts::waiting::lanes::{BlockingLanes, Class};
 use crate::engine::store::{FlowRules, Store};
 
@@ -24,7 +24,7 @@ const LONGEST_PAUSE: Duration = Duration::from_millis(200);
 /// Checks waiting requests until `stop` is true.
 pub async fn run(broker: Arc<Broker>, mut stop: watch::Receiver<bool>) {
     loop {
-        let pause = look(&broker.store, &broker.blocking, &broker.config());
+        let pause = look(&broker.store, &broker.blocking, &broker.settings());
         tokio::select! {
             () = tokio::time::sleep(pause) => {}
             _ = stop.wait_for(|stop| *stop) => return,
@@ -37,10 +37,10 @@ fn look(store: &Store, lanes: &BlockingLanes, config: &BrokerConfig) -> Duration
     let now = Instant::now();
     let rules = rules(config);
     let appends = store.control_flow(&rules);
-    let requests = lanes.give_up(now, config);
+    let requests = lanes.reject_overdue(now, config);
     // A request that arrives after this check can wait at least as long as the shortest limit.
     let limits = [Class::Send, Class::Pull, Class::Heartbeat, Class::Transaction];
-    let limits = limits.into_iter().filter_map(|class| class.patience(config));
+    let limits = limits.into_iter().filter_map(|class| class.queue_timeout(config));
     let mut pause = limits.chain([rules.stuck_after]).min().unwrap_or(LONGEST_PAUSE);
     for next in [appends, requests].into_iter().flatten() {
         pause = pause.min(next.saturating_duration_since(now));

@@ -30,13 +30,12 @@ use crate::engine::broker::parts::audit::{Audit, is_change};
 use crate::engine::broker::parts::failover::GroupPlace;
 use crate::engine::broker::parts::failover::fitness::ASK_FIT;
 use crate::engine::broker::stats::requests::{Exchange, RequestTimes};
+use crate::engine::protocol::request::kinds::{Execution, RequestKind, for_each_kind};
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::protocol::request::signature::ACCESS_KEY;
-use crate::engine::protocol::request::table::{Execution, RequestCode, and_added};
 use crate::engine::remoting::connection::{AnswerLog, Connection, Router};
 use crate::engine::remoting::frame::{Frame, Reply};
 use crate::engine::remoting::http::HttpService;
-use crate::for_each_request;
 
 /// The port on which a connection was accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -91,11 +90,11 @@ macro_rules! run_by_code {
     ([$request:ident $broker:ident $connection:ident $sends:ident]
         $($code:literal $name:ident $apache:literal $execution:ident
         namesrv $n:tt broker $handler:tt client $c:tt;)*) => {
-        match $request.request_code() {
-            $( RequestCode::$name => {
+        match $request.request_kind() {
+            $( RequestKind::$name => {
                 run!($execution $handler $request $broker $connection $sends)
             } )*
-            RequestCode::Unknown(_) => refuse_unknown($connection, &$request),
+            RequestKind::Other(_) => refuse_unknown($connection, &$request),
         }
     };
 }
@@ -152,7 +151,7 @@ impl BrokerRouter {
                 tracing::debug!(code = request.code, %peer, reason, "not allowed");
                 let account = request.fields().get(ACCESS_KEY).ok().flatten();
                 broker.audit.refused(
-                    request.request_code().name(),
+                    request.request_kind().name(),
                     account.as_deref(),
                     connection.peer(),
                     &reason,
@@ -160,7 +159,7 @@ impl BrokerRouter {
                 return connection.reply(&request, &Refusal::by(acl, reason).into());
             }
         }
-        if self.port == Port::Vip && request.request_code().execution() == Execution::Pull {
+        if self.port == Port::Vip && request.request_kind().execution() == Execution::Pull {
             return refuse_unknown(connection, &request);
         }
         if let Some(group) = broker.group.get()
@@ -185,7 +184,7 @@ impl BrokerRouter {
                 Some(wake_consumers::answer(&broker.consumers, request))
             }
             (Port::Group, ASK_FIT) => Some(preference::answer(group, &broker.store)),
-            (Port::Group, _) => master::answer(group, &broker.config(), request),
+            (Port::Group, _) => master::answer(group, &broker.settings(), request),
             (Port::Main, BEGIN_RELAY) => {
                 Some(master::begin_relay(group, connection, request).into())
             }
@@ -198,12 +197,13 @@ impl BrokerRouter {
                 Some(Reply::success())
             }
             _ => {
-                let code = request.request_code();
+                let code = request.request_kind();
                 let is_use = matches!(code.execution(), Execution::Send | Execution::Pull)
-                    || code == RequestCode::PopMessage;
+                    || code == RequestKind::PopMessage;
                 let is_own = || {
                     !connection.is_relayed()
-                        && i32::from(connection.local().port()) != broker.config().group_listen_port
+                        && i32::from(connection.local().port())
+                            != broker.settings().group_listen_port
                 };
                 if is_use && connection.mark() && is_own() {
                     group.history.lock().users.insert(connection.id());
@@ -229,10 +229,10 @@ impl BrokerRouter {
         {
             return group.pass_on(broker, connection, &request, &leader);
         }
-        if is_change(request.request_code()) {
+        if is_change(request.request_kind()) {
             broker.audit.begin(connection, &request, broker.acl.is_some());
         }
-        for_each_request!(and_added run_by_code request broker connection sends)
+        for_each_kind!(run_by_code request broker connection sends)
     }
 }
 
@@ -244,9 +244,9 @@ struct Answers {
 
 impl AnswerLog for Answers {
     fn answered(&self, connection: u64, request: &Frame, answer: ResponseCode, took: Duration) {
-        let code = request.request_code();
+        let code = request.request_kind();
         self.times.add(Exchange::Remoting(code, answer), took, 1);
-        if is_change(code) || code == RequestCode::UpdateConsumerOffset {
+        if is_change(code) || code == RequestKind::UpdateConsumerOffset {
             self.audit.answered(connection, request, answer);
         }
     }
@@ -265,7 +265,7 @@ impl Router for BrokerRouter {
         let mut sends = SendGroup::new(&self.broker, connection, frames);
         // Answers to sends are short, so sends are handled even if the client has not read earlier
         // answers.
-        let may_be_long = |request: &Frame| request.request_code().execution() != Execution::Send;
+        let may_be_long = |request: &Frame| request.request_kind().execution() != Execution::Send;
         connection.hand_over(frames, may_be_long, |request| {
             self.handle_one(connection, request, &mut sends);
         });
@@ -280,7 +280,7 @@ impl Router for BrokerRouter {
         if let Some(group) = self.broker.group.get() {
             group.history.lock().users.remove(&connection.id());
             let was_relayed = group.cut_off.relays.lock().remove(&connection.id()).is_some();
-            if was_relayed && !self.broker.config().is_slave() {
+            if was_relayed && !self.broker.settings().is_slave() {
                 wake_consumers::note_lost(&self.broker.consumers, &group.cut_off, connection.id());
             }
         }

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use smallvec::SmallVec;
 
 use crate::engine::broker::Broker;
-use crate::engine::broker::config::BrokerConfig;
+use crate::engine::broker::config::keys::BrokerConfig;
 use crate::engine::broker::operations::blocking::run_blocking_group;
 use crate::engine::broker::operations::policies::limits::account_of;
 use crate::engine::broker::operations::send::checks::{
@@ -25,8 +25,8 @@ use crate::engine::broker::stats::requests::Exchange;
 use crate::engine::protocol::headers::messages::send::SendMessageHeader;
 use crate::engine::protocol::message::properties::{property, property_value};
 use crate::engine::protocol::message::record::OffsetMessageIds;
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::protocol::version::{Language, VERSION_5};
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{FLAG_RESPONSE, Frame, Head, HeaderForm, Reply};
@@ -41,7 +41,7 @@ struct Asked {
     form: HeaderForm,
     opaque: i32,
     is_oneway: bool,
-    code: RequestCode,
+    code: RequestKind,
     /// The id of the message, which clients of RocketMQ 5 get as `transactionId`.
     id: Option<Box<str>>,
 }
@@ -84,11 +84,11 @@ pub fn add(group: &mut SendGroup<'_>, request: Frame) {
 
 /// Decodes a send request.
 pub fn outgoing<'f>(connection: &Connection, request: &'f Frame) -> Result<Outgoing<'f>, Reply> {
-    let (header, code): (SendMessageHeader<'f>, _) = (request.header()?, request.request_code());
-    let is_single = matches!(code, RequestCode::SendMessage | RequestCode::SendMessageV2);
+    let (header, code): (SendMessageHeader<'f>, _) = (request.header()?, request.request_kind());
+    let is_single = matches!(code, RequestKind::SendMessage | RequestKind::SendMessageV2);
     Ok(Outgoing {
         // The C++ client sends batches with the code of single messages.
-        is_batch: header.batch || code == RequestCode::SendBatchMessage,
+        is_batch: header.batch || code == RequestKind::SendBatchMessage,
         header,
         body: request.body(),
         retrying_version: is_single.then_some(request.version),
@@ -144,7 +144,7 @@ impl<'b> SendGroup<'b> {
             form: request.form,
             opaque: request.opaque,
             is_oneway,
-            code: request.request_code(),
+            code: request.request_kind(),
             id,
         };
         let account = account_of(self.broker, request);
@@ -195,7 +195,7 @@ impl Producer for Answers {
     type Request = Asked;
 
     fn answer(&self, when: When, all: impl FnOnce(Answer<'_, Asked>)) {
-        let (config, ids) = (self.broker.config(), &self.broker.message_ids);
+        let (config, ids) = (self.broker.settings(), &self.broker.message_ids);
         // Sends that were read together mostly have the same answer, and are counted together.
         let mut series: SmallVec<[(Exchange, u64); 2]> = SmallVec::new();
         let mut held = Vec::new();

@@ -14,7 +14,7 @@ use crate::engine::broker::parts::limiters::{Exceeded, LONGEST_HOLD};
 use crate::engine::broker::parts::waiting::oneway::BacklogKey;
 use crate::engine::broker::stats::requests::Exchange;
 use crate::engine::broker::{Broker, Phase};
-use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::Frame;
 use crate::engine::util::generics::boxed;
@@ -93,7 +93,7 @@ async fn store_portion(
         let send = outgoing(connection, &request).ok();
         // A send that is invalid, or whose topic was deleted meanwhile, gets no result from the store.
         if let Some(Ok(Pace::Exceeded(limit))) =
-            send.map(|send| sends.add(send, request.request_code(), terms))
+            send.map(|send| sends.add(send, request.request_kind(), terms))
         {
             debt = Some(limit.debt);
             backlogs.set_limit(key, limit);
@@ -122,9 +122,9 @@ struct Counter {
 }
 
 impl Producer for Counter {
-    type Request = RequestCode;
+    type Request = RequestKind;
 
-    fn answer(&self, _: When, all: impl FnOnce(Answer<'_, RequestCode>)) {
+    fn answer(&self, _: When, all: impl FnOnce(Answer<'_, RequestKind>)) {
         all(&mut |request, result| {
             let code = result.as_ref().map_or_else(|refusal| refusal.code, |stored| stored.code);
             self.broker.stats.requests.add(Exchange::Remoting(*request, code), Duration::ZERO, 1);

@@ -19,8 +19,8 @@ use crate::engine::protocol::headers::messages::reply_message::ReplyMessageHeade
 use crate::engine::protocol::message::properties::{property, property_value, with_properties};
 use crate::engine::protocol::message::record::{Record, body_crc, offset_message_id};
 use crate::engine::protocol::names::{GroupName, PhysicalOffset, QueueOffset, TopicName};
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Reply, Request};
 use crate::engine::store::Appended;
@@ -33,7 +33,7 @@ const PUSH_PATIENCE: Duration = Duration::from_secs(10);
 /// Serves a reply: SEND_REPLY_MESSAGE (324), SEND_REPLY_MESSAGE_V2 (325).
 pub fn serve(broker: &Arc<Broker>, connection: &Arc<Connection>, request: Frame) {
     let send = outgoing(connection, &request).map_err(NotAccepted::Refused);
-    match send.and_then(|send| accept((&broker.topics, &broker.groups), &broker.config(), send)) {
+    match send.and_then(|send| accept((&broker.topics, &broker.groups), &broker.settings(), send)) {
         Ok(_) => start_passing_on(broker, connection, request),
         Err(NotAccepted::Refused(refusal)) => connection.reply(&request, &refusal),
         Err(NotAccepted::Unprepared) => {
@@ -66,7 +66,7 @@ fn start_passing_on(broker: &Arc<Broker>, connection: &Arc<Connection>, request:
 /// Pushes the reply, stores it, and then answers. The response code only depends on the push. The
 /// reply is stored even if the push fails.
 async fn pass_on(broker: Arc<Broker>, connection: Arc<Connection>, request: Frame) {
-    let config = broker.config();
+    let config = broker.settings();
     let send = outgoing(&connection, &request).map_err(NotAccepted::Refused);
     let reply = match send.and_then(|send| accept((&broker.topics, &broker.groups), &config, send))
     {
@@ -134,8 +134,8 @@ async fn push(producers: &Producers, host: SocketAddr, reply: &Accepted<'_>) -> 
         store_host: format!("{}:{}", store.ip(), store.port()),
         store_timestamp: now,
     };
-    let push =
-        Request::new(RequestCode::PushReplyMessageToClient, &pushed).with_body(reply.body.to_vec());
+    let push = Request::with_header(RequestKind::PushReplyMessageToClient, &pushed)
+        .with_body(reply.body.to_vec());
     let failed = || format!("push reply message to {requester}fail.");
     let answer = target.call(&push, PUSH_PATIENCE).await.map_err(|_| failed())?;
     if answer.response_code() == ResponseCode::Success { Ok(()) } else { Err(failed()) }

@@ -69,9 +69,9 @@ fn send_back(
     request: &Frame,
 ) -> Result<(Outcome, GroupName, TopicName), Reply> {
     let header: SendMessageBackHeader = request.header()?;
-    let config = broker.config();
+    let config = broker.settings();
     let group = Some(&header.group).filter(|group| !group.is_empty());
-    let group = group.and_then(|group| broker.groups.find(&config, group));
+    let group = group.and_then(|group| broker.groups.get_or_create(&config, group));
     let group = group.ok_or_else(|| group_not_exist(&header.group))?;
     if config.broker_permission & PERM_WRITE == 0 {
         let remark = format!("the broker[{}] sending message is forbidden", config.broker_ip1);

@@ -16,7 +16,7 @@ use crate::engine::remoting::frame::{Frame, Reply};
 /// Apache continues there when it becomes a master.
 pub(crate) fn checkpoint(broker: &Broker, _: &Arc<Connection>, _: &Frame) -> Reply {
     let progress = broker.delay.timer_progress();
-    let slot = i64::from(broker.config().timer_precision_ms.max(1));
+    let slot = i64::from(broker.settings().timer_precision_ms.max(1));
     let (time, next) = (progress.until.0 / slot * slot, progress.next.0);
     let mut body = Vec::new();
     // The last three numbers are a version, which changes with the content.

@@ -40,8 +40,8 @@ use crate::engine::protocol::message::record::{
 };
 use crate::engine::protocol::name_rules::{CHECK_MAX_TIME_TOPIC, HALF_TOPIC, OP_HALF_TOPIC};
 use crate::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset};
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Reply, Request};
 use crate::engine::store::{ReadLimits, ReadStatus, Store, StoreError};
@@ -60,7 +60,7 @@ pub async fn run(broker: Arc<Broker>, mut stop: watch::Receiver<bool>) {
     let mut changes = broker.live_config.changes();
     let mut last = Instant::now();
     loop {
-        let interval = broker.config().transaction_check_interval.max(1).unsigned_abs();
+        let interval = broker.settings().transaction_check_interval.max(1).unsigned_abs();
         let pause = Duration::from_millis(interval).saturating_sub(last.elapsed());
         tokio::select! {
             () = tokio::time::sleep(pause) => {}
@@ -213,7 +213,7 @@ impl<'b> Round<'b> {
 
     fn judge(&mut self, half: &Record<'_>) -> Result<Verdict, NotDelivered> {
         let broker = self.broker;
-        let (config, store) = (broker.config(), &broker.store);
+        let (config, store) = (broker.settings(), &broker.store);
         // Held until the copy is noted, so that no decision comes in between.
         let mut ledger = broker.ledger()?;
         match ledger.standing(&Half::of(half)) {
@@ -256,8 +256,7 @@ impl<'b> Round<'b> {
             None if (0..timeout).contains(&age) => return Ok(Verdict::Wait),
             None => {}
         }
-        let longest_ms =
-            i64::from(broker.live_config.added().transaction_max_unasked_hours) * MS_AN_HOUR;
+        let longest_ms = i64::from(broker.settings().transaction_max_unasked_hours) * MS_AN_HOUR;
         match producer_for(&broker.producers, broker.acl.as_deref(), half) {
             Some(producer) => self.ask(&mut ledger, half, next_times(times), &producer)?,
             None if old_ms > longest_ms => {
@@ -391,7 +390,7 @@ fn producer_for(
     let may_publish = |member: &Member| {
         acl.is_none_or(|acl| {
             let (access_key, peer) = (member.access_key.as_deref(), member.connection.peer().ip());
-            let checks = acl.checks(&|| RequestCode::EndTransaction.code().to_string());
+            let checks = acl.checks(&|| RequestKind::EndTransaction.code().to_string());
             acl.check_topic(Asker { access_key, peer, checks }, topic, Actions::PUB).is_ok()
         })
     };
@@ -412,7 +411,8 @@ fn ask_producer(producer: &Connection, half: &Record<'_>) {
     let real = Record { topic, queue_id, ..half.clone() };
     let mut body = Vec::new();
     if real.encode(&mut body).is_ok() {
-        let request = Request::new(RequestCode::CheckTransactionState, &header).with_body(body);
+        let request =
+            Request::with_header(RequestKind::CheckTransactionState, &header).with_body(body);
         producer.send_oneway(&request);
     }
 }

@@ -26,7 +26,7 @@ pub fn replicate(broker: &Broker) -> Result<(), NotPut> {
         }
         return Ok(());
     }
-    if broker.config().is_slave() {
+    if broker.settings().is_slave() {
         return Ok(());
     }
     let len = NOTE_LEN.min(broker.store.log_file_size() / 4) as usize;
@@ -39,7 +39,7 @@ pub fn replicate(broker: &Broker) -> Result<(), NotPut> {
 /// Applies the notes that the ledger lacks. For a new master, and for a slave before it deletes a log
 /// file. Blocks.
 pub fn replay(broker: &Broker) {
-    if broker.config().enable_dleger_commit_log {
+    if broker.settings().enable_dleger_commit_log {
         return;
     }
     let losses = &broker.offsets.losses;

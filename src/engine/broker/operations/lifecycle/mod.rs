@@ -69,7 +69,7 @@ pub fn confirm_moves(
     }
     broker.offsets.touch();
     let has_cursors_saved = save_moves(broker);
-    if let Some(place) = broker.group.get().filter(|_| !broker.config().is_slave()) {
+    if let Some(place) = broker.group.get().filter(|_| !broker.settings().is_slave()) {
         let moved = topics.iter().map(|topic| (topic.clone(), group.clone()));
         place.changes.note_progress(|changed| changed.offsets.extend(moved));
         place.changes.confirm()?;

@@ -32,8 +32,9 @@ pub fn begin(broker: &Arc<Broker>, added: Vec<(TopicName, Range<i32>)>) {
             let others = ask_other_brokers(broker.clone(), topic.clone(), deadline);
             unasked += usize::from(!others.is_complete);
             // The group is created as at its first request, if that is allowed.
-            let is_allowed =
-                |group: &GroupName| broker.groups.find(&broker.config(), group).is_some();
+            let is_allowed = |group: &GroupName| {
+                broker.groups.get_or_create(&broker.settings(), group).is_some()
+            };
             groups.extend(others.groups.into_iter().filter(is_allowed));
         }
         for group in groups.into_iter().filter(|group| is_of_users(&broker.groups, group)) {
@@ -100,7 +101,7 @@ async fn add_groups_of_others(
     topic: &TopicName,
     groups: &mut Vec<GroupName>,
 ) -> bool {
-    let (config, mut is_complete) = (broker.config(), true);
+    let (config, mut is_complete) = (broker.settings(), true);
     let brokers = broker.announcer().route(topic).await.unwrap_or_default().broker_datas;
     for address in brokers
         .iter()

@@ -68,7 +68,7 @@ fn load<T: Body>(path: &Path) -> io::Result<Option<T>> {
 
 /// Replaces all offsets by those of Apache, if it has written its file after rmq. Call it at the start.
 pub fn take_over(broker: &Broker) -> Result<(), StartError> {
-    let config = broker.config();
+    let config = broker.settings();
     let path = config.root().join(OFFSETS_FILE);
     let file = match config.enable_lmq {
         true => load::<OffsetsFile>(&path).map_err(|source| StartError::Table { path, source })?,
@@ -93,7 +93,7 @@ pub fn take_over(broker: &Broker) -> Result<(), StartError> {
 
 /// Writes Apache's file of offsets, if Apache would read it.
 pub fn save_offsets(broker: &Broker) {
-    let config = broker.config();
+    let config = broker.settings();
     if !config.enable_lmq {
         return;
     }
@@ -109,10 +109,10 @@ pub fn hand_over_if_quick(broker: &Broker) {
     let store = &broker.store;
     let log_len = store.max_physical_offset().since(store.min_physical_offset());
     let is_quick = log_len <= QUICK_LOG_LEN && store.light().count() <= QUICK_QUEUES;
-    if !is_quick || !broker.config().enable_lmq {
+    if !is_quick || !broker.settings().enable_lmq {
         return;
     }
-    let prepared = Inspector::open(broker.config().store_config()).and_then(|closed| {
+    let prepared = Inspector::open(broker.settings().store_config()).and_then(|closed| {
         if closed.had_light_folders()? { hand_over(closed, &mut drop).map(drop) } else { Ok(()) }
     });
     if let Err(error) = prepared {

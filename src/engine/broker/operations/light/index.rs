@@ -14,7 +14,7 @@ const CATCH_UP: Duration = Duration::from_secs(3);
 
 /// Tells the store which light queues the broker serves, and who waits for their messages. Call it once.
 pub fn begin(broker: &Broker, pulls: Wakeups) {
-    let config = broker.config();
+    let config = broker.settings();
     let index = broker.store.light();
     if config.enable_lmq && config.enable_multi_dispatch {
         index.include_plain();

@@ -17,7 +17,7 @@ const TOPICS_PERIOD: Duration = Duration::from_secs(2);
 pub async fn run(broker: Arc<Broker>) {
     let (began, mut expired) = (Instant::now(), Instant::now());
     loop {
-        let keys = Arc::clone(&broker.live_config.added());
+        let keys = Arc::clone(&broker.settings());
         let period = Duration::from_millis(keys.lite_ttl_check_interval.max(100));
         tokio::time::sleep(period.min(TOPICS_PERIOD)).await;
         let is_due = expired.elapsed() >= period;

@@ -130,7 +130,7 @@ impl Readers {
 pub fn expire(broker: &Broker, may_expire: bool) {
     for parent in broker.store.light().parents() {
         let minutes = broker.topics.get(&parent).and_then(|topic| topic.lite_expiry_minutes());
-        let shortest = broker.live_config.added().min_lite_ttl.min(i64::MAX as u64) as i64;
+        let shortest = broker.settings().min_lite_ttl.min(i64::MAX as u64) as i64;
         let idle_ms = minutes.map(|minutes| shortest.max(minutes * 60_000));
         let idle_ms = idle_ms.filter(|_| may_expire && !marks_are_lost(broker));
         let oldest = idle_ms.map(|ms| TimestampMs(broker.store.trusted_now().0.saturating_sub(ms)));

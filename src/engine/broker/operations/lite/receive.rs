@@ -214,7 +214,7 @@ impl Request {
             let spread = Duration::from_millis(rand::random_range(1..50));
             return Err(Some(debt.min(Duration::from_secs(1)) + spread));
         }
-        let limits = meter.narrow(read_limits(&broker.config(), self.max));
+        let limits = meter.narrow(read_limits(&broker.settings(), self.max));
         let mut room = Room { messages: limits.max_messages, bytes: limits.memory_bytes.max(1) };
         let mut receipt = LiteReceipt {
             popped: broker.pops.now(),

@@ -108,7 +108,7 @@ impl Subscriber<'_> {
     fn check_quota(&self, before: usize, after: usize) -> Result<(), Reply> {
         let refuse = |remark| Err(Reply::refuse(ResponseCode::LITE_SUBSCRIPTION_QUOTA, remark));
         let quota = self.group.lite_quota();
-        let most = self.broker.live_config.added().max_lite_subscription_count;
+        let most = self.broker.settings().max_lite_subscription_count;
         if after <= before {
             return Ok(());
         }

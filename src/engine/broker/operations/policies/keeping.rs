@@ -92,13 +92,13 @@ pub fn oldest_kept(broker: &Broker, topic: &str, group: &str) -> Option<Physical
 
 /// Whether the log before `end` must stay. Blocks.
 pub fn holds_log(broker: &Broker, end: PhysicalOffset) -> bool {
-    if broker.config().is_slave() {
+    if broker.settings().is_slave() {
         mark_notes::follow(broker);
     }
     let holds = |(topic, group): &(TopicName, GroupName)| {
         oldest_kept(broker, topic, group).is_some_and(|oldest| oldest < end)
     };
-    if broker.live_config.added().delete_unread_when_disk_full && broker.store.is_short_of_room() {
+    if broker.settings().delete_unread_when_disk_full && broker.store.is_short_of_room() {
         return false;
     }
     marks_are_lost(broker) || kept_topics(broker).iter().any(holds)
@@ -117,7 +117,7 @@ pub fn hold(broker: &Broker, topic: &TopicName, group: &str) -> Option<Hold> {
     let stored = record.and_then(|bytes| Some(Record::decode(&bytes).ok()?.store_timestamp));
     let age_ms = stored.map_or(0, |stored| store.now().since(stored).max(0));
     let log_bytes = store.max_physical_offset().since(oldest);
-    let deletes = broker.live_config.added().delete_unread_when_disk_full;
+    let deletes = broker.settings().delete_unread_when_disk_full;
     let left_ms = match room_after(store, oldest, deletes) {
         Some(0) => Some(0),
         Some(room) if age_ms >= SHORTEST_SAMPLE_MS => {

@@ -19,7 +19,7 @@ const QUEUE: notes::Queue = notes::MARKS;
 pub fn load(broker: &Broker) {
     follow(broker);
     // Outside a failover group, the next start would not know that the table is lost.
-    if !broker.config().enable_dleger_commit_log {
+    if !broker.settings().enable_dleger_commit_log {
         save(broker);
     }
 }
@@ -50,7 +50,7 @@ fn follow_from(broker: &Broker, known_end: &mut QueueOffset) {
 /// call tries again.
 pub fn save(broker: &Broker) {
     let notes_end = &mut *broker.marks.notes_end.lock();
-    if !*broker.pops.is_ready.borrow() && broker.config().is_slave() {
+    if !*broker.pops.is_ready.borrow() && broker.settings().is_slave() {
         return follow_from(broker, notes_end);
     }
     let noted = broker.marks.to_list();

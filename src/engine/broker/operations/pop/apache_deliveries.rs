@@ -23,7 +23,7 @@ use crate::engine::store::Store;
 /// Takes over the open deliveries and the receive modes, if Apache 5 was the last master. Call it
 /// after the cursors are loaded.
 pub fn take_over(broker: &Broker) {
-    let (store, offsets, config) = (&*broker.store, &broker.offsets, broker.config());
+    let (store, offsets, config) = (&*broker.store, &broker.offsets, broker.settings());
     let revive = format!("{REVIVE_TOPIC_PREFIX}{}", config.broker_cluster_name);
     let Some(topic) = broker.topics.get(&revive).filter(|_| !offsets.agrees_with_cursors()) else {
         return;

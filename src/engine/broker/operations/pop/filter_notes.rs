@@ -46,7 +46,7 @@ pub fn roster(broker: &Broker, progress: &Progress) -> Option<Arc<Roster>> {
     let Progress { topic, group, member_filters, .. } = progress;
     let members = || {
         let mut members = broker.consumers.filters(group, topic);
-        if !broker.config().enable_property_filter {
+        if !broker.settings().enable_property_filter {
             // The broker refuses the requests of these members.
             members
                 .retain(|member| !member.filter.as_ref().is_some_and(MessageFilter::needs_record));

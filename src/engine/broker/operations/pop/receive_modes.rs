@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use crate::engine::broker::config::BrokerConfig;
+use crate::engine::broker::config::keys::BrokerConfig;
 use crate::engine::broker::parts::catalog::groups::Groups;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::groups::assignment::{ReceiveMode, ReceiveModes};
@@ -26,7 +26,7 @@ pub fn take_over(groups: &Groups, config: &BrokerConfig) {
     let mut changed = BTreeMap::new();
     for (topic, of_topic) in load(config).message_request_mode_map {
         for (name, body) in of_topic {
-            let Some(group) = groups.find(config, &name) else { continue };
+            let Some(group) = groups.get_or_create(config, &name) else { continue };
             let group = changed.entry(name).or_insert_with(|| (*group).clone());
             match body.mode {
                 ReceiveMode::Pop => group.pop_topics.insert(topic.clone()),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use rand::RngExt;
 
-use crate::engine::broker::config::BrokerConfig;
+use crate::engine::broker::config::keys::BrokerConfig;
 use crate::engine::broker::parts::catalog::Topics;
 use crate::engine::broker::parts::catalog::groups::Groups;
 use crate::engine::broker::parts::registration::announcer::Announcer;
@@ -179,14 +179,14 @@ pub fn create_topics<'f>(
     announcer: Announcer<'_>,
     sends: impl Iterator<Item = SendMessageHeader<'f>>,
 ) {
-    let (config, topics) = (announcer.config.current(), announcer.topics);
+    let (config, topics) = (announcer.config.in_use(), announcer.topics);
     let new = sends.filter_map(|header| {
         let (default_topic, queues) = (&header.default_topic, header.default_topic_queue_nums);
         match topics.get(&header.topic) {
             Some(_) => None,
             None => {
                 let unit_mode = header.unit_mode;
-                topics.for_send(&config, &header.topic, default_topic, queues, unit_mode)
+                topics.created_by_send(&config, &header.topic, default_topic, queues, unit_mode)
             }
         }
     });
@@ -200,7 +200,7 @@ pub fn prepare(
     groups: &Groups,
     send: &Outgoing<'_>,
 ) -> Result<(), Reply> {
-    let (config, header) = (announcer.config.current(), &send.header);
+    let (config, header) = (announcer.config.in_use(), &send.header);
     if announcer.topics.get(&header.topic).is_none() {
         let topic = TopicName::from(&*header.topic);
         let remark = match announcer.topics.folders().map(|mut folders| folders.claim(&topic)) {
@@ -212,7 +212,7 @@ pub fn prepare(
     }
     if let Some(group) = send.retried_group() {
         let group = groups
-            .find(&config, group)
+            .get_or_create(&config, group)
             .ok_or_else(|| group_not_exist(group).and_fields(common_fields(&config)))?;
         if send.is_given_up(&group) {
             announcer.dead_letters(&group.group_name);

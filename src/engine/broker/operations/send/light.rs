@@ -42,7 +42,7 @@ pub fn in_lite_topic(
     if !sys_flag::is_queued(flags) {
         return Err(no_detour());
     }
-    let keys = broker.live_config.added();
+    let keys = broker.settings();
     check_lite_name(name, keys.max_lite_topic_size).map_err(|error| illegal(error.to_string()))?;
     check_room(broker, LightName::lite(parent, name))?;
     Ok(light::with_places(properties, &[&lite_queue(parent, name)]))
@@ -51,7 +51,7 @@ pub fn in_lite_topic(
 /// The `properties` of a message for an ordinary topic, with its places in the light queues that they list.
 /// Offsets from the producer are dropped, because they could end a queue.
 pub fn in_listed_queues(broker: &Broker, properties: &str) -> Result<String, Reply> {
-    let config = broker.config();
+    let config = broker.settings();
     if !config.enable_multi_dispatch {
         return Ok(light::with_places(properties, &[]));
     }
@@ -73,7 +73,7 @@ fn check_room(broker: &Broker, name: LightName<'_>) -> Result<(), Reply> {
     if !index.is_current() {
         return Err(busy(CATCHING_UP));
     }
-    let (key, most) = broker.live_config.added().light_queue_limit(&broker.config());
+    let (key, most) = broker.settings().light_queue_limit();
     if index.would_exceed(name, most) {
         let remark = format!("the broker has {most} light queues and lite topics ({key})");
         return Err(Reply::refuse(ResponseCode::LIGHT_QUEUE_QUOTA, remark));

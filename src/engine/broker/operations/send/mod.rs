@@ -17,7 +17,7 @@ use self::results::{Producer, Results, Waiting};
 use super::retry::may_use_reserve;
 use super::transactions::half_messages;
 use crate::engine::broker::Broker;
-use crate::engine::broker::config::live::CurrentConfig;
+use crate::engine::broker::config::keys::BrokerConfig;
 use crate::engine::broker::operations::policies::limits;
 use crate::engine::broker::parts::appends::hidden_messages::Detour;
 use crate::engine::broker::parts::limiters::{Exceeded, LONGEST_HOLD};
@@ -45,6 +45,7 @@ use crate::engine::store::{
     resembles_lost_sector,
 };
 use crate::engine::util::clock::TimestampMs;
+use crate::engine::util::config_keys::running::Current;
 use crate::engine::util::java_hash::string_hash;
 
 /// A group is submitted once its records have this size in bytes, even if more sends were read with
@@ -83,7 +84,7 @@ pub enum Pace {
 /// answer.
 pub struct Sends<'b, R> {
     broker: &'b Arc<Broker>,
-    config: CurrentConfig,
+    config: Current<BrokerConfig>,
     records: Vec<u8>,
     entries: Entries,
     waiting: SmallVec<[Waiting<R>; 1]>,
@@ -102,7 +103,7 @@ impl<'b, R> Sends<'b, R> {
     pub fn new(broker: &'b Arc<Broker>, expected: (usize, usize)) -> Self {
         Self {
             broker,
-            config: broker.config(),
+            config: broker.settings(),
             records: Vec::new(),
             entries: Entries::default(),
             waiting: SmallVec::new(),
@@ -448,7 +449,7 @@ impl<'b, R> Sends<'b, R> {
         let (since, requests) = (Instant::now(), self.waiting.len());
         let ticket = Ticket {
             since,
-            patience: Class::Send.patience(&self.config),
+            patience: Class::Send.queue_timeout(&self.config),
             requests,
             uses_reserve: self.uses_reserve,
         };

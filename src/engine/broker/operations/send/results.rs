@@ -7,7 +7,8 @@ use smallvec::SmallVec;
 
 use super::checks::common_fields;
 use crate::engine::broker::Broker;
-use crate::engine::broker::config::{BrokerConfig, BrokerRole};
+use crate::engine::broker::config::BrokerRole;
+use crate::engine::broker::config::keys::BrokerConfig;
 use crate::engine::broker::parts::waiting::busy::busy_for;
 use crate::engine::broker::stats::counter::Count;
 use crate::engine::broker::stats::events::DELAY_BOUNDS_S;
@@ -113,7 +114,7 @@ impl<P: Producer> Results<P> {
     ) {
         let code = match (code_of(&self.broker.store, worst, send.log_len), copied) {
             (Err(refusal), _) => {
-                let refusal = refusal.and_fields(common_fields(&self.broker.config()));
+                let refusal = refusal.and_fields(common_fields(&self.broker.settings()));
                 return answer(&send.request, Err(&refusal));
             }
             (Ok(code), Copied::Yes) => code,
@@ -155,7 +156,7 @@ impl<P: Producer> Results<P> {
         self.broker.stats.put_took(took_ms, results.len() as u64);
         let (mut stored, mut failed) = (Vec::with_capacity(self.waiting.len()), 0);
         let mut uncopied = Vec::new();
-        let config = self.broker.config();
+        let config = self.broker.settings();
         self.producer.answer(when, |answer| {
             let mut end = 0;
             for send in &self.waiting {
@@ -250,7 +251,7 @@ impl<P: Producer> AppendSink for Results<P> {
 
     fn refused(&mut self, reason: RefusedReason) {
         self.broker.stats.put_failed(self.waiting.len() as u64);
-        let reply = refusal(&self.broker.store, &self.broker.config(), reason);
+        let reply = refusal(&self.broker.store, &self.broker.settings(), reason);
         self.producer.answer(When::Now, |answer| {
             self.waiting.iter().for_each(|send| answer(&send.request, Err(&reply)));
         });

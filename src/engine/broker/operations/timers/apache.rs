@@ -8,7 +8,7 @@ use std::collections::HashMap;
 use std::io;
 
 use crate::engine::broker::Broker;
-use crate::engine::broker::config::BrokerConfig;
+use crate::engine::broker::config::keys::BrokerConfig;
 use crate::engine::broker::parts::appends::hidden_messages::{INDEXING, units_from};
 use crate::engine::broker::parts::timers::apache_files::{Checkpoint, Waiting, replace};
 use crate::engine::broker::parts::timers::records::{copy_of, entries_of};
@@ -32,7 +32,7 @@ fn is_concerned(store: &Store, config: &BrokerConfig) -> bool {
 /// Saves the progress of Apache in the log, and replaces its files, which would become outdated. Call
 /// it before timer messages are delivered.
 pub fn take_over(broker: &Broker) {
-    let (store, config) = (&*broker.store, broker.config());
+    let (store, config) = (&*broker.store, broker.settings());
     if !is_concerned(store, &config) {
         return;
     }
@@ -47,7 +47,7 @@ pub fn take_over(broker: &Broker) {
 
 /// A checkpoint that names the oldest waiting timer message, if the saved one names an earlier message.
 pub fn advanced(broker: &Broker) -> Option<Checkpoint> {
-    let (store, config) = (&*broker.store, broker.config());
+    let (store, config) = (&*broker.store, broker.settings());
     let delivered = broker.timers.state.lock().as_ref()?.delivered().clone();
     // Apache replaces a time that is too old for its wheel.
     let first = (Checkpoint { read_time: TimestampMs(0), next: QueueOffset(0) }, true);
@@ -67,14 +67,14 @@ pub fn advanced(broker: &Broker) -> Option<Checkpoint> {
 /// Writes the result of [`advanced`]. Call it when the log is flushed as far as it was then.
 pub fn save(broker: &Broker, checkpoint: Checkpoint) {
     // If this overwrites the checkpoint of a stop, Apache repeats messages but loses none.
-    if let Err(error) = checkpoint.write(broker.config().root()) {
+    if let Err(error) = checkpoint.write(broker.settings().root()) {
         tracing::warn!(%error, "the timer files for Apache 5 are outdated");
     }
 }
 
 /// Lists the waiting messages for Apache. Call it when nothing is appended any more.
 pub fn hand_over(broker: &Broker) {
-    let (store, config) = (&*broker.store, broker.config());
+    let (store, config) = (&*broker.store, broker.settings());
     if !is_concerned(store, &config) {
         return;
     }

@@ -20,7 +20,7 @@ use crate::engine::util::clock::TimestampMs;
 /// Recalls the message of `topic` that `handle` names. Returns its id. Blocks.
 pub fn recall(broker: &Broker, topic: &str, handle: &str) -> Result<String, Refusal> {
     let refuse = |remark: &'static str| Refusal::new(ResponseCode::SystemError, remark);
-    if broker.config().is_slave() {
+    if broker.settings().is_slave() {
         let remark = "messages are recalled on the master, this is a slave";
         return Err(Refusal::new(ResponseCode::ServiceNotAvailable, remark));
     }
@@ -30,7 +30,7 @@ pub fn recall(broker: &Broker, topic: &str, handle: &str) -> Result<String, Refu
         return Err(refuse("the message is delivered already"));
     }
     // Without the index, a note for an unknown message is stored and has no effect.
-    let due = match broker.config().message_index_enable {
+    let due = match broker.settings().message_index_enable {
         true => {
             due_of(&broker.store, &handle)?.ok_or_else(|| refuse("there is no such message"))?
         }

@@ -6,7 +6,7 @@
 use std::ops::DerefMut;
 
 use crate::engine::broker::Broker;
-use crate::engine::broker::config::BrokerConfig;
+use crate::engine::broker::config::keys::BrokerConfig;
 use crate::engine::broker::parts::appends::hidden_messages::{Detour, units_from};
 use crate::engine::broker::parts::catalog::offsets::Offsets;
 use crate::engine::broker::parts::transactions::{Half, Ledger};

@@ -15,7 +15,7 @@ use super::send::checks::message_illegal;
 use super::transactions::half_messages::{DONE_TAG, HALF_QUEUE, real_place};
 use crate::engine::broker::Broker;
 use crate::engine::broker::acl::Actions;
-use crate::engine::broker::config::BrokerConfig;
+use crate::engine::broker::config::keys::BrokerConfig;
 use crate::engine::broker::parts::appends::hidden_messages::{is_withdrawn, real_topic};
 use crate::engine::broker::parts::appends::{Appender, NotPut, Outcome, Puts};
 use crate::engine::broker::parts::timers;
@@ -77,7 +77,7 @@ impl Submitted {
                 known.unwrap_or(Err(NotPut::Unknown))
             }
         };
-        stored.map_err(|error| not_ended(&self.broker.config(), &error).into())
+        stored.map_err(|error| not_ended(&self.broker.settings(), &error).into())
     }
 }
 
@@ -126,7 +126,7 @@ pub fn decide(
     header: &EndTransactionHeader,
     decision: Decision,
 ) -> Result<Option<Submitted>, Refusal> {
-    if broker.config().is_slave() {
+    if broker.settings().is_slave() {
         return Err(Refusal::new(ResponseCode::SlaveNotAvailable, NO_REMARK));
     }
     // Cleaning may just have taken the half message out of the log. The next round of deliveries
@@ -159,7 +159,7 @@ pub fn decide_at_once(
     header: &EndTransactionHeader,
     decision: Decision,
 ) -> Option<Result<Option<Submitted>, Refusal>> {
-    if broker.config().is_slave() || !broker.store.rescued().is_empty() {
+    if broker.settings().is_slave() || !broker.store.rescued().is_empty() {
         return None;
     }
     let bytes = broker.store.record_in_memory(header.commit_log_offset)?;
@@ -186,7 +186,7 @@ fn submit(
         Standing::Open | Standing::Copied => {}
     }
     let mut puts =
-        broker.appender.flushed().for_client(Class::Transaction.patience(&broker.config()));
+        broker.appender.flushed().for_client(Class::Transaction.queue_timeout(&broker.settings()));
     let first_copy = Record { physical_offset: half.origin, ..record.clone() };
     let delivers = decision == Decision::Commit && !is_withdrawn(&broker.store, &first_copy);
     let mut added = Ok(());
@@ -201,7 +201,7 @@ fn submit(
     let added =
         added.and_then(|()| add_done(&mut puts, &broker.appender, current.offset, delivers));
     let submitted = added.map_err(NotPut::from).and_then(|()| puts.submit());
-    let outcome = submitted.map_err(|error| not_ended(&broker.config(), &error))?;
+    let outcome = submitted.map_err(|error| not_ended(&broker.settings(), &error))?;
     ledger.end(current.offset, Some(decision));
     broker.stats.events.count(real_topic(record), |totals| match decision {
         Decision::Commit => totals.commits += 1,

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use super::settings::{Settings, Snapshot};
 use super::table_file::TableFolder;
 use super::versioned_table::VersionedTable;
-use crate::engine::broker::config::BrokerConfig;
+use crate::engine::broker::config::keys::BrokerConfig;
 use crate::engine::protocol::bodies::data_version::DataVersion;
 use crate::engine::protocol::bodies::groups::assignment::{
     ReceiveMode, ReceiveModeBody, ReceiveModes,
@@ -28,11 +28,6 @@ pub struct Groups {
 }
 
 impl Groups {
-    /// Loads `subscriptionGroup.json`, and adds the built-in groups that are missing there.
-    pub fn open(config: &BrokerConfig) -> io::Result<Self> {
-        Self::open_in(&TableFolder::of(config))
-    }
-
     pub(in crate::engine::broker) fn open_in(folder: &TableFolder) -> io::Result<Self> {
         let built_in =
             BUILT_IN_GROUPS.map(|name| (GroupName::from(name), SubscriptionGroupConfig::new(name)));
@@ -47,12 +42,16 @@ impl Groups {
 
     /// The settings of `group`. Creates missing ones if that is allowed (`broker.md` 5.6), and then
     /// writes the file. `None` means code 26 (SUBSCRIPTION_GROUP_NOT_EXIST).
-    pub fn find(&self, config: &BrokerConfig, group: &str) -> Option<Arc<SubscriptionGroupConfig>> {
-        self.find_all(config, &[group]).pop().flatten()
+    pub(crate) fn get_or_create(
+        &self,
+        config: &BrokerConfig,
+        group: &str,
+    ) -> Option<Arc<SubscriptionGroupConfig>> {
+        self.get_or_create_all(config, &[group]).pop().flatten()
     }
 
-    /// Like [`Groups::find`] for several groups. Writes the file once for all new ones.
-    pub fn find_all(
+    /// Like [`Groups::get_or_create`] for several groups. Writes the file once for all new ones.
+    pub(crate) fn get_or_create_all(
         &self,
         config: &BrokerConfig,
         groups: &[&str],

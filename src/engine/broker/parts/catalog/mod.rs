@@ -31,7 +31,7 @@ use self::table_file::TableFolder;
 use self::versioned_table::{Unsaved, VersionedTable};
 use self::wake::Wake;
 use super::letter_case::{Folders, LetterCase};
-use crate::engine::broker::config::BrokerConfig;
+use crate::engine::broker::config::keys::BrokerConfig;
 use crate::engine::protocol::bodies::data_version::DataVersion;
 use crate::engine::protocol::bodies::topic_config::{
     MAX_QUEUES, PERM_INHERIT, TopicConfig, TopicConfigTable,
@@ -56,11 +56,6 @@ pub struct Topics {
 }
 
 impl Topics {
-    /// Loads `topics.json`, and adds the built-in topics that it does not contain.
-    pub fn open(config: &BrokerConfig, registration: Wake) -> io::Result<Self> {
-        Self::open_in(&TableFolder::of(config), config, registration)
-    }
-
     pub(in crate::engine::broker) fn open_in(
         folder: &TableFolder,
         config: &BrokerConfig,
@@ -72,7 +67,7 @@ impl Topics {
         let letter_case = LetterCase::of_store(config.root());
         Ok(Self {
             table,
-            system: SystemTopics::new(config),
+            system: SystemTopics::of(config),
             registration,
             letter_case,
             waits_for_join: AtomicBool::new(false),
@@ -85,7 +80,7 @@ impl Topics {
     }
 
     /// Adds the built-in topics of `config` that are missing.
-    pub fn add_built_in(&self, config: &BrokerConfig) {
+    pub(crate) fn create_built_in(&self, config: &BrokerConfig) {
         let built_in = system_topics::built_in(config);
         let is_changed = self.table.change(|topics| {
             let before = topics.len();
@@ -120,7 +115,7 @@ impl Topics {
     }
 
     /// The settings with which a send creates `topic`, if the rules in `broker.md` 5.3 allow that.
-    pub fn for_send(
+    pub(crate) fn created_by_send(
         &self,
         config: &BrokerConfig,
         topic: &str,

@@ -18,7 +18,7 @@ use super::light_offsets::{LightOffsets, LightPart, LightTable};
 use super::resets::{ResetList, Resets};
 use super::slave_progress::{Consumed, MasterVersions, SlaveProgress};
 use super::table_file::{TableFile, TableFolder};
-use crate::engine::broker::config::BrokerConfig;
+use crate::engine::broker::config::keys::BrokerConfig;
 use crate::engine::broker::parts::catalog::losses::{LossList, Losses, VersionedLosses};
 use crate::engine::broker::parts::catalog::starts::Starts;
 use crate::engine::protocol::bodies::Body;
@@ -127,11 +127,6 @@ pub struct Offsets {
 }
 
 impl Offsets {
-    /// Loads the table from `consumerOffset.json`.
-    pub fn open(config: &BrokerConfig) -> io::Result<Self> {
-        Self::open_in(&TableFolder::of(config), config)
-    }
-
     pub(in crate::engine::broker) fn open_in(
         folder: &TableFolder,
         config: &BrokerConfig,

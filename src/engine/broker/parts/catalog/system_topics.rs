@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use crate::engine::broker::config::BrokerConfig;
+use crate::engine::broker::config::keys::BrokerConfig;
 use crate::engine::protocol::bodies::topic_config::{
     PERM_INHERIT, PERM_READ, PERM_WRITE, TopicConfig,
 };
@@ -26,7 +26,7 @@ pub struct SystemTopics(HashSet<TopicName>);
 
 impl SystemTopics {
     /// The reserved names of a broker with this configuration.
-    pub fn new(config: &BrokerConfig) -> Self {
+    pub(crate) fn of(config: &BrokerConfig) -> Self {
         let fixed = SYSTEM_TOPICS.into_iter().map(TopicName::from);
         let mut names: HashSet<TopicName> = fixed.collect();
         names.extend(built_in(config).into_iter().map(|topic| topic.topic_name));

@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use super::found_files::{Best, FoundFiles, Trust};
 use super::seal::Seal;
 use super::surviving_copy::{Diagnosis, Rewrite};
-use crate::engine::broker::config::BrokerConfig;
+use crate::engine::broker::config::keys::BrokerConfig;
 use crate::engine::protocol::bodies::{Body, DecodedFile};
 use crate::engine::store::durable_file::{DurableFile, FileContent};
 use crate::engine::store::{Disk, GROUP_DIR, OsDisk, create_dir_durably};

@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use crate::engine::broker::config::added::AddedKeys;
+use crate::engine::broker::config::keys::BrokerConfig;
 use crate::engine::broker::parts::registration::name_lookup::{look_up, one_for_each_server};
 use crate::engine::protocol::bodies::pair::{self, ANNOUNCE, Announcement, Bulletin};
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::client::Client;
 use crate::engine::remoting::frame::Request;
 use crate::engine::remoting::tls::ClientTls;
@@ -40,8 +40,8 @@ impl Controllers {
     }
 
     /// Returns the answers that came in time. Logs each new kind of failure once.
-    pub async fn announce(&self, keys: &AddedKeys, own: &Announcement) -> Vec<Answer> {
-        let request = Request::bare(RequestCode::Unknown(ANNOUNCE)).with_body(pair::encode(own));
+    pub async fn announce(&self, keys: &BrokerConfig, own: &Announcement) -> Vec<Answer> {
+        let request = Request::of(RequestKind::Other(ANNOUNCE)).with_body(pair::encode(own));
         let controllers = addresses(keys).await;
         let results = join_all(controllers.iter().map(|address| self.ask(address, &request))).await;
         let mut failures = self.failures.lock();
@@ -83,7 +83,7 @@ impl Controllers {
     }
 }
 
-async fn addresses(keys: &AddedKeys) -> Vec<String> {
+async fn addresses(keys: &BrokerConfig) -> Vec<String> {
     let names = keys.controllers();
     if !keys.fetch_controller_addr_by_dns_lookup {
         return names;

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use super::GroupPlace;
 use crate::engine::consensus::transport::for_broker;
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::frame::Request;
 use crate::engine::util::generics::join_all;
 
@@ -37,7 +37,7 @@ impl GroupPlace {
 
     /// A member of an earlier release does not know the question, and counts as fit.
     async fn obstacle_of(&self, address: &str) -> Option<String> {
-        let request = for_broker(&Request::bare(RequestCode::Unknown(ASK_FIT)));
+        let request = for_broker(&Request::of(RequestKind::Other(ASK_FIT)));
         match self.keys.client().call(address, &request, self.member.timing.scaled(TIMEOUT)).await {
             Ok(answer) if answer.response_code() != ResponseCode::ServiceNotAvailable => None,
             Ok(answer) => Some(answer.remark.as_deref().unwrap_or_default().to_owned()),

@@ -22,7 +22,7 @@ use self::changes::Changes;
 use self::cut_off::CutOff;
 use self::keys::MemberKeys;
 use self::pair::{Pair, Present, better_witness};
-use crate::engine::broker::config::BrokerConfig;
+use crate::engine::broker::config::keys::BrokerConfig;
 use crate::engine::broker::config::live::LiveConfig;
 use crate::engine::consensus::leader::Leadership;
 use crate::engine::consensus::member::{Member, Timing};
@@ -93,8 +93,8 @@ impl GroupPlace {
 
     /// Tells a member in controller mode what to do while its other copy is away.
     pub(in crate::engine::broker) fn apply_rules_for_one_copy(&self, config: &LiveConfig) {
-        let keys = config.added();
-        let refuses_messages = keys.needs_two_copies(&config.current());
+        let keys = config.in_use();
+        let refuses_messages = keys.needs_two_copies();
         self.member.set_rules_for_one_copy(keys.longest_wait_for_copy(), refuses_messages);
     }
 

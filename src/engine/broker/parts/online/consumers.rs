@@ -25,7 +25,7 @@ use crate::engine::protocol::bodies::groups::heartbeat::{
 use crate::engine::protocol::bodies::survey::MemberProfile;
 use crate::engine::protocol::headers::clients::ConsumerGroupHeader;
 use crate::engine::protocol::names::{ClientId, GroupName, TopicName};
-use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::Request;
 use crate::engine::remoting::limits;
@@ -501,7 +501,7 @@ fn memory_of(subscription: &SubscriptionData) -> usize {
 /// Pushes NOTIFY_CONSUMER_IDS_CHANGED (40).
 fn notify_members(group: &GroupName, members: &[Arc<Connection>]) {
     let header = ConsumerGroupHeader { consumer_group: group.clone() };
-    let request = Request::new(RequestCode::NotifyConsumerIdsChanged, &header);
+    let request = Request::with_header(RequestKind::NotifyConsumerIdsChanged, &header);
     for member in members {
         member.send_oneway(&request);
     }

@@ -13,7 +13,7 @@ use super::{
     NameServer, RegisterError, Registration, accepted, knows_version, timeout_of,
     unregister_follower,
 };
-use crate::engine::broker::config::BrokerConfig;
+use crate::engine::broker::config::keys::BrokerConfig;
 use crate::engine::broker::config::live::LiveConfig;
 use crate::engine::broker::parts::catalog::Topics;
 use crate::engine::broker::parts::catalog::settings::{Settings, Snapshot};
@@ -71,8 +71,8 @@ impl Announcer<'_> {
         let (mut tasks, mut kept) = (JoinSet::new(), HashMap::<String, AbortHandle>::new());
         let mut changes = config.changes();
         let configured = || {
-            let looks_up = config.added().fetch_name_srv_addr_by_dns_lookup;
-            NameLookup::new(NameServerList::new(&config.current()), looks_up)
+            let looks_up = config.in_use().fetch_name_srv_addr_by_dns_lookup;
+            NameLookup::new(NameServerList::of(&config.in_use()), looks_up)
         };
         let mut list = configured();
         loop {
@@ -114,7 +114,7 @@ impl Announcer<'_> {
             // Topics are only announced to name servers that know the broker.
             let lacks_topics =
                 self.registration.note(server, &result) && self.topics.version() != version;
-            let config = self.config.current();
+            let config = self.config.in_use();
             let wait = if result.is_ok() {
                 quick_attempts = 0;
                 let (least, most) = PERIOD_BOUNDS;
@@ -146,7 +146,7 @@ impl Announcer<'_> {
         server: &str,
         unchanged_on: Option<u64>,
     ) -> Result<u64, RegisterError> {
-        let config = self.config.current();
+        let config = self.config.in_use();
         let timeout = timeout_of(&config);
         let connection = self.registration.client.connection(server, timeout).await?;
         let is_unchanged = unchanged_on == Some(connection.id());
@@ -210,7 +210,7 @@ impl Announcer<'_> {
         else {
             return;
         };
-        let config = self.config.current();
+        let config = self.config.in_use();
         let mut part = TopicConfig::to_file(topics);
         part.data_version = version_of_part(topics.version);
         let request = Arc::new(self.register_request(&config, part));

@@ -20,13 +20,13 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use self::others::Others;
+use crate::engine::broker::config::keys::BrokerConfig;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 
 use super::catalog::system_topics::PERM_READ_WRITE;
-use crate::engine::broker::config::BrokerConfig;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::data_version::DataVersion;
 use crate::engine::protocol::bodies::register_broker::RegisterBrokerBody;
@@ -37,8 +37,8 @@ use crate::engine::protocol::headers::register::{
 };
 use crate::engine::protocol::message::record::body_crc;
 use crate::engine::protocol::names::{BrokerName, ClusterName, TopicName};
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::client::Client;
 use crate::engine::remoting::connection::{CallError, Connection, Router};
 use crate::engine::remoting::frame::{Frame, Reply, Request};
@@ -108,7 +108,7 @@ pub struct Registration {
 
 impl Registration {
     /// Sends nothing yet. `wake` triggers registrations. With `tls`, connections are encrypted.
-    pub fn new(config: &BrokerConfig, wake: Wake, tls: Option<Arc<ClientTls>>) -> Self {
+    pub(crate) fn of(config: &BrokerConfig, wake: Wake, tls: Option<Arc<ClientTls>>) -> Self {
         let others = Others::new(tls.clone());
         let client = Client::secured(Arc::new(NameServerEnd(wake.clone())), None, tls);
         let (servers, master, runtime) =
@@ -277,7 +277,8 @@ impl Registration {
             body_crc32: body_crc(&body),
             advertise: config.advertise.as_ref().map(|rules| rules.as_str().to_owned()),
         };
-        let mut request = Request::new(RequestCode::RegisterBroker, &header).with_body(body);
+        let mut request =
+            Request::with_header(RequestKind::RegisterBroker, &header).with_body(body);
         if group_address(config).is_some() {
             request.fields.set(IS_GROUP_ADDRESS, "true");
         }
@@ -290,8 +291,9 @@ impl Registration {
     }
 
     /// Unregisters from all name servers that know this broker (104), and closes the connections.
-    pub async fn leave(&self, config: &BrokerConfig) {
-        let request = Arc::new(Request::new(RequestCode::UnregisterBroker, &identity(config)));
+    pub(crate) async fn unregister_all(&self, config: &BrokerConfig) {
+        let request =
+            Arc::new(Request::with_header(RequestKind::UnregisterBroker, &identity(config)));
         let mut calls = JoinSet::new();
         let servers = std::mem::take(&mut *self.servers.lock());
         for NameServer { address: server, .. } in
@@ -315,7 +317,7 @@ async fn knows_version(
     config: &BrokerConfig,
     version: &DataVersion,
 ) -> Result<bool, RegisterError> {
-    let request = Request::new(RequestCode::QueryDataVersion, &identity(config));
+    let request = Request::with_header(RequestKind::QueryDataVersion, &identity(config));
     let request = request.with_body(version.encode());
     let answer = accepted(connection.call(&request, timeout_of(config)).await?)?;
     Ok(answer.header::<QueryDataVersionReply>().is_ok_and(|reply| !reply.changed))
@@ -348,7 +350,7 @@ fn unregister_follower(config: &BrokerConfig) -> Option<Request> {
         broker_id,
         ..identity(config)
     };
-    Some(Request::new(RequestCode::UnregisterBroker, &own))
+    Some(Request::with_header(RequestKind::UnregisterBroker, &own))
 }
 
 fn identity(config: &BrokerConfig) -> BrokerIdentityHeader {

@@ -6,7 +6,8 @@
 
 use std::time::Duration;
 
-use crate::engine::broker::config::{BrokerConfig, addresses};
+use crate::engine::broker::config::addresses;
+use crate::engine::broker::config::keys::BrokerConfig;
 use crate::engine::remoting::address_server::{
     AddressServer, DEFAULT_DOMAIN, DEFAULT_SUBGROUP, REFRESH,
 };
@@ -32,7 +33,7 @@ pub enum NameServerList {
 }
 
 impl NameServerList {
-    pub fn new(config: &BrokerConfig) -> Self {
+    pub(crate) fn of(config: &BrokerConfig) -> Self {
         let domain = config.rmq_address_server_domain.as_deref().unwrap_or(DEFAULT_DOMAIN);
         let subgroup = config.rmq_address_server_sub_group.as_deref().unwrap_or(DEFAULT_SUBGROUP);
         let named = config.namesrv_addr.as_deref().map(str::trim).unwrap_or_default();
@@ -94,14 +95,14 @@ mod tests {
     use tokio::net::TcpListener;
 
     use super::NameServerList;
-    use crate::engine::broker::config::BrokerConfig;
+    use crate::engine::broker::config::keys::BrokerConfig;
 
     fn list(settings: &[(&str, &str)]) -> NameServerList {
         let mut config = BrokerConfig::default();
         for (key, value) in settings {
             assert_eq!(config.set(key, value), Ok(()), "{key}={value}");
         }
-        NameServerList::new(&config)
+        NameServerList::of(&config)
     }
 
     #[tokio::test]

@@ -15,8 +15,8 @@ use crate::engine::protocol::bodies::topic_config::TopicConfig;
 use crate::engine::protocol::headers::groups::GetConsumeStatsHeader;
 use crate::engine::protocol::headers::topics::TopicHeader;
 use crate::engine::protocol::names::{BrokerName, GroupName, TopicName};
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::protocol::request::signature::Credentials;
-use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::client::Client;
 use crate::engine::remoting::frame::Request;
 use crate::engine::remoting::passing::last_known::{Answer, LastKnown, NoAnswer, decoded};
@@ -47,8 +47,10 @@ impl Others {
         let fetch = || {
             let (client, addresses) =
                 (Client::between_nodes(account, self.tls.clone()), broker.broker_addrs.clone());
-            let request =
-                Request::new(RequestCode::GetTopicConfig, &TopicHeader { topic: topic.into() });
+            let request = Request::with_header(
+                RequestKind::GetTopicConfig,
+                &TopicHeader { topic: topic.into() },
+            );
             async move {
                 for address in addresses.values() {
                     if let Ok(answer) = client.call(address, &request, PATIENCE).await {
@@ -71,8 +73,8 @@ impl Others {
     ) -> Result<Vec<GroupName>, NoAnswer> {
         let (client, mut found) = (Client::between_nodes(account, self.tls.clone()), Vec::new());
         let ask = async |request| client.call(address, &request, PATIENCE).await.or(Err(NoAnswer));
-        let answer = ask(Request::new(
-            RequestCode::QueryTopicConsumeByWho,
+        let answer = ask(Request::with_header(
+            RequestKind::QueryTopicConsumeByWho,
             &TopicHeader { topic: topic.clone() },
         ))
         .await?;
@@ -80,7 +82,7 @@ impl Others {
         for group in &decoded::<GroupList>(&answer)?.ok_or(NoAnswer)?.group_list {
             let header = GetConsumeStatsHeader { consumer_group: group.clone(), topic: None };
             let stats = decoded::<ConsumeStats>(
-                &ask(Request::new(RequestCode::GetConsumeStats, &header)).await?,
+                &ask(Request::with_header(RequestKind::GetConsumeStats, &header)).await?,
             )?
             .ok_or(NoAnswer)?;
             if stats.offset_table.keys().any(|queue| queue.topic == *topic) {

@@ -7,7 +7,7 @@ use futures_util::future::{BoxFuture, join, select_ok};
 
 use super::announcer::Announcer;
 use super::timeout_of;
-use crate::engine::broker::config::BrokerConfig;
+use crate::engine::broker::config::keys::BrokerConfig;
 use crate::engine::protocol::bodies::route::{BrokerData, QueueData, TopicRouteData};
 use crate::engine::protocol::bodies::topic_config::TopicConfig;
 use crate::engine::protocol::names::BrokerName;
@@ -61,7 +61,7 @@ impl Announcer<'_> {
     /// Like [`Announcer::known_route`] at any age. Also fails while this broker has name servers,
     /// but does not know their addresses yet.
     pub async fn certain_route(&self, topic: &str) -> Answer<TopicRouteData> {
-        let config = self.config.current();
+        let config = self.config.in_use();
         let is_named = config.namesrv_addr.as_deref().is_some_and(|list| !list.trim().is_empty());
         let has_name_servers = is_named || config.fetch_namesrv_addr_by_address_server;
         if has_name_servers {
@@ -107,7 +107,7 @@ impl Announcer<'_> {
 
     /// Asks the name servers that know this broker. Others have just started, and know too little.
     fn fetch_route(&self, request: &Request) -> BoxFuture<'static, Answer<TopicRouteData>> {
-        let (servers, timeout) = (self.registration.status(), timeout_of(&self.config.current()));
+        let (servers, timeout) = (self.registration.status(), timeout_of(&self.config.in_use()));
         let has_servers = !servers.is_empty();
         let known = servers.into_iter().filter(|(_, knows)| *knows).zip(0..);
         let calls = Vec::from_iter(known.map(|((server, _), turn)| {

@@ -7,13 +7,13 @@ use super::{NotApplied, Tables};
 use crate::engine::broker::parts::catalog::slave_progress::MasterVersions;
 use crate::engine::broker::parts::failover::changes::Changes;
 use crate::engine::protocol::bodies::BodyError;
-use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::protocol::request::kinds::RequestKind;
 
 /// How a slave gets a table.
 #[derive(Clone, Copy)]
 pub struct Copying {
     /// Apache's brokers answer these requests too.
-    pub requests: &'static [RequestCode],
+    pub requests: &'static [RequestKind],
     /// Gets the body of the answer to each request, in the same order.
     pub decode: fn(&[Bytes]) -> Result<MasterCopy, BodyError>,
 }

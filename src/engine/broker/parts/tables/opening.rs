@@ -4,8 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use crate::engine::broker::acl::{Acl, Users};
-use crate::engine::broker::config::BrokerConfig;
-use crate::engine::broker::config::added::AddedKeys;
+use crate::engine::broker::config::keys::BrokerConfig;
 use crate::engine::broker::config::start_error::StartError;
 use crate::engine::broker::config::startable::access_control;
 use crate::engine::broker::filter::filters::Filters;
@@ -34,7 +33,7 @@ impl OpenedTables {
     pub fn open(
         disk: &dyn Disk,
         config: &BrokerConfig,
-        keys: &AddedKeys,
+
         registration: Wake,
     ) -> Result<Self, StartError> {
         let folder = TableFolder::new(disk.for_tables(), config);
@@ -43,7 +42,7 @@ impl OpenedTables {
             move |source: io::Error| StartError::Table { path, source }
         };
         let users = Users::open(&folder, config)?;
-        let acl = access_control(&folder, config, keys, users.as_ref())?;
+        let acl = access_control(&folder, config, users.as_ref())?;
         let topics =
             Topics::open_in(&folder, config, registration).map_err(failed("topics.json"))?;
         let groups = Groups::open_in(&folder).map_err(failed("subscriptionGroup.json"))?;

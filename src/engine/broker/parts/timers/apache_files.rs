@@ -11,7 +11,7 @@ use std::path::Path;
 use bytes::{Buf, BufMut};
 
 use super::schedule::Entry;
-use crate::engine::broker::config::BrokerConfig;
+use crate::engine::broker::config::keys::BrokerConfig;
 use crate::engine::protocol::names::QueueOffset;
 use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::text_file::{Replacement, sync_directory_of};

@@ -12,7 +12,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use crate::engine::broker::config::BrokerConfig;
+use crate::engine::broker::config::keys::BrokerConfig;
 use crate::engine::broker::parts::appends::hidden_messages::Detour;
 use crate::engine::broker::parts::catalog::table_file::{TableFile, TableFolder};
 use crate::engine::protocol::bodies::Body;
@@ -51,11 +51,6 @@ pub fn queue_of(level: i32) -> QueueId {
 }
 
 impl Delay {
-    /// Reads the delay levels from `config` and the progress from `delayOffset.json`.
-    pub fn open(config: &BrokerConfig) -> io::Result<Self> {
-        Self::open_in(&TableFolder::of(config), config)
-    }
-
     pub(in crate::engine::broker) fn open_in(
         folder: &TableFolder,
         config: &BrokerConfig,

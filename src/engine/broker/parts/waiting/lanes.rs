@@ -14,8 +14,8 @@ use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::busy::{OVERLOAD, busy, timeout_clean_queue};
-use crate::engine::broker::config::BrokerConfig;
-use crate::engine::protocol::request::table::{Execution, RequestCode};
+use crate::engine::broker::config::keys::BrokerConfig;
+use crate::engine::protocol::request::kinds::{Execution, RequestKind};
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Reply};
 use crate::engine::util::generics::spawn_blocking;
@@ -47,11 +47,11 @@ const CLASSES: [Class; 6] =
     [Class::Send, Class::Pull, Class::Heartbeat, Class::Transaction, Class::Query, Class::Other];
 
 impl Class {
-    fn of(code: RequestCode) -> Self {
+    fn of(code: RequestKind) -> Self {
         match code {
-            RequestCode::ConsumerSendMsgBack => Self::Send,
-            RequestCode::HeartBeat => Self::Heartbeat,
-            RequestCode::EndTransaction => Self::Transaction,
+            RequestKind::ConsumerSendMsgBack => Self::Send,
+            RequestKind::HeartBeat => Self::Heartbeat,
+            RequestKind::EndTransaction => Self::Transaction,
             code => match code.execution() {
                 Execution::Send => Self::Send,
                 Execution::Pull => Self::Pull,
@@ -67,7 +67,7 @@ impl Class {
     }
 
     /// Most requests of this class that may wait.
-    pub fn capacity(self, config: &BrokerConfig) -> i32 {
+    pub(crate) fn queue_capacity(self, config: &BrokerConfig) -> i32 {
         match self {
             Self::Send => config.send_thread_pool_queue_capacity,
             Self::Pull => config.pull_thread_pool_queue_capacity,
@@ -79,7 +79,7 @@ impl Class {
     }
 
     /// Longest wait of a request. `None` means no limit.
-    pub fn patience(self, config: &BrokerConfig) -> Option<Duration> {
+    pub(crate) fn queue_timeout(self, config: &BrokerConfig) -> Option<Duration> {
         let ms = match self {
             Self::Send => config.wait_time_mills_in_send_queue,
             Self::Pull => config.wait_time_mills_in_pull_queue,
@@ -143,9 +143,9 @@ impl BlockingLanes {
 
     /// Answers requests that have waited too long at `now` with SYSTEM_BUSY, oldest first. Returns
     /// when the next waiting request will reach its limit.
-    pub fn give_up(&self, now: Instant, config: &BrokerConfig) -> Option<Instant> {
+    pub(crate) fn reject_overdue(&self, now: Instant, config: &BrokerConfig) -> Option<Instant> {
         let next_of = |class: Class| {
-            let patience = class.patience(config)?;
+            let patience = class.queue_timeout(config)?;
             loop {
                 let mut lane = self.lane(class).lock();
                 let since = lane.waiting.front()?.since;
@@ -195,13 +195,13 @@ impl BlockingLanes {
         job: Job,
     ) {
         let Some(first) = requests.first() else { return };
-        let class = Class::of(first.request_code());
+        let class = Class::of(first.request_kind());
         let times: usize = requests.iter().map(|one| 1 + one.wire_len() / BYTES_OF_ONE).sum();
         let times = u32::try_from(times).unwrap_or(u32::MAX);
         let Ok(room) = self.room.clone().try_acquire_many_owned(times) else {
             return requests.iter().for_each(|request| connection.reply(request, &busy(OVERLOAD)));
         };
-        let capacity = usize::try_from(class.capacity(config)).unwrap_or(0);
+        let capacity = usize::try_from(class.queue_capacity(config)).unwrap_or(0);
         let (connection, since) = (connection.clone(), Instant::now());
         match self.add(class, capacity, Waiting { connection, requests, since, job, room }) {
             Ok(true) => self.start_thread(class),

@@ -15,7 +15,7 @@ use crate::engine::protocol::headers::messages::send_back::SendMessageBackHeader
 use crate::engine::protocol::message::properties::property;
 use crate::engine::protocol::message::received::ReceivedMessage;
 use crate::engine::protocol::names::{GroupName, MessageQueue, TopicName, retry_topic};
-use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::remoting::frame::Request;
 use crate::engine::util::generics::spawn;
 
@@ -72,7 +72,7 @@ impl Retries {
             unit_mode: false,
             max_reconsume_times: Some(self.max_attempts),
         };
-        let request = Request::new(RequestCode::ConsumerSendMsgBack, &header);
+        let request = Request::with_header(RequestKind::ConsumerSendMsgBack, &header);
         let broker = &queue.broker_name;
         let sent = match self.session.master_of(queue).await {
             Ok(address) => {

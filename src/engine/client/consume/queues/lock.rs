@@ -13,7 +13,7 @@ use crate::engine::client::session::Session;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::groups::lock_batch::{LockBatchBody, LockBatchReply};
 use crate::engine::protocol::names::{BrokerName, GroupName, MessageQueue};
-use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::remoting::frame::Request;
 
 /// Timeout of lock requests (`RebalanceImpl.lock`).
@@ -41,7 +41,7 @@ impl QueueLocks {
     pub async fn lock(&self, queues: &[MessageQueue]) -> BTreeSet<MessageQueue> {
         let mut locked = BTreeSet::new();
         for (broker, queues) in by_broker(queues.iter().cloned()) {
-            match self.ask(&broker, queues, RequestCode::LockBatchMq).await {
+            match self.ask(&broker, queues, RequestKind::LockBatchMq).await {
                 Ok(ours) => locked.extend(ours),
                 Err(error) => tracing::warn!(%broker, %error, "queues not locked"),
             }
@@ -52,7 +52,7 @@ impl QueueLocks {
     /// Releases the locks of `queues`. A lock that cannot be released expires after 60 s.
     pub async fn unlock(&self, queues: impl IntoIterator<Item = MessageQueue>) {
         for (broker, queues) in by_broker(queues) {
-            if let Err(error) = self.ask(&broker, queues, RequestCode::UnlockBatchMq).await {
+            if let Err(error) = self.ask(&broker, queues, RequestKind::UnlockBatchMq).await {
                 tracing::warn!(%broker, %error, "queues not unlocked");
             }
         }
@@ -66,7 +66,7 @@ impl QueueLocks {
             // A renewal could otherwise lock a queue again after its lock was released.
             let kept = assigned.all().into_iter().filter(|process| !process.is_dropped());
             for (broker, queues) in by_broker(kept.map(|process| process.queue.clone())) {
-                match self.ask(&broker, queues.clone(), RequestCode::LockBatchMq).await {
+                match self.ask(&broker, queues.clone(), RequestKind::LockBatchMq).await {
                     Ok(ours) => note_renewal(&assigned, &queues, &ours),
                     Err(error) => tracing::warn!(%broker, %error, "locks not renewed"),
                 }
@@ -80,7 +80,7 @@ impl QueueLocks {
         &self,
         broker: &BrokerName,
         queues: Vec<MessageQueue>,
-        code: RequestCode,
+        code: RequestKind,
     ) -> Result<BTreeSet<MessageQueue>> {
         let address = self.session.routes.master_address(broker)?;
         let body = LockBatchBody {
@@ -88,9 +88,9 @@ impl QueueLocks {
             consumer_group: self.group.clone(),
             mq_set: queues,
         };
-        let request = Request::bare(code).with_body(body.encode());
+        let request = Request::of(code).with_body(body.encode());
         let answer = self.session.ask_within(&address, Some(broker), &request, TIMEOUT).await?;
-        if code == RequestCode::UnlockBatchMq {
+        if code == RequestKind::UnlockBatchMq {
             return Ok(BTreeSet::new());
         }
         let reply =

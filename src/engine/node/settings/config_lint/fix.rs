@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use serde::Serialize;
 
 use super::{CheckedFile, Kind, meant};
-use crate::engine::broker::config::added::BrokerSettings;
+use crate::engine::broker::config::keys::BrokerConfig;
 use crate::engine::node::{StartError, settings};
 use crate::engine::store::inspect::StoreSizes;
 use crate::engine::store::{OsDisk, StoreConfig, UNIT_LEN};
@@ -108,7 +108,7 @@ impl Plan {
 
 /// Describes the value of `key` before and after the correction, and when it takes effect.
 fn effect(file: &CheckedFile, key: &str, value: &str) -> String {
-    if BrokerSettings::key_names().all(|own| own != key) {
+    if BrokerConfig::key_names().all(|own| own != key) {
         return "none: rmq ignores this key".to_owned();
     }
     let before = file.in_force(key);
@@ -120,7 +120,7 @@ fn effect(file: &CheckedFile, key: &str, value: &str) -> String {
     if before == format!("{key}={now}") {
         return format!("none: the value is already {before}");
     }
-    let when = match BrokerSettings::key(key).map(|key| key.when) {
+    let when = match BrokerConfig::key(key).map(|key| key.when) {
         Some(When::Live) | None => "",
         Some(When::Start) => " after a restart",
         Some(When::Never) => ", but rmq ignores this key",

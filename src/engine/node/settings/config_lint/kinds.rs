@@ -78,7 +78,7 @@ impl Kind {
 }
 
 fn check_name_server(options: &NamesrvOptions) -> Result<Vec<Warning>, Box<dyn std::error::Error>> {
-    let (config, warnings) = options.load()?;
+    let (config, warnings) = options.checked()?;
     ServerTls::open(config.tls.with_file()?)?;
     Ok(warnings)
 }

@@ -14,7 +14,7 @@ use serde::Serialize;
 use self::kinds::Kind;
 use super::broker_options::FIXED_PLACES;
 use super::{accepted_broker_keys, is_broker_key, is_namesrv_key};
-use crate::engine::broker::config::added::BrokerSettings;
+use crate::engine::broker::config::keys::BrokerConfig;
 use crate::engine::broker::config::ports::{MainPort, NeededPorts};
 use crate::engine::broker::config::startable::check_files;
 use crate::engine::doctor::rule::Severity;
@@ -53,7 +53,7 @@ pub struct CheckedFile {
     text: Text,
     properties: Vec<Property>,
     /// The resulting configuration. Rules between keys are applied as far as possible.
-    config: BrokerSettings,
+    config: BrokerConfig,
     /// Problems of this file alone.
     problems: Vec<Problem>,
 }
@@ -91,7 +91,7 @@ pub fn lint(files: &[PathBuf]) -> Result<Vec<Problem>, StartError> {
 impl CheckedFile {
     fn new(path: &Path, text: Text) -> Self {
         let properties = properties::parse(text.as_str());
-        let config = BrokerSettings::default();
+        let config = BrokerConfig::default();
         let mut file =
             Self { path: path.to_owned(), text, properties, config, problems: Vec::new() };
         file.check();
@@ -201,7 +201,7 @@ impl CheckedFile {
         let mut checked = Ok(());
         let warnings = logged::warnings_of(&self.path, &mut || checked = check_files(&self.config));
         self.problems.extend(warnings);
-        let ports = NeededPorts::of(&self.config, &self.config.added, MainPort::Own);
+        let ports = NeededPorts::of(&self.config, MainPort::Own);
         if let Err(error) = checked.and_then(|()| ports?.check_distinct()) {
             let found = format!("the broker does not start: {error}");
             self.note(
@@ -215,7 +215,7 @@ impl CheckedFile {
 
     /// Reports a valid setting that rmq ignores.
     fn check_effect(&mut self, place: (Option<usize>, &str)) {
-        let why = match BrokerSettings::key(place.1) {
+        let why = match BrokerConfig::key(place.1) {
             Some(key) => (key.when == When::Never).then_some(key.doc),
             None => apache::BROKER.why_unused(place.1),
         };
@@ -290,12 +290,12 @@ impl CheckedFile {
     /// Applies the rules between keys and reports what they change.
     fn settle(&mut self) {
         let has_ha_port = self.line_of("haListenPort").is_some();
-        if let Err(problem) = self.config.added.check_controller_mode(&self.config) {
+        if let Err(problem) = self.config.check_controller_mode() {
             let place = (self.line_of("enableControllerMode"), "enableControllerMode");
             let found = format!("the broker does not start: {problem}");
             self.note((Severity::Error, "contradiction"), place, found, "correct these settings");
         }
-        match self.config.settle_all(has_ha_port) {
+        match self.config.settle(has_ha_port) {
             Ok(findings) => {
                 for finding in findings {
                     let place = (self.line_of(finding.key), finding.key);

@@ -12,8 +12,8 @@ use std::ops::Range;
 use super::error::ReplicaError;
 use crate::engine::protocol::message::record::BLANK_HEAD_LEN;
 use crate::engine::protocol::names::PhysicalOffset;
-use crate::engine::store::error::Fault;
 use crate::engine::store::error::StoreError;
+use crate::engine::store::error::Unavailable;
 use crate::engine::store::log::CommitLog;
 use crate::engine::store::log::scan::ScanItem;
 use crate::engine::store::log::scan::{AtDamage, Scan};
@@ -90,7 +90,7 @@ impl Overlap {
                 Ok(true)
             });
             if is_damaged || scanned.is_err() {
-                return Err(ReplicaError::NotRead(Fault::AwaitsRepair(at).to_string()));
+                return Err(ReplicaError::NotRead(Unavailable::AwaitsRepair(at).to_string()));
             }
             return Err(ReplicaError::Differs { from: at, end });
         }

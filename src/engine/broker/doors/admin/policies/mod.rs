@@ -91,7 +91,7 @@ fn edit_topic(broker: &Broker, name: &str, edit: &dyn Fn(&mut Attributes)) -> Re
 
 fn edit_group(broker: &Broker, name: &str, edit: &dyn Fn(&mut Attributes)) -> Result<(), Reply> {
     // The members may have used only other brokers so far.
-    let exists = broker.groups.find(&broker.config(), name).is_some()
+    let exists = broker.groups.get_or_create(&broker.settings(), name).is_some()
         && is_of_users(&broker.groups, name)
         && broker.groups.table().change(|all| {
             all.get_mut(name).map(|own| edit(&mut Arc::make_mut(own).attributes)).is_some()

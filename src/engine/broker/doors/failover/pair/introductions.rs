@@ -48,7 +48,7 @@ async fn answer(broker: &Broker, peer: IpAddr, request: &Frame) -> Result<Welcom
     let place = broker.group.get().ok_or_else(|| not_now("this member is starting"))?;
     let pair = place.pair.as_deref().ok_or_else(|| Reply::not_supported(request.code))?;
     let is_listed =
-        broker.config().slave_allow_list.as_ref().is_none_or(|list| list.contains(peer));
+        broker.settings().slave_allow_list.as_ref().is_none_or(|list| list.contains(peer));
     let allowed = match is_listed {
         true => place.keys.check(request, peer),
         false => Err(format!("{peer} is not in slaveAllowList")),
@@ -79,7 +79,7 @@ async fn answer(broker: &Broker, peer: IpAddr, request: &Frame) -> Result<Welcom
 }
 
 fn note_controllers(broker: &Broker, pair: &Pair, theirs: &str) {
-    let own = broker.live_config.added().controllers();
+    let own = broker.settings().controllers();
     let has_common = addresses(theirs).iter().any(|controller| own.contains(controller));
     *pair.other_controllers.lock() = (!has_common).then(|| theirs.to_owned());
 }

@@ -53,7 +53,7 @@ impl Keeper {
     fn standing(&self) -> Standing {
         let member = &self.place.member;
         let leadership = *self.place.leadership.borrow();
-        let serves = leadership.is_mine && !self.broker.config().is_slave();
+        let serves = leadership.is_mine && !self.broker.settings().is_slave();
         let leading = member.redundancy().filter(|_| serves).map(|redundancy| Leading {
             epoch: self.pair.epoch(leadership.term),
             members: member.members(),
@@ -64,7 +64,7 @@ impl Keeper {
 
     async fn announce(&self) -> Infallible {
         loop {
-            let keys = Arc::clone(&self.broker.live_config.added());
+            let keys = Arc::clone(&self.broker.settings());
             let own = announcement(&self.broker, self.standing());
             let next = Instant::now() + keys.announcement_period();
             let answers = self.controllers.announce(&keys, &own).await;
@@ -136,11 +136,11 @@ impl Keeper {
                 group: self.pair.identity.group,
                 member: member.storage.member,
                 has_caught_up: had_caught_up,
-                controllers: self.broker.live_config.added().controllers().join(";"),
+                controllers: self.broker.settings().controllers().join(";"),
             };
             let mut others = self.hints.lock().clone();
             others.extend(member.members().into_values());
-            others.remove(&self.broker.config().ha_address());
+            others.remove(&self.broker.settings().ha_address());
             let client = self.place.keys.client();
             let asking =
                 others.iter().map(|to| introduce(&self.broker, &client, to, caller.clone()));

@@ -72,7 +72,7 @@ async fn check_identity(
     controllers: &Controllers,
     known: &PairIdentity,
 ) -> io::Result<()> {
-    let name = broker.config().broker_name.clone();
+    let name = broker.settings().broker_name.clone();
     if known.broker_name != name {
         return Err(io::Error::other(format!(
             "the store belongs to {}, not to {name}: correct brokerName or storePathRootDir",
@@ -80,7 +80,7 @@ async fn check_identity(
         )));
     }
     let asking = announcement(broker, Standing::New { rank: None, supports: None });
-    let keys = Arc::clone(&broker.live_config.added());
+    let keys = Arc::clone(&broker.settings());
     let mut other = None;
     for answer in controllers.announce(&keys, &asking).await {
         match answer.bulletin.witness {
@@ -112,10 +112,10 @@ struct Newcomer<'b> {
 
 impl<'b> Newcomer<'b> {
     fn new(broker: &'b Broker, has_new_journal: bool, was_master: bool) -> io::Result<Self> {
-        let config = broker.config();
-        let keys = broker.live_config.added();
+        let config = broker.settings();
+        let keys = broker.settings();
         let log = broker.store.group_log().ok_or(io::ErrorKind::Unsupported)?;
-        let epochs = apache_epochs::read(&keys.epoch_file(&config), log.end())?;
+        let epochs = apache_epochs::read(&keys.epoch_file(), log.end())?;
         let offsets = broker.offsets.to_table().offset_table;
         let offsets = offsets.values().flat_map(|queues| queues.values());
         let rank = Rank {
@@ -135,7 +135,7 @@ impl<'b> Newcomer<'b> {
             supports: None,
             awaited: if is_ordinary_master { 1 } else { config.wanted_copies() },
         };
-        let former_number = apache_epochs::former_number(&keys.identity_file(&config))
+        let former_number = apache_epochs::former_number(&keys.identity_file())
             .filter(|number| *number < 100 * MOST_MEMBERS as u64);
         Ok(Self { broker, log, epochs, former_number, candidate })
     }
@@ -150,20 +150,20 @@ impl<'b> Newcomer<'b> {
             tracing::warn!(%from, "this store ends in messages of a master that Apache has replaced");
             self.log.cut(from).map_err(io::Error::other)?;
         }
-        let config = self.broker.config();
+        let config = self.broker.settings();
         let broker_name = config.broker_name.clone();
         let identity = PairIdentity { broker_name, group, member, first_members: members, epochs };
         journal.enrol(identity.clone(), term, self.log.end() > self.log.start())?;
-        apache_epochs::retire(&self.broker.live_config.added().epoch_file(&config))?;
+        apache_epochs::retire(&self.broker.settings().epoch_file())?;
         Ok(identity)
     }
 
     async fn wait(&mut self, controllers: &Controllers) -> io::Result<Welcome> {
         let broker = self.broker;
-        let dir = broker.config().root().join(GROUP_DIR);
+        let dir = broker.settings().root().join(GROUP_DIR);
         let client =
             MemberKeys::open(broker.acl.clone(), broker.registration.tls(), &dir)?.client();
-        let keys = Arc::clone(&broker.live_config.added());
+        let keys = Arc::clone(&broker.settings());
         let began = Instant::now();
         let mut reminder = began + FIRST_REMINDER;
         loop {
@@ -220,7 +220,7 @@ impl<'b> Newcomer<'b> {
     }
 
     fn explain(&self, wait: &Awaited) -> String {
-        let name = self.broker.config().broker_name.clone();
+        let name = self.broker.settings().broker_name.clone();
         match wait {
             Awaited::Controller => "no controller in controllerAddr answers".to_owned(),
             Awaited::Members(controller) => format!(

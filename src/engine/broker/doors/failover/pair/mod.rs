@@ -15,8 +15,8 @@ use crate::engine::broker::Broker;
 use crate::engine::protocol::bodies::pair::{
     self, Announcement, Caller, INTRODUCE, Introduction, Standing, Welcome,
 };
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::client::Client;
 use crate::engine::remoting::frame::Request;
 
@@ -31,7 +31,7 @@ enum Unwelcome {
 }
 
 fn announcement(broker: &Broker, standing: Standing) -> Announcement {
-    let config = broker.config();
+    let config = broker.settings();
     Announcement {
         broker_name: config.broker_name.clone(),
         address: config.ha_address(),
@@ -46,8 +46,8 @@ async fn introduce(
     to: &str,
     caller: Caller,
 ) -> Result<Welcome, Unwelcome> {
-    let config = broker.config();
-    let votes = !broker.live_config.added().async_learner;
+    let config = broker.settings();
+    let votes = !broker.settings().async_learner;
     let own = Introduction {
         broker_name: config.broker_name.clone(),
         address: config.ha_address(),
@@ -55,7 +55,7 @@ async fn introduce(
         caller,
     };
     drop(config);
-    let request = Request::bare(RequestCode::Unknown(INTRODUCE)).with_body(pair::encode(&own));
+    let request = Request::of(RequestKind::Other(INTRODUCE)).with_body(pair::encode(&own));
     let answer = client.call(to, &request, TIMEOUT).await;
     let answer = answer.map_err(|error| Unwelcome::NotNow(error.to_string()))?;
     let remark = format!("{to}: {}", answer.remark.as_deref().unwrap_or_default());

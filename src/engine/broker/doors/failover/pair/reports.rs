@@ -21,7 +21,7 @@ pub fn health(broker: &Broker) -> Option<PairHealth> {
     let other_controllers = place.pair.as_ref()?.other_controllers.lock().clone();
     let witness = place.member.witness().map(|witness| witness.address);
     let mut health = PairHealth { witness, other_controllers, ..PairHealth::default() };
-    let config = broker.config();
+    let config = broker.settings();
     let Some(known) = place.member.redundancy().filter(|_| !config.is_slave()) else {
         return Some(health);
     };
@@ -29,7 +29,7 @@ pub fn health(broker: &Broker) -> Option<PairHealth> {
     health.copies_in_sync = Some(known.in_sync.len() + 1);
     health.lacks_witness = voters == 2 && known.witness != Contact::Answers;
     if known.in_sync.is_empty() {
-        health.alone = match broker.live_config.added().needs_two_copies(&config) {
+        health.alone = match broker.settings().needs_two_copies() {
             true => Some(Alone::RefusesSends),
             false => (config.wanted_copies().max(voters) > 1).then_some(Alone::Serves),
         };
@@ -69,7 +69,7 @@ pub fn epochs(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<R
         own.push(Epoch { epoch: pair.epoch(term), start_offset: start.0, end_offset: max_offset });
     }
     epoch_list.append(&mut own);
-    let config = broker.config();
+    let config = broker.settings();
     let epochs = Epochs {
         broker_id: config.broker_id,
         broker_name: config.broker_name.as_str().into(),

@@ -22,7 +22,7 @@ use super::sessions::Sessions;
 use super::status::Answer;
 use super::{acknowledge, lite, receive, routes, send, settings, telemetry, transaction};
 use crate::engine::broker::stats::requests::{Exchange, RequestTimes};
-use crate::engine::protocol::grpc::definition::{Code, Status};
+use crate::engine::protocol::grpc::shared::{Code, Status};
 use crate::engine::remoting::http::{Answering, Arrival, Lifeline, boxed, is_grpc};
 use crate::engine::remoting::passing::link::{MAX_LEN, SERVICE};
 use crate::engine::util::addresses::Ends;

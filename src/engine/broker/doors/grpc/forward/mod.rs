@@ -21,8 +21,8 @@ use super::caller::Call;
 use super::status::{Answer, status};
 use crate::engine::broker::Broker;
 use crate::engine::broker::parts::failover::{GroupPlace, Master};
-use crate::engine::protocol::grpc::definition::{Code, Status};
-use crate::engine::protocol::grpc::service::StatusResponse;
+use crate::engine::protocol::grpc::calls::StatusResponse;
+use crate::engine::protocol::grpc::shared::{Code, Status};
 use crate::engine::remoting::passing::link::Link;
 use crate::engine::util::generics::{join_all, spawn};
 
@@ -94,7 +94,7 @@ where
 /// served calls of the client through this one. Does not wait for their answers.
 pub fn repeat<Q: Message + Clone + 'static>(call: Call, name: &'static str, request: Q) {
     if is_master(&call.broker) {
-        call.session.links.remove(&call.broker.config().broker_name);
+        call.session.links.remove(&call.broker.settings().broker_name);
         if call.session.links.all().is_empty() {
             return;
         }
@@ -122,7 +122,7 @@ pub async fn link_to_master(call: &Call) {
 fn is_master(broker: &Broker) -> bool {
     let serves =
         |group: &GroupPlace| *broker.pops.is_ready.borrow() && !group.is_leader_changing(false);
-    !broker.config().is_slave() && broker.group.get().is_none_or(serves)
+    !broker.settings().is_slave() && broker.group.get().is_none_or(serves)
 }
 
 /// The attempts to reach the master of a broker.
@@ -141,7 +141,7 @@ struct Search<'a> {
 
 impl<'a> Search<'a> {
     fn new(call: &'a Call, topic: &'a str, broker: &'a str) -> Self {
-        let is_other = !broker.is_empty() && broker != call.broker.config().broker_name;
+        let is_other = !broker.is_empty() && broker != call.broker.settings().broker_name;
         let deadline = call.deadline.unwrap_or_else(|| Instant::now() + PATIENCE);
         let (other, problem) = (is_other.then_some(broker), String::new());
         Self { call, topic, other, deadline, attempts: 0, master: None, problem }
@@ -170,7 +170,7 @@ impl<'a> Search<'a> {
                 continue;
             };
             let name =
-                self.other.map_or_else(|| broker.config().broker_name.clone(), str::to_owned);
+                self.other.map_or_else(|| broker.settings().broker_name.clone(), str::to_owned);
             let opening = Box::pin(session.links.to(&name, &address, broker.registration.tls()));
             match self.unless_replaced(opening).await {
                 Some(Ok(link)) => return Ok(Some(link)),
@@ -208,7 +208,7 @@ impl<'a> Search<'a> {
         let route = route?;
         let address = route.broker(name)?.address_for(self.attempts as usize - 1)?;
         let (others, port) =
-            (&announcer.registration.others, announcer.config.current().grpc_server_port);
+            (&announcer.registration.others, announcer.config.in_use().grpc_server_port);
         Some(Box::pin(others.grpc_address(&route, address, port)).await)
     }
 

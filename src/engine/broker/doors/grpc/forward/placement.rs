@@ -11,7 +11,7 @@ use crate::engine::broker::doors::grpc::caller::Call;
 use crate::engine::broker::doors::grpc::status::{refused, status};
 use crate::engine::protocol::bodies::route::TopicRouteData;
 use crate::engine::protocol::bodies::topic_config::TopicConfig;
-use crate::engine::protocol::grpc::definition::{Code, Status};
+use crate::engine::protocol::grpc::shared::{Code, Status};
 use crate::engine::protocol::message::properties::push_property;
 use crate::engine::protocol::names::BrokerName;
 use crate::engine::remoting::passing::origin::Entrance;
@@ -44,7 +44,7 @@ impl Placement {
         let broker = &call.broker;
         let entrance = call.origin.entrance;
         let is_placed = call.origin.is_placed;
-        let own = BrokerName::from(broker.config().broker_name.as_str());
+        let own = BrokerName::from(broker.settings().broker_name.as_str());
         let route = broker.announcer().certain_route(topic).await;
         let is_route_unknown = route.is_err();
         let route = route.ok().flatten().filter(|route| {

@@ -14,15 +14,14 @@ use crate::engine::protocol::bodies::route::{BrokerData, QueueData, TopicRouteDa
 use crate::engine::protocol::bodies::topic_config::{
     PERM_READ, PERM_WRITE, TopicConfig, TopicType,
 };
-use crate::engine::protocol::grpc::definition::{
+use crate::engine::protocol::grpc::calls::{
+    QueryAssignmentRequest, QueryAssignmentResponse, QueryRouteRequest, QueryRouteResponse,
+};
+use crate::engine::protocol::grpc::shared::{
     Address, AddressScheme, Assignment, Broker as BrokerPlace, Code, Endpoints, MessageQueue,
     MessageType, Permission, Resource, Status,
 };
-use crate::engine::protocol::grpc::service::{
-    QueryAssignmentRequest, QueryAssignmentResponse, QueryRouteRequest, QueryRouteResponse,
-};
 use crate::engine::protocol::headers::messages::pop::ALL_QUEUES;
-use crate::engine::protocol::lite_calls::LITE_MESSAGE;
 use crate::engine::protocol::name_rules::check_topic;
 use crate::engine::protocol::names::retry_topic;
 use crate::engine::protocol::version::Language;
@@ -85,7 +84,7 @@ impl Route {
         let own = call.broker.topics.get(&name);
         let route = match (call.broker.announcer().route_for(&name, call.origin.ends).await, &own) {
             (Ok(Some(route)), _) => route,
-            (_, Some(topic)) => own_route(&call.broker.config(), topic).into(),
+            (_, Some(topic)) => own_route(&call.broker.settings(), topic).into(),
             (Ok(None), None) => {
                 return Err(status(
                     Code::TopicNotFound,
@@ -97,7 +96,7 @@ impl Route {
         let accepted =
             accepted_types(settings_of(call, &name, own.as_ref(), &route).await.as_deref());
         let route = for_local_proxy(call, own.as_ref(), route).await?;
-        let (config, is_alone) = (call.broker.config(), route.broker_datas.len() == 1);
+        let (config, is_alone) = (call.broker.settings(), route.broker_datas.len() == 1);
         // The SDKs that are built on gRPC's C core would send a whole list as `:authority`, which is
         // invalid there.
         let takes_lists = call.session.member().language == Language::Java;
@@ -170,7 +169,7 @@ async fn for_local_proxy(
     own: Option<&Arc<TopicConfig>>,
     route: Arc<TopicRouteData>,
 ) -> Result<Arc<TopicRouteData>, Status> {
-    let (broker, port) = (&call.broker, call.broker.config().grpc_server_port);
+    let (broker, port) = (&call.broker, call.broker.settings().grpc_server_port);
     if call.origin.hops > 0 || port == 0 || (own.is_some() && route.broker_datas.len() == 1) {
         return Ok(route);
     }
@@ -201,7 +200,7 @@ async fn for_local_proxy(
 /// The types that clients may send. A topic without a type accepts all but priorities and lite messages.
 fn accepted_types(topic: Option<&TopicConfig>) -> Vec<i32> {
     if topic.is_some_and(TopicConfig::is_lite) {
-        return vec![LITE_MESSAGE];
+        return vec![MessageType::Lite.into()];
     }
     let all =
         [MessageType::Normal, MessageType::Fifo, MessageType::Delay, MessageType::Transaction];

@@ -4,7 +4,7 @@
 //! topic exists, the call means that one, as with Apache's proxy. The group then has its plain name too.
 
 use crate::engine::broker::doors::grpc::caller::Call;
-use crate::engine::protocol::grpc::definition::Resource;
+use crate::engine::protocol::grpc::shared::Resource;
 
 /// The name of a topic or group with its namespace.
 pub fn full_name(resource: Option<&Resource>) -> String {

@@ -19,8 +19,8 @@ use crate::engine::consensus::transport::for_broker;
 use crate::engine::protocol::headers::messages::query::ViewMessageHeader;
 use crate::engine::protocol::headers::own::ReadLogHeader;
 use crate::engine::protocol::names::PhysicalOffset;
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::protocol::request::table::RequestCode;
 use crate::engine::remoting::client::Client;
 use crate::engine::remoting::connection::{CallError, NoRequests};
 use crate::engine::remoting::frame::{Frame, Request};
@@ -62,7 +62,7 @@ struct Copies {
 pub async fn run(broker: Arc<Broker>) {
     let (mender, mut told) = (broker.store.mender(), None);
     loop {
-        let keys = broker.live_config.added().clone();
+        let keys = broker.settings().clone();
         mender.set_scrubbing(
             keys.scrub_bytes_per_second,
             Duration::from_secs(keys.scrub_interval_hours.max(1).saturating_mul(3600)),
@@ -82,7 +82,7 @@ pub async fn run(broker: Arc<Broker>) {
 
 /// Remembers how many copies exist outside a group, because a slave that is down leaves no other trace.
 async fn count_copies(broker: &Broker) {
-    let (notes, config) = (&broker.store.mender().repair.notes, broker.config());
+    let (notes, config) = (&broker.store.mender().repair.notes, broker.settings());
     let seen = broker.acknowledged.connected().max(config.is_slave().into());
     if config.enable_dleger_commit_log || seen <= notes.get().copies {
         return;
@@ -94,7 +94,7 @@ async fn count_copies(broker: &Broker) {
 
 /// The addresses of the other brokers with this name, as far as the name servers know them.
 async fn registered(broker: &Broker) -> BTreeSet<String> {
-    let config = broker.config().clone();
+    let config = broker.settings().clone();
     // Every broker has a topic with its name.
     let route = broker.announcer().route(&config.broker_name).await;
     let brokers = route.into_iter().flat_map(|route| route.broker_datas);
@@ -134,11 +134,12 @@ impl Copies {
             };
         }
         let mut addresses = registered(broker).await;
-        if addresses.is_empty() && broker.config().is_slave() {
+        if addresses.is_empty() && broker.settings().is_slave() {
             addresses.extend(broker.registration.master().borrow().clone());
         }
         let known = broker.store.mender().repair.notes.get().copies;
-        let are_all = addresses.len() >= known.max(1) && !broker.config().enable_dleger_commit_log;
+        let are_all =
+            addresses.len() >= known.max(1) && !broker.settings().enable_dleger_commit_log;
         let credentials = broker.acl.as_ref().and_then(|acl| acl.own_credentials());
         let client = Client::secured(Arc::new(NoRequests), credentials, broker.registration.tls());
         Self { client, addresses, are_members: false, are_all }
@@ -199,13 +200,16 @@ impl Copies {
         {
             let header = ReadLogHeader { offset, length: range.end.since(offset) };
             let mut answer =
-                self.call(address, Request::new(RequestCode::ReadLog, &header)).await?;
+                self.call(address, Request::with_header(RequestKind::ReadLog, &header)).await?;
             if answer.response_code() == ResponseCode::RequestCodeNotSupported {
                 // Apache and version 0.1.0 can send one record at a time.
                 answer = self
                     .call(
                         address,
-                        Request::new(RequestCode::ViewMessageById, &ViewMessageHeader { offset }),
+                        Request::with_header(
+                            RequestKind::ViewMessageById,
+                            &ViewMessageHeader { offset },
+                        ),
                     )
                     .await?;
                 if answer.response_code() != ResponseCode::Success && !bytes.is_empty() {

@@ -208,7 +208,7 @@ pub async fn admit(
     broker: &Arc<Broker>,
     subscription: Subscription<'_>,
 ) -> Result<(Arc<SubscriptionGroupConfig>, MessageFilter), Reply> {
-    if broker.config().is_slave() {
+    if broker.settings().is_slave() {
         let remark = "a slave delivers no messages that are acknowledged one by one";
         return Err(Reply::refuse(ResponseCode::ServiceNotAvailable, remark));
     }
@@ -229,12 +229,12 @@ pub async fn admit(
         expression_type: kind.map(Into::into),
         ..PullMessageHeader::default()
     };
-    let check = || check(broker, &broker.config(), &pull, peer);
+    let check = || check(broker, &broker.settings(), &pull, peer);
     let mut checked = check();
     if matches!(checked, Err(NotServed::UnknownGroup)) {
         let (broker, group) = (broker.clone(), group.to_owned());
         let created =
-            spawn_blocking(move || create_group(&broker.groups, &broker.config(), &group)).await;
+            spawn_blocking(move || create_group(&broker.groups, &broker.settings(), &group)).await;
         created.map_err(|panic| Reply::refuse(ResponseCode::SystemError, panic.to_string()))??;
         checked = check();
     }
@@ -349,8 +349,8 @@ impl Request {
                 return None;
             }
         }
-        let pause = Arriving { wanted, waiting }
-            .pause(self.broker.live_config.added().gather_messages_millis)?;
+        let pause =
+            Arriving { wanted, waiting }.pause(self.broker.settings().gather_messages_millis)?;
         (Instant::now() + pause < deadline).then_some(pause)
     }
 
@@ -480,7 +480,7 @@ impl Request {
         if !is_by_priority {
             // Starts at another queue each time, so that all queues are consumed.
             ids.rotate_left(rand::random_range(0..ids.len().max(1)));
-        } else if self.broker.config().priority_order_asc {
+        } else if self.broker.settings().priority_order_asc {
             ids.reverse();
         }
     }
@@ -518,7 +518,7 @@ impl Request {
             },
             recipient: &self.recipient,
             is_online: &is_online,
-            limits: meter.narrow(read_limits(&broker.config(), self.max)),
+            limits: meter.narrow(read_limits(&broker.settings(), self.max)),
             invisible_ms: self.invisible_ms,
             most_retries: self.group.retry_max_times,
             now: broker.pops.now(),

@@ -14,7 +14,7 @@ use crate::engine::broker::parts::tables::{
 };
 use crate::engine::protocol::bodies::users::UserTable;
 use crate::engine::protocol::bodies::{Body, BodyError};
-use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::protocol::request::kinds::RequestKind;
 
 impl Table for Users {
     fn file(&self) -> &TableFile {
@@ -35,7 +35,7 @@ impl Table for Users {
 
     fn copying(&self) -> Option<Copying> {
         Some(Copying {
-            requests: &[RequestCode::ListUsers, RequestCode::ListAcls],
+            requests: &[RequestKind::ListUsers, RequestKind::ListAcls],
             decode: |answers| {
                 let table = UserTable::join(decode_list(&answers[0])?, decode_list(&answers[1])?);
                 Ok(MasterCopy::at_once(move |tables| match tables.users {

@@ -11,7 +11,7 @@ use crate::engine::broker::parts::tables::{
 use crate::engine::broker::parts::timers::levels::Delay;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::groups::offsets::DelayOffsetTable;
-use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::protocol::request::kinds::RequestKind;
 
 impl Table for Delay {
     fn file(&self) -> &TableFile {
@@ -36,7 +36,7 @@ impl Table for Delay {
 
     fn copying(&self) -> Option<Copying> {
         Some(Copying {
-            requests: &[RequestCode::GetAllDelayOffset],
+            requests: &[RequestKind::GetAllDelayOffset],
             decode: |answers| {
                 let table = DelayOffsetTable::decode(&answers[0])?;
                 let adopt = |tables: Tables<'_>| {

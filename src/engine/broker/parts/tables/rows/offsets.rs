@@ -23,7 +23,7 @@ use crate::engine::broker::parts::transactions::CHECK_GROUP;
 use crate::engine::protocol::bodies::groups::offsets::ConsumerOffsetTable;
 use crate::engine::protocol::bodies::{Body, BodyError};
 use crate::engine::protocol::name_rules::{HALF_TOPIC, OP_HALF_TOPIC};
-use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::util::generics::CollectSorted;
 
 impl Table for Offsets {
@@ -44,7 +44,7 @@ impl Table for Offsets {
     }
 
     fn copying(&self) -> Option<Copying> {
-        Some(Copying { requests: &[RequestCode::GetAllConsumerOffset], decode: decode_copy })
+        Some(Copying { requests: &[RequestKind::GetAllConsumerOffset], decode: decode_copy })
     }
 
     /// The offsets themselves return as the progress that groups have made on the slave.

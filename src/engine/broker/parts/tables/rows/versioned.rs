@@ -24,7 +24,7 @@ use crate::engine::protocol::bodies::groups::subscription_group::{
     SubscriptionGroupConfig, SubscriptionGroupTable,
 };
 use crate::engine::protocol::bodies::topic_config::{TopicConfig, TopicConfigTable};
-use crate::engine::protocol::request::table::RequestCode;
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::util::generics::CollectSorted;
 
 const RULES: Rules = Rules { kind: Kind::Settings, is_confirmed: true, presence: Presence::Always };
@@ -49,7 +49,7 @@ impl Table for Topics {
 
     fn copying(&self) -> Option<Copying> {
         Some(Copying {
-            requests: &[RequestCode::GetAllTopicConfig],
+            requests: &[RequestKind::GetAllTopicConfig],
             decode: |answers| {
                 let table = TopicConfigTable::decode(&answers[0])?;
                 let version = Some(Version::Topics(table.data_version.counter));
@@ -109,7 +109,7 @@ impl Table for Groups {
 
     fn copying(&self) -> Option<Copying> {
         Some(Copying {
-            requests: &[RequestCode::GetAllSubscriptionGroupConfig],
+            requests: &[RequestKind::GetAllSubscriptionGroupConfig],
             decode: |answers| {
                 let table = SubscriptionGroupTable::decode(&answers[0])?;
                 let version = Some(Version::Groups(table.data_version.counter));

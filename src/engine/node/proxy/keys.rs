@@ -10,7 +10,7 @@ use crate::engine::util::config_keys::values::Secret;
 
 config_keys! {
     /// The configuration of a proxy, with one field per key.
-    pub struct ProxyConfig with tls: TlsSettings;
+    pub(crate) struct ProxyConfig with tls: TlsSettings;
 
     "namesrvAddr" namesrv_addr: Option<String> = std::env::var("NAMESRV_ADDR").ok().filter(|text| !text.is_empty()), None, Start, "Name servers, separated by `;`.";
     "namesrvDomain" namesrv_domain: Option<String> = None, None, Start, "Domain of an address server, which is asked without namesrvAddr.";
@@ -24,6 +24,7 @@ config_keys! {
     "authorizationEnabled" authorization_enabled: bool = false, None, Start, "Use only brokers that check rights.";
     "enableACL" enable_acl: bool = false, None, Start, "Use only brokers that check both.";
     "innerClientAuthenticationCredentials" inner_client_authentication_credentials: Option<Secret> = None, None, Start, "A super user or administrator, as JSON with accessKey and secretKey, that vouches for the addresses of clients. Never shown.";
+    "trustedBalancers" trusted_balancers: Option<AddressList> = None, None, Start, "Load balancers whose word about the address of a client counts, separated by `;` (rmq only).";
     "metricsExporterType" metrics_exporter_type: Exporter = Exporter::Disabled, None, Start, "PROM also serves /metrics on a port of its own (a key of Apache 5).";
     "metricsPromExporterPort" metrics_prom_exporter_port: u16 = 5557, Port, Start, "That port.";
     "metricsPromExporterHost" metrics_prom_exporter_host: Option<IpAddr> = None, None, Start, "The local address of that port. Default: bindAddress.";
@@ -33,12 +34,4 @@ config_keys! {
     "authorizationProvider" authorization_provider: Option<String> = None, None, Never, "The brokers decide about rights.";
     "authenticationMetadataProvider" authentication_metadata_provider: Option<String> = None, None, Never, "The brokers decide about rights.";
     "authorizationMetadataProvider" authorization_metadata_provider: Option<String> = None, None, Never, "The brokers decide about rights.";
-}
-
-config_keys! {
-    /// The keys that [`ProxyConfig`] does not have. A new key is a row here.
-    #[non_exhaustive]
-    pub struct AddedKeys;
-
-    "trustedBalancers" trusted_balancers: Option<AddressList> = None, None, Start, "Load balancers whose word about the address of a client counts, separated by `;` (rmq only).";
 }

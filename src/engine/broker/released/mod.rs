@@ -1,6 +1,8 @@
 //! Public paths and items of earlier releases that the broker itself does not use. Each leads to the code
 //! that does its job.
 
+pub(super) mod configured;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,20 +28,25 @@ use crate::engine::util::generics::boxed;
 
 /// Administrative requests.
 pub mod admin {
-    pub use crate::engine::broker::doors::admin::*;
+    pub use crate::engine::broker::doors::admin::{
+        acl, check_master, cleaning, config, groups, progress, runtime, stats, topics,
+    };
 }
 
 /// Requests about clients.
 pub mod clients {
-    pub use crate::engine::broker::doors::clients::*;
+    pub use crate::engine::broker::doors::clients::{
+        all_producers, check_config, closed, consumer_connections, consumer_list, expire,
+        heartbeat, producer_connections, unregister,
+    };
     pub use crate::engine::broker::doors::offsets::reset_offsets;
     pub use crate::engine::broker::parts::online::{consumers, members, producers};
     pub mod order_lock {
-        pub use crate::engine::broker::doors::clients::order_lock::*;
+        pub use crate::engine::broker::doors::clients::order_lock::{lock, unlock};
         pub use crate::engine::broker::parts::online::order_locks::OrderLocks;
     }
     pub mod relay {
-        pub use crate::engine::broker::doors::clients::relay::*;
+        pub use crate::engine::broker::doors::clients::relay::{consume_directly, running_info};
         pub use crate::engine::remoting::passing::upstream::verbatim;
     }
 }
@@ -49,11 +56,11 @@ pub mod delivery {
     pub use crate::engine::broker::doors::send::reply_message;
     pub use crate::engine::broker::doors::transactions::check as transaction_check;
     pub mod delay {
-        pub use crate::engine::broker::doors::timers::delay::*;
+        pub use crate::engine::broker::doors::timers::delay::{all, keep_saved};
         pub use crate::engine::broker::parts::timers::levels::{Delay, queue_of};
     }
     pub mod delay_delivery {
-        pub use crate::engine::broker::doors::timers::delay_delivery::*;
+        pub use crate::engine::broker::doors::timers::delay_delivery::run;
         pub use crate::engine::broker::parts::appends::copies::Undeliverable;
         pub use crate::engine::broker::released::{add_due, store_all};
     }
@@ -68,7 +75,7 @@ pub mod delivery {
         pub use crate::engine::broker::released::own_record;
     }
     pub mod send_back {
-        pub use crate::engine::broker::doors::send::send_back::*;
+        pub use crate::engine::broker::doors::send::send_back::serve;
         pub use crate::engine::broker::operations::retry::bury;
     }
     pub mod timer {
@@ -87,26 +94,34 @@ pub mod delivery {
     pub mod transaction {
         pub use crate::engine::broker::doors::transactions::end;
         pub use crate::engine::broker::operations::transactions::half_messages::{
-            DONE_TAG, HALF_QUEUE, detour, real_place,
+            DONE_TAG, HALF_QUEUE, real_place,
         };
+        pub use crate::engine::broker::released::configured::detour;
     }
 }
 
 /// Name servers, slaves and groups with failover.
 pub mod peers {
-    pub use crate::engine::broker::doors::peers::{replicate, slave_sync};
+    pub use crate::engine::broker::doors::peers::slave_sync;
     pub use crate::engine::broker::parts::catalog::new_topics;
     pub use crate::engine::broker::parts::registration::name_server_list;
     pub mod group {
-        pub use crate::engine::broker::doors::failover::*;
+        pub use crate::engine::broker::doors::failover::{Membership, requests, thread};
         pub use crate::engine::broker::parts::failover::GroupPlace;
+        pub use crate::engine::broker::released::configured::forget;
         pub mod forwarding {
             pub use crate::engine::broker::parts::failover::HeldRequests;
         }
         pub mod settings {
-            pub use crate::engine::broker::doors::failover::settings::*;
+            pub use crate::engine::broker::doors::failover::settings::{
+                BrokerSettings, confirm, share,
+            };
             pub use crate::engine::broker::parts::failover::changes::Changed;
         }
+    }
+    pub mod replicate {
+        pub use crate::engine::broker::doors::peers::replicate::following;
+        pub use crate::engine::broker::released::configured::listen;
     }
     pub mod register {
         pub use crate::engine::broker::parts::registration::{Registration, Wake};
@@ -125,8 +140,12 @@ pub mod requests {
 }
 
 pub mod start {
+    pub use crate::engine::broker::released::configured::check;
     pub mod error {
-        pub use crate::engine::broker::config::start_error::*;
+        pub use crate::engine::broker::config::start_error::{
+            CLIENT_PORT, REPLICATION_PORT, SECOND_CLIENT_PORT, StartError, not_bound,
+        };
+        pub use crate::engine::broker::released::configured::{check_port, listen_address};
     }
     pub mod roles {
         pub use crate::engine::broker::doors::peers::role_tasks::RoleTasks;
@@ -136,10 +155,16 @@ pub mod start {
 /// Topics, consumer groups and their committed offsets.
 pub mod topics {
     pub use crate::engine::broker::parts::catalog::{
-        SYS_FLAG_UNIT, SYS_FLAG_UNIT_SUB, Topics, groups, settings, system_topics, versioned_table,
+        SYS_FLAG_UNIT, SYS_FLAG_UNIT_SUB, Topics, groups, settings, versioned_table,
     };
+    pub mod system_topics {
+        pub use crate::engine::broker::parts::catalog::system_topics::{
+            PERM_READ_WRITE, SystemTopics, plain_topic,
+        };
+        pub use crate::engine::broker::released::configured::built_in;
+    }
     pub mod offsets {
-        pub use crate::engine::broker::doors::offsets::*;
+        pub use crate::engine::broker::doors::offsets::{commit, query, reset_offsets, update};
         pub use crate::engine::broker::parts::catalog::offsets::Offsets;
     }
 }

@@ -1,28 +1,10 @@
-//! The request table lists every request code, the functions that handle the request, and the
-//! threads on which these functions run.
-//!
-//! [`for_each_request!`] passes the rows to a callback macro. A row has the form
-//!
-//! `code Name "APACHE_NAME" execution namesrv [handler] broker [handler] client [handler];`
-//!
-//! A handler is the path of a function. Most paths begin in the server's module or its doors:
-//! `admin::topics::update` in the column `broker` is in `engine/broker/doors/admin/topics.rs`. For the
-//! other paths, see the `use` lines of the router, such as `engine/broker/doors/requests/router.rs`. `-`
-//! means that this server or client has no handler and answers with code 3. `execution` applies to
-//! name servers and brokers:
-//!
-//! | execution | the handler runs |
-//! |-----------|------------------|
-//! | `send`    | in the task of the connection; adds the message to those that were read together |
-//! | `pull`    | in the task of the connection; the answer may wait for a message |
-//! | `now`     | in the task of the connection; must not access files |
-//! | `query`   | on a limited number of threads that may read files |
-//! | `admin`   | on a limited number of threads that may read and write files |
-//! | `later`   | in the task of the connection; answers after an append or the answer of another client |
-//!
-//! Two other tables also have a row for each code. `acl_rule.rs` lists the rights that a request
-//! needs if access control is on. `tests/wire/table.rs` lists the types of the header and the body,
-//! for the request and for its answer.
+//! The request codes that programs use. The enum is frozen, so a request without a variant is
+//! [`RequestCode::Unknown`] with its number.
+
+use super::acl_rule::AclRule;
+use super::kinds::RequestKind;
+
+pub use super::kinds::Execution;
 
 /// Calls `$callback! { [$($head)*] rows }`. These rows are the variants of [`RequestCode`], which
 /// programs can match in full, so they are frozen.
@@ -155,85 +137,6 @@ macro_rules! for_each_request {
     };
 }
 
-/// The requests that came after version 0.1.0. A new request is a row here, and gets a constant such
-/// as `RequestCode::ReadLog`. `for_each_request!(and_added CALLBACK ...)` passes on all rows.
-macro_rules! and_added {
-    ([$callback:ident $($head:tt)*] $($frozen:tt)*) => {
-        $callback! {
-            [$($head)*]
-            $($frozen)*
-            513 UpdateStaticTopic "UPDATE_AND_CREATE_STATIC_TOPIC" admin namesrv [-] broker [admin::topics::update_static] client [-];
-            1007 GetEpochs "GET_BROKER_EPOCH_CACHE" query namesrv [-] broker [pair::reports::epochs] client [-];
-            5002 DeleteTopicList "DELETE_TOPIC_IN_BROKER_LIST" admin namesrv [-] broker [admin::topics::delete_all] client [-];
-            5003 DeleteGroupList "DELETE_SUBSCRIPTION_GROUP_LIST" admin namesrv [-] broker [admin::groups::delete_all] client [-];
-            51110 ReadLog "READ_LOG" query namesrv [-] broker [repair::requests::read_log] client [-];
-            51111 ScrubStore "SCRUB_STORE" now namesrv [-] broker [repair::requests::scrub] client [-];
-            51112 SkipDamaged "SKIP_DAMAGED" admin namesrv [-] broker [repair::requests::skip] client [-];
-            51128 SurveyGroups "SURVEY_GROUPS" query namesrv [-] broker [admin::survey::groups] client [-];
-            51121 SurveyTopics "SURVEY_TOPICS" query namesrv [-] broker [admin::survey::topics] client [-];
-            51122 SurveyGroup "SURVEY_GROUP" query namesrv [-] broker [admin::survey::group] client [-];
-            51123 SurveyMessage "SURVEY_MESSAGE" query namesrv [-] broker [admin::survey::message] client [-];
-            51124 AcknowledgeLosses "ACKNOWLEDGE_LOSSES" admin namesrv [-] broker [offsets::trouble::acknowledge] client [-];
-            51125 UnblockQueue "UNBLOCK_QUEUE" admin namesrv [-] broker [offsets::trouble::unblock] client [-];
-            51126 SurveyNamesrv "SURVEY_NAMESRV" admin namesrv [handlers::survey] broker [-] client [-];
-            51127 ForgetBroker "FORGET_BROKER" admin namesrv [handlers::forget_broker] broker [-] client [-];
-            51129 PurgeTopic "PURGE_TOPIC" admin namesrv [-] broker [admin::policies::space::purge] client [-];
-            51130 PreviewPurge "PREVIEW_PURGE" query namesrv [-] broker [admin::policies::space::preview] client [-];
-            51131 SetPolicy "SET_POLICY" admin namesrv [-] broker [admin::policies::set] client [-];
-            51132 SurveyPolicies "SURVEY_POLICIES" query namesrv [-] broker [admin::policies::survey] client [-];
-            51133 SurveySpace "SURVEY_SPACE" query namesrv [-] broker [admin::policies::space::survey] client [-];
-            51134 AddTopics "ADD_TOPICS" admin namesrv [-] broker [admin::topics::add_with_readers] client [-];
-            51135 SurveyReader "SURVEY_READER" query namesrv [-] broker [admin::retiring::reader] client [-];
-            51136 ReleaseMessages "RELEASE_MESSAGES" admin namesrv [-] broker [admin::retiring::release] client [-];
-            200074 GetBrokerLiteInfo "GET_BROKER_LITE_INFO" admin namesrv [-] broker [admin::lite::broker] client [-];
-            200075 GetParentTopicInfo "GET_PARENT_TOPIC_INFO" admin namesrv [-] broker [admin::lite::parent] client [-];
-            200076 GetLiteTopicInfo "GET_LITE_TOPIC_INFO" admin namesrv [-] broker [admin::lite::topic] client [-];
-            200077 GetLiteClientInfo "GET_LITE_CLIENT_INFO" admin namesrv [-] broker [admin::lite::client] client [-];
-            200078 GetLiteGroupInfo "GET_LITE_GROUP_INFO" admin namesrv [-] broker [admin::lite::group] client [-];
-            200079 TriggerLiteDispatch "TRIGGER_LITE_DISPATCH" admin namesrv [-] broker [admin::lite::dispatch] client [-];
-        }
-    };
-}
-pub(crate) use and_added;
-
-/// Where the handler of a request runs; see the table at the top of this module.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Execution {
-    /// Appended together with other sends.
-    Send,
-    /// Reads a queue and may wait for a message.
-    Pull,
-    /// Uses memory only.
-    Now,
-    /// Reads files.
-    Query,
-    /// Reads and writes files.
-    Admin,
-    /// Answers after an append or after the answer of another client.
-    Later,
-}
-
-macro_rules! execution {
-    (send) => {
-        Execution::Send
-    };
-    (pull) => {
-        Execution::Pull
-    };
-    (now) => {
-        Execution::Now
-    };
-    (query) => {
-        Execution::Query
-    };
-    (admin) => {
-        Execution::Admin
-    };
-    (later) => {
-        Execution::Later
-    };
-}
-
 macro_rules! define_codes {
     ([] $($code:literal $name:ident $apache:literal $execution:ident
         namesrv [$($n:tt)*] broker [$($b:tt)*] client [$($c:tt)*];)*) => {
@@ -263,49 +166,39 @@ macro_rules! define_codes {
     };
 }
 
-macro_rules! define_constants {
-    ([] $($code:literal $name:ident $apache:literal $execution:ident
-        namesrv $n:tt broker $b:tt client $c:tt;)*) => {
-        #[allow(non_upper_case_globals, reason = "the constants are used like variants")]
-        impl RequestCode {
-            $( pub(crate) const $name: Self = Self::Unknown($code); )*
-        }
-    };
-}
-
-macro_rules! define_columns {
-    ([] $($code:literal $name:ident $apache:literal $execution:ident
-        namesrv [$($n:tt)*] broker $b:tt client $c:tt;)*) => {
-        impl RequestCode {
-            /// The name Apache's `RequestCode` gives it.
-            pub fn name(self) -> &'static str {
-                match self { $( Self::$name => $apache, )* Self::Unknown(_) => "UNKNOWN" }
-            }
-
-            /// Whether the request has a row.
-            pub(crate) fn is_known(self) -> bool {
-                matches!(self, $( Self::$name )|*)
-            }
-
-            /// Whether name servers handle the request, and not brokers.
-            pub fn is_for_name_servers(self) -> bool {
-                match self {
-                    $( Self::$name => stringify!($($n)*) != "-", )*
-                    Self::Unknown(_) => false,
-                }
-            }
-
-            /// Where the handler of the request runs.
-            pub fn execution(self) -> Execution {
-                match self {
-                    $( Self::$name => execution!($execution), )*
-                    Self::Unknown(_) => Execution::Now,
-                }
-            }
-        }
-    };
-}
-
 for_each_request!(define_codes);
-and_added!([define_constants]);
-for_each_request!(and_added define_columns);
+
+impl RequestCode {
+    /// The name Apache's `RequestCode` gives it.
+    pub fn name(self) -> &'static str {
+        RequestKind::from(self).name()
+    }
+
+    /// Whether name servers handle the request, and not brokers.
+    pub fn is_for_name_servers(self) -> bool {
+        RequestKind::from(self).is_for_name_servers()
+    }
+
+    /// Where the handler of the request runs.
+    pub fn execution(self) -> Execution {
+        RequestKind::from(self).execution()
+    }
+
+    /// The right that the request needs if access control is on.
+    pub fn acl_rule(self) -> AclRule {
+        RequestKind::from(self).acl_rule()
+    }
+}
+
+impl RequestKind {
+    /// The value for a public field.
+    pub(crate) fn to_code(self) -> RequestCode {
+        self.code().into()
+    }
+}
+
+impl From<RequestCode> for RequestKind {
+    fn from(code: RequestCode) -> Self {
+        code.code().into()
+    }
+}

@@ -3,9 +3,8 @@
 use prost::Message as ProstMessage;
 use prost_types::{Duration, Timestamp};
 
-use super::definition::{
-    Assignment, ClientType, Endpoints, FilterExpression, Message, MessageQueue, Resource, Settings,
-    Status,
+use super::shared::{
+    Assignment, Endpoints, FilterExpression, Message, MessageQueue, Resource, Settings, Status,
 };
 
 #[derive(Clone, PartialEq, ProstMessage)]
@@ -175,7 +174,7 @@ pub struct StatusResponse {
 pub struct HeartbeatRequest {
     #[prost(message, optional, tag = "1")]
     pub group: Option<Resource>,
-    #[prost(enumeration = "ClientType", tag = "2")]
+    #[prost(enumeration = "super::definition::ClientType", tag = "2")]
     pub client_type: i32,
 }
 
@@ -218,7 +217,7 @@ pub struct NotifyClientTerminationRequest {
 }
 
 #[derive(Clone, PartialEq, ProstMessage)]
-pub struct ChangeInvisibleDurationRequest {
+pub(crate) struct ChangeInvisibleDurationRequest {
     #[prost(message, optional, tag = "1")]
     pub group: Option<Resource>,
     #[prost(message, optional, tag = "2")]
@@ -229,6 +228,9 @@ pub struct ChangeInvisibleDurationRequest {
     pub invisible_duration: Option<Duration>,
     #[prost(string, tag = "5")]
     pub message_id: String,
+    /// Whether the delivery of a lite message uses up no attempt.
+    #[prost(bool, tag = "7")]
+    pub suspend: bool,
 }
 
 #[derive(Clone, PartialEq, ProstMessage)]
@@ -292,17 +294,75 @@ pub struct RecoverOrphanedTransactionCommand {
     pub transaction_id: String,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, prost::Enumeration)]
+#[repr(i32)]
+pub(crate) enum SubscriptionAction {
+    PartialAdd = 0,
+    PartialRemove = 1,
+    CompleteAdd = 2,
+    CompleteRemove = 3,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, prost::Enumeration)]
+#[repr(i32)]
+pub(crate) enum OffsetPolicy {
+    /// Where the group stands.
+    Last = 0,
+    Min = 1,
+    Max = 2,
+}
+
+#[derive(Clone, PartialEq, ProstMessage)]
+pub(crate) struct OffsetOption {
+    #[prost(oneof = "OffsetChoice", tags = "1, 2, 3, 4")]
+    pub choice: Option<OffsetChoice>,
+}
+
+#[derive(Clone, Copy, PartialEq, prost::Oneof)]
+pub(crate) enum OffsetChoice {
+    #[prost(enumeration = "OffsetPolicy", tag = "1")]
+    Policy(i32),
+    #[prost(int64, tag = "2")]
+    Offset(i64),
+    #[prost(int64, tag = "3")]
+    Tail(i64),
+    #[prost(int64, tag = "4")]
+    Timestamp(i64),
+}
+
+#[derive(Clone, PartialEq, ProstMessage)]
+pub(crate) struct SyncLiteSubscriptionRequest {
+    #[prost(enumeration = "SubscriptionAction", tag = "1")]
+    pub action: i32,
+    /// The parent.
+    #[prost(message, optional, tag = "2")]
+    pub topic: Option<Resource>,
+    #[prost(message, optional, tag = "3")]
+    pub group: Option<Resource>,
+    #[prost(string, repeated, tag = "4")]
+    pub names: Vec<String>,
+    #[prost(message, optional, tag = "6")]
+    pub offset_option: Option<OffsetOption>,
+}
+
+/// Another member of an exclusive group has taken this name.
+#[derive(Clone, PartialEq, ProstMessage)]
+pub(crate) struct NotifyUnsubscribeLiteCommand {
+    #[prost(string, tag = "1")]
+    pub name: String,
+}
+
 /// What client and server send each other on the telemetry stream.
 #[derive(Clone, PartialEq, ProstMessage)]
-pub struct TelemetryCommand {
+pub(crate) struct TelemetryCommand {
     #[prost(message, optional, tag = "1")]
     pub status: Option<Status>,
-    #[prost(oneof = "Command", tags = "2, 3, 4, 5, 6, 7")]
+    #[prost(oneof = "Command", tags = "2, 3, 4, 5, 6, 7, 9")]
     pub command: Option<Command>,
 }
 
 #[derive(Clone, PartialEq, prost::Oneof)]
-pub enum Command {
+pub(crate) enum Command {
     #[prost(message, tag = "2")]
     Settings(Settings),
     #[prost(message, tag = "3")]
@@ -315,6 +375,8 @@ pub enum Command {
     PrintThreadStackTrace(PrintThreadStackTraceCommand),
     #[prost(message, tag = "7")]
     VerifyMessage(VerifyMessageCommand),
+    #[prost(message, tag = "9")]
+    NotifyUnsubscribeLite(NotifyUnsubscribeLiteCommand),
 }
 
 /// Precedes the name of the broker in the id that rmq gives to a transaction.

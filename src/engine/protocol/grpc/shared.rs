@@ -8,7 +8,7 @@ use prost_types::{Duration, Timestamp};
 /// Result of a call or of a part of it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Enumeration)]
 #[repr(i32)]
-pub enum Code {
+pub(crate) enum Code {
     Unspecified = 0,
     Ok = 20_000,
     MultipleResults = 30_000,
@@ -30,6 +30,7 @@ pub enum Code {
     MessageCorrupted = 40_016,
     ClientIdRequired = 40_017,
     IllegalPollingTime = 40_018,
+    IllegalLiteTopic = 40_020,
     Unauthorized = 40_100,
     Forbidden = 40_300,
     NotFound = 40_400,
@@ -40,6 +41,8 @@ pub enum Code {
     MessageBodyTooLarge = 41_301,
     MessageBodyEmpty = 41_302,
     TooManyRequests = 42_900,
+    LiteTopicQuotaExceeded = 42_901,
+    LiteSubscriptionQuotaExceeded = 42_902,
     MessagePropertiesTooLarge = 43_101,
     InternalError = 50_000,
     InternalServerError = 50_001,
@@ -52,7 +55,7 @@ pub enum Code {
 /// Result with an explanation.
 #[derive(Clone, PartialEq, ProstMessage)]
 pub struct Status {
-    #[prost(enumeration = "Code", tag = "1")]
+    #[prost(enumeration = "super::definition::Code", tag = "1")]
     pub code: i32,
     #[prost(string, tag = "2")]
     pub message: String,
@@ -115,12 +118,13 @@ pub enum Permission {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Enumeration)]
 #[repr(i32)]
-pub enum MessageType {
+pub(crate) enum MessageType {
     Unspecified = 0,
     Normal = 1,
     Fifo = 2,
     Delay = 3,
     Transaction = 4,
+    Lite = 5,
     Priority = 6,
 }
 
@@ -135,7 +139,7 @@ pub struct MessageQueue {
     pub permission: i32,
     #[prost(message, optional, tag = "4")]
     pub broker: Option<Broker>,
-    #[prost(enumeration = "MessageType", repeated, tag = "5")]
+    #[prost(enumeration = "super::definition::MessageType", repeated, tag = "5")]
     pub accept_message_types: Vec<i32>,
 }
 
@@ -208,7 +212,7 @@ pub struct SystemProperties {
     pub body_digest: Option<Digest>,
     #[prost(enumeration = "Encoding", tag = "5")]
     pub body_encoding: i32,
-    #[prost(enumeration = "MessageType", tag = "6")]
+    #[prost(enumeration = "super::definition::MessageType", tag = "6")]
     pub message_type: i32,
     #[prost(message, optional, tag = "7")]
     pub born_timestamp: Option<Timestamp>,
@@ -263,12 +267,14 @@ pub struct Message {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Enumeration)]
 #[repr(i32)]
-pub enum ClientType {
+pub(crate) enum ClientType {
     Unspecified = 0,
     Producer = 1,
     PushConsumer = 2,
     SimpleConsumer = 3,
     PullConsumer = 4,
+    LitePushConsumer = 5,
+    LiteSimpleConsumer = 6,
 }
 
 #[derive(Clone, PartialEq, ProstMessage)]
@@ -350,7 +356,7 @@ pub struct Publishing {
 
 /// Settings of a consumer.
 #[derive(Clone, PartialEq, ProstMessage)]
-pub struct Subscription {
+pub(crate) struct Subscription {
     #[prost(message, optional, tag = "1")]
     pub group: Option<Resource>,
     #[prost(message, repeated, tag = "2")]
@@ -362,6 +368,12 @@ pub struct Subscription {
     pub receive_batch_size: Option<i32>,
     #[prost(message, optional, tag = "5")]
     pub long_polling_timeout: Option<Duration>,
+    /// Most lite topics to which a client may subscribe.
+    #[prost(int32, optional, tag = "6")]
+    pub lite_subscription_quota: Option<i32>,
+    /// Most bytes in the name of a lite topic.
+    #[prost(int32, optional, tag = "7")]
+    pub max_lite_topic_size: Option<i32>,
 }
 
 /// Where a client sends its own metrics.
@@ -374,7 +386,7 @@ pub struct Metric {
 }
 
 #[derive(Clone, PartialEq, ProstMessage)]
-pub struct Settings {
+pub(crate) struct Settings {
     #[prost(enumeration = "ClientType", optional, tag = "1")]
     pub client_type: Option<i32>,
     #[prost(message, optional, tag = "2")]
@@ -393,7 +405,7 @@ pub struct Settings {
 
 /// What a client does.
 #[derive(Clone, PartialEq, prost::Oneof)]
-pub enum Role {
+pub(crate) enum Role {
     #[prost(message, tag = "5")]
     Publishing(Publishing),
     #[prost(message, tag = "6")]

@@ -1,0 +1,27 @@
+//! Public items that the product does not use.
+
+use clap::ValueEnum;
+
+use super::shutdown::{Servers, stop_servers};
+use crate::commands::cli::error::CommandResult;
+use crate::commands::cli::invocation::Cli;
+
+/// Which nodes to stop.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Nodes {
+    Broker,
+    Namesrv,
+    All,
+    Proxy,
+}
+
+/// Stops all servers that `which` selects, and waits until their processes have ended.
+pub fn stop_all(cli: &Cli, which: Nodes) -> CommandResult {
+    let which = match which {
+        Nodes::Broker => Servers::Broker,
+        Nodes::Namesrv => Servers::Namesrv,
+        Nodes::All => Servers::All,
+        Nodes::Proxy => Servers::Proxy,
+    };
+    stop_servers(cli, which)
+}

@@ -1,0 +1,225 @@
+//! Public functions that take or return the frozen view of the configuration.
+
+use std::io;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use crate::engine::broker::Broker;
+use crate::engine::broker::config::added::BrokerSettings;
+use crate::engine::broker::config::live::CurrentConfig;
+use crate::engine::broker::config::start_error::{self, StartError, check_address};
+use crate::engine::broker::config::{BrokerConfig, startable};
+use crate::engine::broker::doors::failover;
+use crate::engine::broker::doors::peers::replicate;
+use crate::engine::broker::filter::filters::Filters;
+use crate::engine::broker::operations::transactions::half_messages;
+use crate::engine::broker::parts::appends::hidden_messages::Detour;
+use crate::engine::broker::parts::catalog::Topics;
+use crate::engine::broker::parts::catalog::groups::Groups;
+use crate::engine::broker::parts::catalog::offsets::Offsets;
+use crate::engine::broker::parts::catalog::system_topics::{self, SystemTopics};
+use crate::engine::broker::parts::catalog::table_file::TableFolder;
+use crate::engine::broker::parts::registration::name_server_list::NameServerList;
+use crate::engine::broker::parts::registration::{Registration, Wake};
+use crate::engine::broker::parts::timers::levels::Delay;
+use crate::engine::broker::parts::waiting::lanes::{BlockingLanes, Class};
+use crate::engine::broker::start::SharePort;
+use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use crate::engine::protocol::bodies::topic_config::TopicConfig;
+use crate::engine::protocol::names::QueueId;
+use crate::engine::remoting::frame::Reply;
+use crate::engine::remoting::tls::ClientTls;
+use crate::engine::replication::master::Master;
+use crate::engine::store::{Disk, OsDisk};
+use crate::engine::util::clock::TimestampMs;
+
+impl Broker {
+    /// Opens the tables and the store, and starts to serve. Changes of the configuration are saved
+    /// in `config_file`. If the broker cannot serve, the store is closed again.
+    pub async fn start(
+        config: BrokerConfig,
+        config_file: Option<PathBuf>,
+    ) -> Result<Arc<Self>, StartError> {
+        Self::start_on(Arc::new(OsDisk), config, config_file).await
+    }
+
+    /// Like [`Broker::start`], with a store on `disk`.
+    pub async fn start_on(
+        disk: Arc<dyn Disk>,
+        config: BrokerConfig,
+        config_file: Option<PathBuf>,
+    ) -> Result<Arc<Self>, StartError> {
+        Self::start_with(disk, config.into(), config_file, None).await
+    }
+
+    /// Like [`Broker::start`], but opens a single port, on which the router that `share` returns passes
+    /// requests to this broker and others.
+    pub async fn start_on_one_port(
+        config: BrokerConfig,
+        config_file: Option<PathBuf>,
+        share: SharePort<'_>,
+    ) -> Result<Arc<Self>, StartError> {
+        Self::start_with(Arc::new(OsDisk), config.into(), config_file, Some(share)).await
+    }
+
+    /// Starts a broker with all its keys. The other start functions use the defaults of the added keys.
+    pub async fn start_with(
+        disk: Arc<dyn Disk>,
+        config: BrokerSettings,
+        config_file: Option<PathBuf>,
+        share: Option<SharePort<'_>>,
+    ) -> Result<Arc<Self>, StartError> {
+        Self::launch(disk, config.whole(), config_file, share).await
+    }
+
+    /// A copy of the current configuration.
+    pub fn config(&self) -> CurrentConfig {
+        self.live_config.current()
+    }
+}
+
+impl Filters {
+    /// Loads `consumerFilter.json`. If one of the filters was made for bit maps of another size,
+    /// all filters are dropped.
+    pub fn open(config: &BrokerConfig, now: TimestampMs) -> io::Result<Self> {
+        let config = &config.whole();
+        Self::open_in(&TableFolder::of(config), config, now)
+    }
+}
+
+impl Delay {
+    /// Reads the delay levels from `config` and the progress from `delayOffset.json`.
+    pub fn open(config: &BrokerConfig) -> io::Result<Self> {
+        let config = &config.whole();
+        Self::open_in(&TableFolder::of(config), config)
+    }
+}
+
+impl Offsets {
+    /// Loads the table from `consumerOffset.json`.
+    pub fn open(config: &BrokerConfig) -> io::Result<Self> {
+        let config = &config.whole();
+        Self::open_in(&TableFolder::of(config), config)
+    }
+}
+
+impl Topics {
+    /// Loads `topics.json`, and adds the built-in topics that it does not contain.
+    pub fn open(config: &BrokerConfig, registration: Wake) -> io::Result<Self> {
+        let config = &config.whole();
+        Self::open_in(&TableFolder::of(config), config, registration)
+    }
+
+    pub fn add_built_in(&self, config: &BrokerConfig) {
+        self.create_built_in(&config.whole());
+    }
+
+    pub fn for_send(
+        &self,
+        config: &BrokerConfig,
+        topic: &str,
+        default_topic: &str,
+        queue_nums: i32,
+        unit_mode: bool,
+    ) -> Option<TopicConfig> {
+        self.created_by_send(&config.whole(), topic, default_topic, queue_nums, unit_mode)
+    }
+}
+
+impl Groups {
+    /// Loads `subscriptionGroup.json`, and adds the built-in groups that are missing there.
+    pub fn open(config: &BrokerConfig) -> io::Result<Self> {
+        let config = &config.whole();
+        Self::open_in(&TableFolder::of(config))
+    }
+
+    pub fn find(&self, config: &BrokerConfig, group: &str) -> Option<Arc<SubscriptionGroupConfig>> {
+        self.get_or_create(&config.whole(), group)
+    }
+
+    pub fn find_all(
+        &self,
+        config: &BrokerConfig,
+        groups: &[&str],
+    ) -> Vec<Option<Arc<SubscriptionGroupConfig>>> {
+        self.get_or_create_all(&config.whole(), groups)
+    }
+}
+
+impl SystemTopics {
+    pub fn new(config: &BrokerConfig) -> Self {
+        Self::of(&config.whole())
+    }
+}
+
+impl Registration {
+    pub fn new(config: &BrokerConfig, wake: Wake, tls: Option<Arc<ClientTls>>) -> Self {
+        Self::of(&config.whole(), wake, tls)
+    }
+
+    pub async fn leave(&self, config: &BrokerConfig) {
+        self.unregister_all(&config.whole()).await
+    }
+}
+
+impl NameServerList {
+    pub fn new(config: &BrokerConfig) -> Self {
+        Self::of(&config.whole())
+    }
+}
+
+impl BlockingLanes {
+    pub fn give_up(&self, now: Instant, config: &BrokerConfig) -> Option<Instant> {
+        self.reject_overdue(now, &config.whole())
+    }
+}
+
+impl Class {
+    pub fn capacity(self, config: &BrokerConfig) -> i32 {
+        self.queue_capacity(&config.whole())
+    }
+
+    pub fn patience(self, config: &BrokerConfig) -> Option<Duration> {
+        self.queue_timeout(&config.whole())
+    }
+}
+
+/// Checks that the broker can listen on `port`. A port in use is accepted, because this broker may
+/// be the one that uses it.
+pub fn check_port(config: &BrokerConfig, what: &'static str, port: i32) -> Result<(), StartError> {
+    check_address(what, listen_address(config, port)?)
+}
+
+pub fn listen_address(config: &BrokerConfig, port: i32) -> Result<SocketAddr, StartError> {
+    start_error::listen_address(&config.whole(), port)
+}
+
+pub fn check(config: &BrokerConfig) -> Result<(), StartError> {
+    startable::check(&config.whole())
+}
+
+pub fn bit_map_len(config: &BrokerConfig) -> i32 {
+    config.whole().bloom_filter_size().0
+}
+
+pub fn detour(
+    config: &BrokerConfig,
+    real_place: (&str, QueueId),
+    properties: &str,
+) -> Result<Detour, Reply> {
+    half_messages::detour(&config.whole(), real_place, properties)
+}
+
+pub fn forget(config: &BrokerConfig) -> io::Result<()> {
+    failover::forget(&config.whole())
+}
+
+pub fn listen(broker: &Arc<Broker>, config: &BrokerConfig) -> Result<Option<Master>, StartError> {
+    replicate::listen(broker, &config.whole())
+}
+
+pub fn built_in(config: &BrokerConfig) -> Vec<TopicConfig> {
+    system_topics::built_in(&config.whole())
+}
