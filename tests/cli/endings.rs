@@ -36,30 +36,13 @@ const WITHOUT: &[(&str, Ending, &str)] = &[
     ("restart", Unreachable, "its node would have to live and not answer"),
     ("doctor", Refused, "what a broker refuses is a finding: exit code 1"),
     ("doctor route", Refused, "what a broker refuses is a finding: exit code 1"),
-    ("console", Success, "it runs until it is stopped: console.rs"),
-    ("standalone", Success, "it runs until it is stopped: standalone.rs"),
-    ("proxy", Success, "it runs until it is stopped: shims.rs"),
-    ("bench produce", Success, "every run has other figures: bench.rs"),
-    ("bench consume", Success, "every run has other figures: bench.rs"),
-    ("bench latency", Success, "every run has other figures: bench.rs"),
-    ("group running-info", Success, "a member has to be online: members.rs"),
-    ("message consume-directly", Success, "a member has to be online: members.rs"),
-    ("mirror", Empty, "every run has other addresses: toolkit/mirror.rs"),
-    ("mirror", Unreachable, "every run has other addresses: toolkit/mirror.rs"),
-    ("mirror", Refused, "every run has other addresses: toolkit/mirror.rs"),
-    ("broker skip-damaged", Success, "it needs a damaged store: store.rs"),
-    ("store convert", Success, "it needs a store of Apache: tests/store/dledger.rs"),
-    ("cluster transfer-leader", Success, "it needs a group: failover.rs"),
-    ("cluster recover", Success, "it needs a group: failover.rs"),
-    ("cluster node add", Success, "it needs a group: failover.rs"),
-    ("cluster node remove", Success, "it needs a group: failover.rs"),
-    ("cluster node replace", Success, "it needs a group: failover.rs"),
 ];
 
 /// One call in a snapshot.
 struct Call {
     path: &'static str,
-    folder: String,
+    /// Whether the folder or the file has the name `empty`.
+    is_without_brokers: bool,
     code: u8,
 }
 
@@ -73,15 +56,16 @@ fn calls() -> Vec<Call> {
             let file = file.expect("an entry").path();
             if file.extension().is_some_and(|extension| extension == "trycmd") {
                 let text = std::fs::read_to_string(&file).expect("a readable file");
-                let name = folder.file_name().unwrap_or_default().to_string_lossy();
-                calls.extend(calls_in(&text, &name));
+                let is_without_brokers =
+                    folder.ends_with("empty") || file.ends_with("empty.trycmd");
+                calls.extend(calls_in(&text, is_without_brokers));
             }
         }
     }
     calls
 }
 
-fn calls_in(text: &str, folder: &str) -> Vec<Call> {
+fn calls_in(text: &str, is_without_brokers: bool) -> Vec<Call> {
     let mut lines = text.lines().peekable();
     let mut calls = Vec::new();
     while let Some(line) = lines.next() {
@@ -97,7 +81,7 @@ fn calls_in(text: &str, folder: &str) -> Vec<Call> {
         let rows = COMMANDS.rows().filter(begins);
         calls.extend(rows.max_by_key(|row| row.path.len()).map(|row| Call {
             path: row.path,
-            folder: folder.to_owned(),
+            is_without_brokers,
             code: code.map_or(0, |code| code.trim().parse().expect("an exit code")),
         }));
     }
@@ -121,7 +105,7 @@ impl Ending {
     fn is_shown_by(self, call: &Call) -> bool {
         match self {
             Success => call.code == Kind::OutputClosed.exit_code(),
-            Empty => call.folder == "empty",
+            Empty => call.is_without_brokers,
             Unreachable => call.code == Kind::Unreachable.exit_code(),
             NotFound => call.code == Kind::NotFound.exit_code(),
             Refused => call.code == Kind::Refused.exit_code(),

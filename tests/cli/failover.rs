@@ -8,7 +8,7 @@ use crate::support::waiting::until_ok;
 use crate::world::World;
 
 /// With this heartbeat, a busy machine causes no election that a test does not expect.
-const UP: &str = "up --topology dledger --set groupHeartbeatMillis=250";
+pub const UP: &str = "up --topology dledger --set groupHeartbeatMillis=250";
 
 fn succeeds(world: &World, arguments: &[&str]) -> String {
     let output = world.rmq(arguments);
@@ -98,30 +98,38 @@ fn deleted_messages_and_offsets_do_not_return_with_another_leader() {
     run("down --purge --yes");
 }
 
-#[test]
-fn an_operator_gives_up_a_member_that_does_not_return_after_a_power_cut() {
-    let world = World::without_cluster();
-    let run = |line: &str| succeeds(&world, &line.split(' ').collect::<Vec<_>>());
-    let recover =
-        || String::from_utf8(world.rmq(&["cluster", "recover", "RaftNode00"]).stderr).unwrap();
-    let until_it_says = |text: &str| {
-        until_ok(|| Some(recover()).filter(|said| !said.contains(text)).map_or(Ok(()), Err));
-    };
-    run(UP);
-    run("produce Orders paid --count 8");
-    until_it_says("has a master and needs no recovery");
-    for node in json_rows(&world, &["ps"]).iter().filter(|node| node["role"] == "broker") {
-        run(&format!("kill {}", node["node"].as_str().unwrap()));
+/// Kills all brokers, and leaves their files as after a restart of the machine.
+pub fn cut_power(world: &World) {
+    for node in json_rows(world, &["ps"]).iter().filter(|node| node["role"] == "broker") {
+        world.ok(&format!("kill {}", node["node"].as_str().unwrap()));
         // The journal now names an earlier start of the machine.
         let path = Path::new(node["store"].as_str().unwrap()).join("group/state.json");
         let mut state: Value = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
         state["complete"] = serde_json::json!({"InMemory": "before the power cut"});
         std::fs::write(path, state.to_string()).unwrap();
     }
+}
+
+/// Waits until `rmq cluster recover`, without a confirmation, prints `text`.
+pub fn until_recover_says(world: &World, text: &str) {
+    until_ok(|| {
+        let said = String::from_utf8(world.run("cluster recover RaftNode00").stderr).unwrap();
+        if said.contains(text) { Ok(()) } else { Err(said) }
+    });
+}
+
+#[test]
+fn an_operator_gives_up_a_member_that_does_not_return_after_a_power_cut() {
+    let world = World::without_cluster();
+    let run = |line: &str| succeeds(&world, &line.split(' ').collect::<Vec<_>>());
+    run(UP);
+    run("produce Orders paid --count 8");
+    until_recover_says(&world, "has a master and needs no recovery");
+    cut_power(&world);
     run("start broker-n1");
-    until_it_says("no majority of the members");
+    until_recover_says(&world, "no majority of the members");
     run("start broker-n2");
-    until_it_says("Acknowledged messages that only n0 had on disk are lost");
+    until_recover_says(&world, "Acknowledged messages that only n0 had on disk are lost");
     let changed = json_rows(&world, &["cluster", "recover", "RaftNode00", "--yes"]);
     assert_eq!(changed[0]["after"], "n1,n2");
     run("produce Orders shipped");

@@ -10,6 +10,7 @@
 //! - a cluster with ACL 2.0: `users/`
 //! - a name server without brokers: `empty/`
 //! - a cluster that the snapshot itself starts and stops: `life/`
+//! - servers and data that `prepared.rs` creates for each file: `prepared/`
 //!
 //! `just snapshots` rewrites the expected output. With `RMQ_TEST_PEER=host:port,host:port` (name
 //! server, broker), `cluster/` runs against that cluster instead, for example to compare the
@@ -71,17 +72,23 @@ mod world;
 
 use world::World;
 
-/// Returns the test cases with the environment and the variables of `world`.
-fn cases(world: &World) -> trycmd::TestCases {
+/// Returns the test cases with the environment of `world`.
+fn cases_without_variables(world: &World) -> trycmd::TestCases {
     let cases = trycmd::TestCases::new();
     for (name, value) in world.environment() {
         cases.env(name, value);
     }
+    // Help texts are wrapped to the width of the terminal.
+    cases.env("COLUMNS", "100");
+    cases
+}
+
+/// Returns the test cases with the environment and the variables of `world`.
+fn cases(world: &World) -> trycmd::TestCases {
+    let cases = cases_without_variables(world);
     for (name, value) in world.names() {
         cases.insert_var(name, value).expect("a valid name");
     }
-    // Help texts are wrapped to the width of the terminal.
-    cases.env("COLUMNS", "100");
     cases
 }
 

@@ -12,7 +12,7 @@ use crate::support::waiting::until;
 use crate::world::World;
 
 /// Unpacks a Java store into `world` and returns its root directory.
-fn java_store(world: &World, name: &str) -> PathBuf {
+pub fn java_store(world: &World, name: &str) -> PathBuf {
     let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/store/{name}.tar.gz"));
     let bytes = flate2::read::GzDecoder::new(fs::File::open(archive).expect("an archive"));
     tar::Archive::new(bytes).unpack(world.path()).expect("room for a store");
@@ -118,8 +118,9 @@ fn a_store_in_use_is_left_alone() {
     }
 }
 
-#[test]
-fn a_damaged_message_waits_for_the_slave_until_it_is_given_up() {
+/// Starts a cluster in which the first of three messages of topic `T` is damaged on `broker-a`.
+/// The slave is down, so the repair waits.
+pub fn world_with_damage() -> World {
     let world = World::without_cluster();
     world.ok("up --topology 2m-2s-sync");
     world.ok("topic create T --queues 1 --broker broker-a");
@@ -129,8 +130,14 @@ fn a_damaged_message_waits_for_the_slave_until_it_is_given_up() {
     let log = fs::File::options().write(true).open(world.path().join(log)).unwrap();
     // In the body of the first record.
     log.write_all_at(b"X", 90).unwrap();
-    let findings = || String::from_utf8(world.rmq(&["doctor", "-o", "json"]).stdout).unwrap();
     until("the damage is found", || world.tried("broker scrub --broker broker-a").is_err());
+    world
+}
+
+#[test]
+fn a_damaged_message_waits_for_the_slave_until_it_is_given_up() {
+    let world = world_with_damage();
+    let findings = || String::from_utf8(world.rmq(&["doctor", "-o", "json"]).stdout).unwrap();
     assert!(findings().contains("damage-waits"));
     world.ok("broker skip-damaged --broker broker-a --yes");
     assert_eq!(world.ok("consume T --from first --exit-at-end"), "body-2\nbody-3\n");
