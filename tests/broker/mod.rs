@@ -29,6 +29,7 @@ mod grpc;
 mod grpc_client;
 mod hostile;
 mod java_store;
+mod journals;
 mod keeping;
 mod laptop;
 mod limits;

@@ -40,13 +40,13 @@ use self::parts::catalog::groups::Groups;
 use self::parts::catalog::new_topics::NewTopics;
 use self::parts::catalog::offsets::Offsets;
 use self::parts::failover::GroupPlace;
+use self::parts::journals::JournalStates;
 use self::parts::lite::Lite;
 use self::parts::marks::Marks;
 use self::parts::online::consumers::Consumers;
 use self::parts::online::order_locks::OrderLocks;
 use self::parts::online::producers::Producers;
 use self::parts::pop::Pops;
-use self::parts::pop::journal::Journal;
 use self::parts::registration::Registration;
 use self::parts::registration::announcer::Announcer;
 use self::parts::tables::Tables;
@@ -87,8 +87,8 @@ pub struct Broker {
     pub timers: Arc<Timers>,
     /// Progress of groups that acknowledge messages one by one.
     pops: Arc<Pops>,
-    /// What of that progress is in the commit log.
-    journal: Journal,
+    /// Which state the commit log has as notes.
+    journals: JournalStates,
     /// Progress and members of the groups that consume lite topics.
     lite: Lite,
     /// Decided transactions, and copies of open ones.

@@ -6,11 +6,10 @@ use std::ops::Range;
 
 use crate::engine::broker::Broker;
 use crate::engine::broker::filter::message_filter::MessageFilter;
-use crate::engine::broker::operations::lifecycle::loss_notes;
-use crate::engine::broker::operations::lite;
 use crate::engine::broker::operations::lite::standing::Standing;
 use crate::engine::broker::operations::policies::keeping::{kept_topics, readers_of};
 use crate::engine::broker::operations::progress::{is_of_users, oldest_unfinished};
+use crate::engine::broker::operations::{journals, lite};
 use crate::engine::broker::parts::appends::hidden_messages::is_withdrawn;
 use crate::engine::broker::parts::catalog::losses::GroupQueue;
 use crate::engine::broker::parts::lite::Reading;
@@ -184,7 +183,6 @@ impl<'b> Bookkeeper<'b> {
     pub fn before_cleaning(self, end: PhysicalOffset) {
         let Broker { offsets, store, .. } = self.0;
         if self.0.settings().is_slave() {
-            loss_notes::replay(self.0);
             self.begin_unknown_queues();
         }
         self.for_each_queue(|place @ (_, topic, queue)| {
@@ -197,7 +195,7 @@ impl<'b> Bookkeeper<'b> {
                 self.count(place, LossCause::Expired, QueueOffset(0)..kept);
             }
         });
-        lite::save::before_deletion(self.0);
+        journals::before_deletion(self.0, end);
         self.publish();
     }
 
@@ -236,7 +234,7 @@ impl<'b> Bookkeeper<'b> {
                 }
             }
         }
-        lite::save::before_deletion(self.0);
+        journals::before_deletion(self.0, self.0.store.min_physical_offset());
         self.publish();
     }
 
@@ -353,7 +351,7 @@ impl<'b> Bookkeeper<'b> {
     pub fn publish(self) {
         let Broker { offsets, store, .. } = self.0;
         let has_news = offsets.losses.take_news();
-        if let Err(error) = loss_notes::replicate(self.0) {
+        if let Err(error) = journals::losses::replicate(self.0) {
             tracing::warn!(%error, "changes of the ledger of losses are not in the log yet");
         }
         if has_news {

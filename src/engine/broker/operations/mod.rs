@@ -3,6 +3,7 @@
 
 pub mod blocking;
 pub mod caller;
+pub mod journals;
 pub mod lifecycle;
 pub mod light;
 pub mod lite;

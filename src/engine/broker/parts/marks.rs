@@ -1,9 +1,10 @@
 //! The marks of consumer groups as the commit log has them, with the topics that each mark has covered.
 //!
 //! The table of groups decides which marks exist. This copy outlasts what that table and the offsets
-//! do not: a deleted topic, and the loss of their files. `operations/policies/mark_notes.rs` keeps it current.
+//! do not: a deleted topic, and the loss of their files. `operations/journals/marks.rs` keeps it current.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::{Mutex, RwLock};
 use serde::{Deserialize, Serialize};
@@ -28,11 +29,19 @@ pub type MarkList = BTreeMap<GroupName, NotedMark>;
 #[derive(Default)]
 pub struct Marks {
     list: RwLock<MarkList>,
-    /// The end of the queue of notes when it was last read or written. The lock is held meanwhile.
-    pub notes_end: Mutex<QueueOffset>,
+    /// Whether the log has a newer list, which cannot be read now.
+    is_outdated: AtomicBool,
 }
 
 impl Marks {
+    pub fn is_outdated(&self) -> bool {
+        self.is_outdated.load(Ordering::Acquire)
+    }
+
+    pub fn set_outdated(&self, is_outdated: bool) {
+        self.is_outdated.store(is_outdated, Ordering::Release);
+    }
+
     pub fn to_list(&self) -> MarkList {
         self.list.read().clone()
     }

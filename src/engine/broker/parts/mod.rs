@@ -4,6 +4,7 @@ pub mod appends;
 pub mod audit;
 pub mod catalog;
 pub mod failover;
+pub mod journals;
 pub mod pop;
 pub mod tables;
 pub mod timers;

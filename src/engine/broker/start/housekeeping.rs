@@ -10,8 +10,9 @@ use tokio::time::MissedTickBehavior;
 use crate::engine::broker::Broker;
 use crate::engine::broker::doors::clients;
 use crate::engine::broker::doors::failover::shared;
+use crate::engine::broker::operations::journals;
 use crate::engine::broker::operations::policies::limits;
-use crate::engine::broker::operations::policies::{mark_notes, purge};
+use crate::engine::broker::operations::policies::purge;
 use crate::engine::broker::operations::progress::sample_paces;
 use crate::engine::util::generics::spawn_blocking;
 
@@ -97,12 +98,12 @@ pub(super) async fn purge_regularly(broker: Arc<Broker>) {
 fn keep_books(broker: &Broker, now: Instant) {
     if broker.settings().is_slave() {
         broker.paces.forget_older(now);
+        journals::marks::follow_or_log(broker);
     } else {
         sample_paces(broker, now);
         broker.bookkeeper().check_queues();
         broker.offsets.losses.remove_old(broker.store.now());
     }
-    mark_notes::save(broker);
     broker.bookkeeper().publish();
     broker.audit.write();
 }

@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use bytes::Bytes;
 
 use crate::engine::broker::Broker;
+use crate::engine::broker::operations::journals;
 use crate::engine::broker::operations::policies::{keeping, purge};
 use crate::engine::broker::parts::catalog::new_topics::NewTopics;
 use crate::engine::broker::parts::pop::Pops;
@@ -57,6 +58,9 @@ impl ArrivalListener for Listener {
     fn removing(&self, end: PhysicalOffset) -> bool {
         // Cleaning can begin while the broker starts.
         let Some(broker) = self.broker.get().and_then(Weak::upgrade) else { return false };
+        if broker.settings().is_slave() {
+            journals::follow(&broker);
+        }
         // The file may have the note that purges a rescued message. A damaged note must not fill the disk.
         purge::follow_or_warn(&broker);
         let may_go = !keeping::holds_log(&broker, end) && self.timers.keep_before(end);

@@ -43,13 +43,13 @@ use crate::engine::broker::doors::requests::http::BrokerHttp;
 use crate::engine::broker::doors::requests::router::{BrokerRouter, Port};
 use crate::engine::broker::doors::timers::delay;
 use crate::engine::broker::doors::{failover, grpc, pull};
-use crate::engine::broker::operations::policies::mark_notes;
-use crate::engine::broker::operations::{lifecycle, light};
+use crate::engine::broker::operations::{journals, lifecycle, light};
 use crate::engine::broker::operations::{pop::receive_modes, timers};
 use crate::engine::broker::parts::appends::Appender;
 use crate::engine::broker::parts::audit::Audit;
 use crate::engine::broker::parts::catalog::new_topics::NewTopics;
 use crate::engine::broker::parts::catalog::wake::Wake;
+use crate::engine::broker::parts::journals::JournalStates;
 use crate::engine::broker::parts::limiters::Limiters;
 use crate::engine::broker::parts::lite::Lite;
 use crate::engine::broker::parts::marks::Marks;
@@ -57,7 +57,6 @@ use crate::engine::broker::parts::online::consumers::Consumers;
 use crate::engine::broker::parts::online::order_locks::OrderLocks;
 use crate::engine::broker::parts::online::producers::Producers;
 use crate::engine::broker::parts::pop::Pops;
-use crate::engine::broker::parts::pop::journal::Journal;
 use crate::engine::broker::parts::registration::Registration;
 use crate::engine::broker::parts::registration::announcer::Announcer;
 use crate::engine::broker::parts::tables::opening::OpenedTables;
@@ -218,7 +217,7 @@ impl Broker {
             delay,
             timers,
             pops,
-            journal: Journal::default(),
+            journals: JournalStates::default(),
             lite: Lite::default(),
             transactions: Transactions::default(),
             new_topics,
@@ -405,7 +404,7 @@ impl Broker {
         self.begin_to_leave(Phase::Leaving).await;
         let saver = self.clone();
         // A panic is already reported.
-        drop(spawn_blocking(move || mark_notes::save(&saver)).await);
+        drop(spawn_blocking(move || journals::marks::save(&saver)).await);
         if let Some(group) = self.group.get() {
             group.hand_over().await;
         }

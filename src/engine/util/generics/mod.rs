@@ -9,4 +9,6 @@ mod ordering;
 mod tasks;
 
 pub(crate) use ordering::{CollectSorted, SortIndirect};
-pub(crate) use tasks::{boxed, join_all, spawn, spawn_and_wait, spawn_blocking};
+pub(crate) use tasks::{
+    boxed, join_all, spawn, spawn_and_wait, spawn_blocking, wait_for_other_thread,
+};

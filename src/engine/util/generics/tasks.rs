@@ -1,5 +1,9 @@
 //! Starts and joins tasks with one copy of the runtime's code for each type of result.
 
+use std::pin::pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, Wake, Waker};
+
 use futures_util::future::BoxFuture;
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
@@ -55,6 +59,28 @@ async fn join_erased<T: Send>(futures: Vec<BoxFuture<'_, T>>) -> Vec<T> {
     }
     futures_util::future::join_all(running).await;
     results.into_iter().map_while(|result| result).collect()
+}
+
+/// Blocks until another thread completes `future`. Unlike the blocking functions of tokio, it does not
+/// panic inside a task.
+pub(crate) fn wait_for_other_thread<T>(future: impl Future<Output = T>) -> T {
+    struct Unpark(std::thread::Thread);
+
+    impl Wake for Unpark {
+        fn wake(self: Arc<Self>) {
+            self.0.unpark();
+        }
+    }
+
+    let waker = Waker::from(Arc::new(Unpark(std::thread::current())));
+    // A task that has used up its budget would never see the result.
+    let mut future = pin!(tokio::task::unconstrained(future));
+    loop {
+        match future.as_mut().poll(&mut Context::from_waker(&waker)) {
+            Poll::Ready(result) => return result,
+            Poll::Pending => std::thread::park(),
+        }
+    }
 }
 
 #[cfg(test)]

@@ -9,9 +9,8 @@ use super::{check_list_len, check_master, check_queues, not_saved};
 use crate::engine::broker::Broker;
 use crate::engine::broker::doors::failover::settings::{confirm, share};
 use crate::engine::broker::operations::caller::Caller;
-use crate::engine::broker::operations::lifecycle;
-use crate::engine::broker::operations::policies::mark_notes;
 use crate::engine::broker::operations::pop::receive::LONGEST_INVISIBLE_MS;
+use crate::engine::broker::operations::{journals, lifecycle};
 use crate::engine::broker::parts::catalog::settings::Settings;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::five::lite_settings::check_group_attribute;
@@ -49,7 +48,7 @@ pub fn update(
         .try_put(vec![(settings.group_name.clone(), settings)])
         .map_err(not_saved)?;
     confirm(broker)?;
-    mark_notes::save(broker);
+    journals::marks::save(broker);
     Ok(Reply::success())
 }
 
@@ -69,7 +68,7 @@ pub(in crate::engine::broker) fn update_all(
     tracing::info!(groups = groups.len(), from = %connection.peer(), "groups created or changed");
     broker.groups.table().try_put(groups).map_err(not_saved)?;
     confirm(broker)?;
-    mark_notes::save(broker);
+    journals::marks::save(broker);
     Ok(Reply::success())
 }
 
@@ -206,7 +205,7 @@ fn remove(
     tracing::info!(%group, from = %connection.peer(), "group deleted");
     broker.groups.remove(&group);
     confirm(broker)?;
-    mark_notes::save(broker);
+    journals::marks::save(broker);
     if with_offsets {
         lifecycle::forget_group(broker, &group);
         share(broker, |changed| changed.without_offsets.insert(group.to_string()))?;

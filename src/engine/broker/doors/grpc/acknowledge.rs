@@ -10,11 +10,11 @@ use super::routes::names::topic_and_group;
 use super::status::{Answer, not_acknowledged, ok, overall, refused, status};
 use crate::engine::broker::Broker;
 use crate::engine::broker::operations::blocking::blocking;
+use crate::engine::broker::operations::journals::{backlogs, cursors};
 use crate::engine::broker::operations::lite;
 use crate::engine::broker::operations::lite::acknowledge::{Attempt, LiteDeliveries};
 use crate::engine::broker::operations::pop::acknowledge::Deliveries;
 use crate::engine::broker::operations::pop::receive::not_serving;
-use crate::engine::broker::operations::pop::save_progress::save;
 use crate::engine::broker::operations::retry::bury_at;
 use crate::engine::broker::parts::pop::Progress;
 use crate::engine::protocol::grpc::calls::{
@@ -161,8 +161,8 @@ impl Noted {
     /// Returns whether the log has it. Blocks.
     fn save(&self, broker: &Broker) -> bool {
         match self {
-            Self::Cursors(progress) => save(broker, Some(progress)),
-            Self::Backlogs => lite::save::save(broker),
+            Self::Cursors(progress) => cursors::save(broker, Some(progress)),
+            Self::Backlogs => backlogs::save(broker),
         }
     }
 }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::engine::broker::Broker;
 use crate::engine::broker::acl::Offer;
 use crate::engine::broker::operations::caller::Caller;
-use crate::engine::broker::operations::lifecycle::loss_notes;
+use crate::engine::broker::operations::journals;
 use crate::engine::broker::parts::catalog::slave_progress::Consumed;
 use crate::engine::broker::parts::tables::returned::Returned;
 use crate::engine::protocol::bodies::Body;
@@ -100,7 +100,7 @@ fn restore(broker: &Broker, returned: Returned) -> Result<(), Reply> {
     let restored = broker.tables().restore(returned);
     if has_lost_ledger {
         // The ledger of the slave can lack the latest losses.
-        loss_notes::replay(broker);
+        journals::reload_losses(broker);
     }
     restored.map_err(|error| Reply::refuse(ResponseCode::SystemError, error.to_string()))?;
     broker.registration.wake();

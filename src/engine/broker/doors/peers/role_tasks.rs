@@ -10,9 +10,8 @@ use super::{replicate, slave_sync};
 use crate::engine::broker::Broker;
 use crate::engine::broker::doors::timers::delay_delivery;
 use crate::engine::broker::doors::transactions::check;
-use crate::engine::broker::operations::lite;
-use crate::engine::broker::operations::pop::save_progress;
-use crate::engine::util::generics::boxed;
+use crate::engine::broker::operations::{journals, lite};
+use crate::engine::util::generics::{boxed, spawn_blocking};
 
 /// The running tasks of one role.
 pub struct RoleTasks {
@@ -36,8 +35,7 @@ impl RoleTasks {
         } else {
             tasks.spawn(boxed(delay_delivery::run(broker.clone(), stop.subscribe())));
             tasks.spawn(boxed(check::run(broker.clone(), stop.subscribe())));
-            tasks.spawn(boxed(save_progress::run(broker.clone(), stop.subscribe())));
-            tasks.spawn(boxed(lite::upkeep::run(broker.clone(), stop.subscribe())));
+            tasks.spawn(boxed(keep_progress(broker.clone(), stop.subscribe())));
         }
         Self { tasks, stop }
     }
@@ -47,4 +45,14 @@ impl RoleTasks {
         self.stop.send_replace(true);
         while self.tasks.join_next().await.is_some() {}
     }
+}
+
+/// Follows the lite topics and saves the journals until `stop` is true.
+async fn keep_progress(broker: Arc<Broker>, stop: watch::Receiver<bool>) {
+    tokio::join!(
+        lite::upkeep::run(broker.clone(), stop.clone()),
+        journals::save_regularly(&broker, stop)
+    );
+    // A panic is already reported.
+    drop(spawn_blocking(move || journals::close(&broker)).await);
 }

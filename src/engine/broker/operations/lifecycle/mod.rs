@@ -2,16 +2,15 @@
 //! or the offsets of a group are deleted. Each event has one implementation for all kinds of client.
 //! The functions block on disk I/O.
 
-pub mod loss_notes;
 pub mod new_queues;
-pub mod notes;
 
 use std::time::Duration;
 
-use super::pop::{apache_deliveries, save_progress};
+use super::pop::apache_deliveries;
 use super::{light, lite};
 use crate::engine::broker::Broker;
-use crate::engine::broker::operations::policies::{mark_notes, purge};
+use crate::engine::broker::operations::journals;
+use crate::engine::broker::operations::policies::purge;
 use crate::engine::broker::parts::catalog::losses::GroupQueue;
 use crate::engine::protocol::names::{
     GroupName, QueueId, QueueOffset, TopicName, pop_retry_topics,
@@ -25,29 +24,49 @@ const DISPATCH: Duration = Duration::from_secs(3);
 /// Loads the state of a master and checks it against the log. Call it before messages are accepted:
 /// new messages would make progress that is ahead of the log look valid.
 pub fn become_master(broker: &Broker) {
+    // Notes are read through their queues, and lite groups through the index of light queues.
     broker.store.wait_for_whole_log(DISPATCH);
-    loss_notes::replay(broker);
+    take_over_light_queues(broker);
+    reset_waiting_messages(broker);
+    if let Some(users) = &broker.users {
+        users.create_deferred();
+    }
+
+    // A purge counts what the groups lose, so it needs their progress and the ledger.
+    journals::load(broker);
     purge::follow_or_warn(broker);
-    broker.transactions.forget();
-    broker.timers.forget();
-    broker.users.as_ref().inspect(|users| users.create_deferred());
-    broker.delay.check_against(&broker.store);
+
+    // The notes have set the offsets that they know. The others come from a table, or from Apache.
+    limit_offsets_to_log(broker);
+    lite::follow::begin_groups_of_apache(broker);
+    broker.pops.is_ready.send_replace(true);
+    apache_deliveries::take_over(broker);
+
+    // Only the final progress shows which messages this copy of the log lacks.
+    broker.bookkeeper().check_against_log();
+    broker.bookkeeper().publish();
+}
+
+fn take_over_light_queues(broker: &Broker) {
     broker.store.light().take_over();
     light::index::keep_and_wait(broker);
     light::plain::open(broker);
-    lite::save::load(broker);
-    lite::follow::begin_groups_of_apache(broker);
-    save_progress::load(broker);
-    let end = |topic: &str, queue| broker.store.max_offset(topic, queue);
-    let lowered = broker.offsets.limit_to(&end);
+}
+
+/// Another master may have decided transactions and delivered delayed messages.
+fn reset_waiting_messages(broker: &Broker) {
+    broker.transactions.forget();
+    broker.timers.forget();
+    broker.delay.check_against(&broker.store);
+}
+
+fn limit_offsets_to_log(broker: &Broker) {
+    let lowered =
+        broker.offsets.limit_to(&|topic: &str, queue| broker.store.max_offset(topic, queue));
     if lowered > 0 {
         tracing::warn!(lowered, "committed offsets were beyond the ends of their queues");
         broker.offsets.save_behind(&broker.store);
     }
-    apache_deliveries::take_over(broker);
-    mark_notes::load(broker);
-    broker.bookkeeper().check_against_log();
-    broker.bookkeeper().publish();
 }
 
 /// Makes a group receive every message of a queue from `offset` on. [`confirm_moves`] saves that.
@@ -94,8 +113,7 @@ pub fn pause_for_next_leader(broker: &Broker) {
         // Waits for a consumer that is taking messages.
         drop(progress.turn.blocking_lock());
     }
-    save_progress::hand_over(broker);
-    lite::save::commit_and_save(broker);
+    journals::hand_over(broker);
     if let Some(state) = broker.timers.state.lock().as_mut()
         && let Err(error) = state.save(&broker.appender, &broker.delay)
     {
@@ -106,8 +124,8 @@ pub fn pause_for_next_leader(broker: &Broker) {
 /// Saves offsets and cursors after an operator has changed them. Returns whether the log has the cursors.
 fn save_moves(broker: &Broker) -> bool {
     broker.bookkeeper().publish();
-    let has_cursors = save_progress::save(broker, None);
-    let has_backlogs = lite::save::save(broker);
+    let has_cursors = journals::cursors::save(broker, None);
+    let has_backlogs = journals::backlogs::save(broker);
     broker.offsets.save_behind(&broker.store);
     has_cursors && has_backlogs
 }
@@ -115,22 +133,9 @@ fn save_moves(broker: &Broker) -> bool {
 /// Forgets the progress of all groups in `topic`. Call it before the queues are deleted, so that a
 /// crash leaves no offsets for the queues of a new topic with this name.
 pub fn forget_topic(broker: &Broker, topic: &str) {
-    // A mark goes on to cover a new topic with this name.
-    mark_notes::save(broker);
     broker.offsets.note_move("", topic);
-    broker.bookkeeper().before_deletion(topic);
+    journals::forget_topic(broker, topic);
     broker.offsets.starts.retain(|own, _| own != topic);
-    for group in broker.offsets.groups_of(topic) {
-        for retries in pop_retry_topics(&group, topic) {
-            // The retry topic of another group can have the same name.
-            if broker.offsets.get(&group, &retries, QueueId(0)).is_some() {
-                let end = broker.store.max_offset(&retries, QueueId(0));
-                broker.pops.move_group(&broker.offsets, (&group, &retries, QueueId(0)), end);
-            }
-        }
-    }
-    broker.pops.remove_topic(topic);
-    broker.lite.end(|reading| *reading.parent == *topic);
     broker.offsets.resets.retain(|_, own| own != topic);
     broker.offsets.remove_topic(topic);
     save_moves(broker);
@@ -139,11 +144,9 @@ pub fn forget_topic(broker: &Broker, topic: &str) {
 /// Forgets the progress of `group` in all topics.
 pub fn forget_group(broker: &Broker, group: &str) {
     broker.offsets.note_move(group, "");
-    broker.pops.remove_group(group);
-    broker.lite.end(|reading| *reading.group == *group);
+    journals::forget_group(broker, group);
     broker.offsets.resets.retain(|own, _| own != group);
     broker.offsets.remove_group(group);
-    broker.offsets.losses.remove_group(group);
     broker.offsets.starts.retain(|_, own| own != group);
     save_moves(broker);
 }

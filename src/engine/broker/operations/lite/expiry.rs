@@ -6,8 +6,8 @@
 use std::sync::Arc;
 
 use super::follow::reading_of;
-use super::save::save;
 use crate::engine::broker::Broker;
+use crate::engine::broker::operations::journals::backlogs;
 use crate::engine::broker::operations::policies::keeping::{
     keepers_of, kept_topics, marks_are_lost, oldest_kept,
 };
@@ -157,7 +157,7 @@ fn expire_in(broker: &Broker, parent: &TopicName, oldest: Option<TimestampMs>) {
             is_gone || (is_idle && readers.release(broker, *digest, head))
         });
         // The next message of such a name ends its earlier ones on every copy of the log.
-        if is_master && !page.is_empty() && !save(broker) {
+        if is_master && !page.is_empty() && !backlogs::save(broker) {
             return;
         }
         for (digest, head) in &page {

@@ -8,7 +8,6 @@ pub mod expiry;
 pub mod find;
 pub mod follow;
 pub mod receive;
-pub mod save;
 pub mod standing;
 pub mod subscribe;
 pub mod upkeep;

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use super::find::{Room, find, first_stored_since, read};
 use super::follow::{read_on, reading_of};
-use super::save::save;
 use crate::engine::broker::Broker;
+use crate::engine::broker::operations::journals::backlogs;
 use crate::engine::broker::operations::pop::receive::not_serving;
 use crate::engine::broker::parts::lite::Reading;
 use crate::engine::broker::parts::lite::backlog::Name;
@@ -66,7 +66,7 @@ impl Subscriber<'_> {
         if is_new {
             // The next master counts the losses only of groups that it knows to have begun. A
             // failing disk must not keep consumers out, and the regular save tries again.
-            save(self.broker);
+            backlogs::save(self.broker);
         }
         let digest = |name: &String| LightName::lite(self.parent, name).digest;
         let names =
@@ -207,7 +207,7 @@ impl Subscriber<'_> {
                 .map_err(|error| busy(error.without_paths()))?;
         }
         self.broker.lite.offer(&reading.group, starts.iter().map(|(digest, _)| *digest));
-        if save(self.broker) { Ok(()) } else { Err(not_serving()) }
+        if backlogs::save(self.broker) { Ok(()) } else { Err(not_serving()) }
     }
 }
 

@@ -8,19 +8,18 @@ use tokio::time::Instant;
 
 use super::acknowledge::LiteDeliveries;
 use super::follow::{read_on, reading_of};
-use super::save::commit_and_save;
 use crate::engine::broker::Broker;
 use crate::engine::util::generics::spawn_blocking;
 
 /// Pause between two looks at the invisible times.
 const TICK: Duration = Duration::from_millis(100);
-/// Pause between two saves.
-const SAVE_PERIOD: Duration = Duration::from_secs(1);
+/// Pause between two checks for new groups and for members that have left.
+const CHECK_PERIOD: Duration = Duration::from_secs(1);
 
-/// Follows the parent topics and saves the progress until `stop` is true. Only for a master.
+/// Follows the parent topics until `stop` is true. Only for a master.
 pub async fn run(broker: Arc<Broker>, mut stop: watch::Receiver<bool>) {
-    let (mut released, mut saved) = (Instant::now(), Instant::now());
-    let mut saving = None::<tokio::task::JoinHandle<()>>;
+    let (mut released, mut checked) = (Instant::now(), Instant::now());
+    let mut checking = None::<tokio::task::JoinHandle<()>>;
     loop {
         let is_used = broker.store.light().is_kept();
         tokio::select! {
@@ -33,29 +32,23 @@ pub async fn run(broker: Arc<Broker>, mut stop: watch::Receiver<bool>) {
         if is_tick {
             released = Instant::now();
         }
-        if saved.elapsed() >= SAVE_PERIOD && saving.as_ref().is_none_or(|task| task.is_finished()) {
-            saved = Instant::now();
+        if checked.elapsed() >= CHECK_PERIOD
+            && checking.as_ref().is_none_or(|task| task.is_finished())
+        {
+            checked = Instant::now();
             let broker = broker.clone();
-            saving = Some(spawn_blocking(move || {
+            checking = Some(spawn_blocking(move || {
                 begin_groups(&broker);
                 broker.lite.members.lock().expire();
-                commit_and_save(&broker);
             }));
         }
         let broker = broker.clone();
         // A panic is already reported.
         drop(spawn_blocking(move || follow_all(&broker, is_tick)).await);
     }
-    if let Some(task) = saving {
+    if let Some(task) = checking {
         drop(task.await);
     }
-    broker.pops.is_ready.send_replace(false);
-    let closing = spawn_blocking(move || {
-        commit_and_save(&broker);
-        *broker.lite.journal.lock() = None;
-        broker.lite.end(|_| true);
-    });
-    drop(closing.await);
 }
 
 /// Blocks.

@@ -5,8 +5,8 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use super::mark_notes;
 use crate::engine::broker::Broker;
+use crate::engine::broker::operations::journals;
 use crate::engine::broker::operations::progress::lag::Lag;
 use crate::engine::broker::operations::progress::{is_of_users, waiting_offsets};
 use crate::engine::broker::parts::catalog::losses::GroupQueue;
@@ -24,9 +24,12 @@ pub type Kept = BTreeSet<(TopicName, GroupName)>;
 /// A shorter time says too little about the growth of the log.
 const SHORTEST_SAMPLE_MS: i64 = 10_000;
 
-/// Whether the table of groups or of offsets is lost, so that any message might be a kept one.
+/// Whether the table of groups or of offsets is lost, or the note with the marks is unreadable. Any
+/// message might then be a kept one.
 pub fn marks_are_lost(broker: &Broker) -> bool {
-    broker.offsets.file.is_lost() || broker.groups.table().file.is_lost()
+    broker.offsets.file.is_lost()
+        || broker.groups.table().file.is_lost()
+        || broker.marks.is_outdated()
 }
 
 pub fn kept_topics(broker: &Broker) -> Kept {
@@ -92,9 +95,6 @@ pub fn oldest_kept(broker: &Broker, topic: &str, group: &str) -> Option<Physical
 
 /// Whether the log before `end` must stay. Blocks.
 pub fn holds_log(broker: &Broker, end: PhysicalOffset) -> bool {
-    if broker.settings().is_slave() {
-        mark_notes::follow(broker);
-    }
     let holds = |(topic, group): &(TopicName, GroupName)| {
         oldest_kept(broker, topic, group).is_some_and(|oldest| oldest < end)
     };

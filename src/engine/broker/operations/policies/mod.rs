@@ -2,5 +2,4 @@
 
 pub mod keeping;
 pub mod limits;
-pub mod mark_notes;
 pub mod purge;

@@ -2,7 +2,6 @@
 
 pub mod acknowledge;
 pub mod apache_deliveries;
-pub mod filter_notes;
 pub mod receive;
 pub mod receive_modes;
-pub mod save_progress;
+pub mod roster;

@@ -23,6 +23,7 @@ use crate::engine::store::{
     Ticket, key_hashes,
 };
 use crate::engine::util::clock::TimestampMs;
+use crate::engine::util::generics::wait_for_other_thread;
 
 /// Records to be submitted to the append thread together.
 pub struct Puts<'b> {
@@ -125,7 +126,8 @@ impl Appender {
     pub fn store_note(&self, queue: (&str, QueueId), body: &[u8]) -> Result<QueueOffset, NotPut> {
         let mut puts = self.reserved();
         puts.add(&self.record(queue, body, ""))?;
-        Ok(puts.submit()?.first_blocking()?.queue_offset)
+        // A broker also appends notes while it starts and stops, which it does in a task.
+        Ok(wait_for_other_thread(puts.submit()?.first())?.queue_offset)
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! It is saved and replicated with the committed offsets, and copied after them, so a saved offset is never
 //! past a loss that is not saved. Changes also become notes in the commit log
-//! (`operations/lifecycle/loss_notes.rs`).
+//! (`operations/journals/losses.rs`).
 //!
 //! Invariants:
 //! - An offset is counted once, however often it is reported. The exception is a filtered message
@@ -282,6 +282,26 @@ impl Losses {
         queues.retain(|_, losses| !losses.is_empty());
         *version = newest;
         self.has_news.store(true, Ordering::Release);
+    }
+
+    /// Adds the entries of a note that was unreadable when its successors were replayed. Of two versions
+    /// of an entry, the one with more messages stays.
+    pub fn add_late(&self, noted: LossList) {
+        let Ledger { queues, unnoted, .. } = &mut *self.ledger.lock();
+        for (key, losses) in noted {
+            for loss in losses {
+                let known = queues.entry(key.clone()).or_default();
+                let is_same = |old: &&mut Loss| {
+                    old.cause == loss.cause && old.offsets.start == loss.offsets.start
+                };
+                match known.iter_mut().find(is_same) {
+                    Some(old) if old.messages >= loss.messages => continue,
+                    Some(old) => *old = loss,
+                    None => append(known, loss),
+                }
+                self.note_change(unnoted, key.clone());
+            }
+        }
     }
 
     pub fn has_news(&self) -> bool {

@@ -4,7 +4,7 @@
 //! message, so marks, copies and tools need not know the names. A [`Backlog`] only adds what is finished
 //! above them. If anybody else changes these offsets, the backlog ends, and a new one begins there.
 //!
-//! Backlogs exist on the master only. `operations/lite/save.rs` writes their changes to the commit log.
+//! Backlogs exist on the master only. `operations/journals/backlogs.rs` writes their changes to the commit log.
 //! The locks of this module are taken one at a time, except those that are described as outer ones.
 
 pub mod backlog;
@@ -81,8 +81,7 @@ pub struct Unsaved {
 pub struct Lite {
     table: Mutex<Table>,
     pub members: Mutex<Members>,
-    /// An outer lock, held during a save. `None` unless this broker is the master.
-    pub journal: Mutex<Option<Written>>,
+
     /// Wakes the task that reads the parent topics.
     pub news: Arc<Notify>,
     /// An outer lock, held while the offsets in plain light queues are checked or dropped.

@@ -21,10 +21,6 @@ const FORMAT: u8 = 2;
 /// Approximate bytes of an encoded open message, without its owner.
 const OPEN_LEN: usize = 24;
 
-/// The state of the topic. Its lock is held during a save, and only by blocking threads.
-#[derive(Default)]
-pub struct Journal(pub Mutex<Option<Written>>);
-
 /// What the topic contains.
 #[derive(Default)]
 pub struct Written {
@@ -35,8 +31,6 @@ pub struct Written {
     pub changes_len: usize,
     /// Whether the notes lack a change, so that all cursors must be written.
     pub is_incomplete: bool,
-    /// Body of the last note about the filters of members; empty if it lists none.
-    pub filters: Vec<u8>,
 }
 
 /// Names a cursor.

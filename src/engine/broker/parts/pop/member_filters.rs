@@ -1,7 +1,7 @@
 //! Keeps the filters with which the members of one group receive from one topic.
 //!
 //! A heartbeat can be minutes older than a change of a filter, so the last request of a member
-//! overrides its heartbeat. `operations/pop/filter_notes.rs` saves the filters while they differ.
+//! overrides its heartbeat. `operations/journals/filters.rs` saves the filters while they differ.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -9,8 +9,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
-use crate::engine::broker::filter::message_filter::MessageFilter;
+use crate::engine::broker::filter::message_filter::{FilterText, MessageFilter};
 use crate::engine::broker::parts::online::consumers::MemberFilter;
+use crate::engine::protocol::bodies::groups::heartbeat::{EXPRESSION_TAG, SUBSCRIBE_ALL};
+use crate::engine::protocol::names::TopicName;
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::limits::room::Taken;
 use crate::engine::util::clock::TimestampMs;
@@ -106,6 +108,12 @@ impl MemberFilters {
         receiver.filters.retain(Requested::is_open);
         receiver.filters.push(requested);
         Some(open)
+    }
+
+    /// Like [`MemberFilters::expect`], for members whose filters are unknown.
+    pub fn expect_any(&self, topic: &TopicName, now: TimestampMs) {
+        let all = FilterText { kind: EXPRESSION_TAG, expression: SUBSCRIBE_ALL };
+        self.expect(Vec::from_iter(MessageFilter::of_text(topic, all)), now);
     }
 
     /// Lets `filters` count until their members have had time to connect.

@@ -3,7 +3,7 @@
 //!
 //! The committed offset of a group (`parts/catalog/offsets.rs`) is its progress for every kind of client. A
 //! cursor only adds which messages above that offset are open or acknowledged. Cursors exist on the
-//! master only, and `operations/pop/save_progress.rs` writes their changes to the commit log.
+//! master only, and `operations/journals/cursors.rs` writes their changes to the commit log.
 //!
 //! Invariant: after each access, the committed offset equals the floor of the cursor. If a consumer
 //! that pulls has committed another offset in between, the cursor follows it first.
@@ -205,6 +205,8 @@ pub struct Pops {
     table: RwLock<Table>,
     /// Cursors that were deleted since the last save.
     deleted: Mutex<Vec<CursorKey>>,
+    /// When this broker became the master without knowing the filters of the members.
+    filters_lost_at: Mutex<Option<TimestampMs>>,
     /// All waiting requests. If there are none, arrivals are handled without locking `table`.
     pub waiting: Waiting,
     /// Whether this broker is the master and has loaded the cursors.
@@ -220,6 +222,7 @@ impl Pops {
         Self {
             table: RwLock::default(),
             deleted: Mutex::default(),
+            filters_lost_at: Mutex::default(),
             waiting: Waiting::default(),
             is_ready: watch::Sender::new(false),
             start: (machine.now(), machine.instant()),
@@ -248,18 +251,32 @@ impl Pops {
         let mut table = self.table.write();
         let groups = table.entry(topic.clone()).or_default();
         let new = || {
+            let member_filters = MemberFilters::default();
+            if let Some(since) = *self.filters_lost_at.lock() {
+                member_filters.expect_any(&topic, since);
+            }
             Arc::new(Progress {
                 topic,
                 group: group.clone(),
                 cursors: Mutex::default(),
                 turn: Arc::default(),
                 repeats: Repeats::default(),
-                member_filters: MemberFilters::default(),
+                member_filters,
                 news: Notify::new(),
                 waiting: Waiting::default(),
             })
         };
         groups.entry(group.clone()).or_insert_with(new).clone()
+    }
+
+    /// Keeps all groups from passing the messages that a filter rejects, until all their members have had
+    /// time to connect.
+    pub fn expect_any_filter(&self) {
+        let now = self.now();
+        *self.filters_lost_at.lock() = Some(now);
+        for progress in self.all() {
+            progress.member_filters.expect_any(&progress.topic, now);
+        }
     }
 
     /// Makes `group` receive every message of a queue from `offset` on, and no earlier one.

@@ -11,11 +11,11 @@ use super::survey::page_of;
 use crate::engine::broker::Broker;
 use crate::engine::broker::doors::failover::settings::confirm;
 use crate::engine::broker::operations::caller::Caller;
+use crate::engine::broker::operations::journals;
 use crate::engine::broker::operations::policies::keeping::{hold, kept_topics};
 use crate::engine::broker::operations::policies::limits::{
     all_policies, attribute_of_account, report,
 };
-use crate::engine::broker::operations::policies::mark_notes;
 use crate::engine::broker::operations::policies::purge::retention;
 use crate::engine::broker::operations::progress::is_of_users;
 use crate::engine::broker::operations::send::checks::group_not_exist;
@@ -72,7 +72,7 @@ pub fn set(broker: &Broker, connection: &Arc<Connection>, request: &Frame) -> Re
         }
     }
     confirm(broker)?;
-    mark_notes::save(broker);
+    journals::marks::save(broker);
     if changes.iter().any(|(name, _)| *name == RETENTION) {
         retention::expire(broker);
     }

@@ -14,11 +14,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use self::take::{Take, Taken};
-use super::filter_notes::roster;
-use super::save_progress::save;
 use crate::engine::broker::Broker;
 use crate::engine::broker::filter::message_filter::MessageFilter;
+use crate::engine::broker::operations::journals::cursors;
 use crate::engine::broker::operations::policies::limits;
+use crate::engine::broker::operations::pop::roster::roster;
 use crate::engine::broker::operations::progress::begins_at_first;
 use crate::engine::broker::operations::read_checks::{NotServed, check, create_group, read_limits};
 use crate::engine::broker::operations::retry::bury;
@@ -465,7 +465,7 @@ impl Request {
         }
         if has_started {
             // Otherwise, the group could start at a later message after a crash.
-            save(broker, Some(progress));
+            cursors::save(broker, Some(progress));
             broker.store.flush_log();
         }
     }

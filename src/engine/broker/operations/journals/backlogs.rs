@@ -6,10 +6,10 @@
 
 use std::time::Duration;
 
-use super::follow::{commit, end_if_outdated, pass_taken};
+use super::notes::{MissingNote, NoteQueue};
+use super::{Journal, losses};
 use crate::engine::broker::Broker;
-use crate::engine::broker::operations::lifecycle::loss_notes;
-use crate::engine::broker::operations::lifecycle::notes::LITE as QUEUE;
+use crate::engine::broker::operations::lite::follow::{commit, end_if_outdated, pass_taken};
 use crate::engine::broker::parts::appends::NotPut;
 use crate::engine::broker::parts::lite::journal::{Note, Replay, Replayed, Update, Written};
 use crate::engine::broker::parts::lite::{Reading, Unsaved};
@@ -17,6 +17,7 @@ use crate::engine::protocol::light::Digest;
 use crate::engine::protocol::names::{GroupName, PhysicalOffset, QueueOffset};
 use crate::engine::store::Store;
 
+const QUEUE: NoteQueue = NoteQueue::Backlogs;
 /// Size in bytes at which a note ends.
 const NOTE_LEN: u64 = 256 << 10;
 /// All backlogs are written again when the changes are this many times as large, plus 1 MiB.
@@ -26,28 +27,81 @@ const PAGE: usize = 256;
 /// Most time that a rewrite of all backlogs waits until the earlier notes are dispatched.
 const DISPATCH: Duration = Duration::from_secs(1);
 
-/// Commits the offsets of all groups, and then saves like [`save`].
-pub fn commit_and_save(broker: &Broker) -> bool {
-    for reading in broker.lite.all() {
-        if let Err(error) = pass_taken(broker, &reading).and_then(|()| commit(broker, &reading)) {
-            tracing::debug!(%error, group = %reading.group, "the offsets of a lite group stay");
+pub(super) struct Backlogs;
+
+impl Journal for Backlogs {
+    fn load(&self, broker: &Broker) -> Result<(), MissingNote> {
+        broker.lite.end(|_| true);
+        broker.lite.take_unsaved();
+        let notes = QUEUE.offsets(&broker.store);
+        let mut state = broker.journals.backlogs.lock();
+        let written = state.insert(Written {
+            read_from: notes.end,
+            is_incomplete: !notes.is_empty(),
+            ..Written::default()
+        });
+        if notes.is_empty() {
+            return Ok(());
+        }
+        let newest = QUEUE.read(&broker.store, notes.end.plus(-1), Note::decode)?.note;
+        let mut replay = Replay::default();
+        for offset in (newest.read_from.0..notes.end.0).map(QueueOffset) {
+            // The notes after a missing one would skip the names that it has added.
+            let stored = QUEUE.read(&broker.store, offset, Note::decode)?;
+            replay.apply(stored.note, stored.at, broker.pops.now());
+        }
+        written.read_from = newest.read_from;
+        restore(broker, replay);
+        Ok(())
+    }
+
+    /// A committed offset is never past an unfinished message.
+    fn fall_back(&self, _: &Broker) -> &'static str {
+        "lite groups continue at their committed offsets"
+    }
+
+    fn save(&self, broker: &Broker) {
+        for reading in broker.lite.all() {
+            if let Err(error) = pass_taken(broker, &reading).and_then(|()| commit(broker, &reading))
+            {
+                tracing::debug!(%error, group = %reading.group, "the offsets of a lite group stay");
+            }
+        }
+        save(broker);
+    }
+
+    fn hand_over(&self, broker: &Broker) {
+        self.save(broker);
+    }
+
+    fn close(&self, broker: &Broker) {
+        *broker.journals.backlogs.lock() = None;
+        broker.lite.end(|_| true);
+    }
+
+    /// A slave has the committed offsets.
+    fn follow(&self, _: &Broker) {}
+
+    /// A name counts its lost messages when it passes them, so it must outlast a crash.
+    fn before_deletion(&self, broker: &Broker, _: PhysicalOffset) {
+        if !broker.lite.all().is_empty() && save(broker) {
+            broker.store.flush_log();
         }
     }
-    save(broker)
-}
 
-/// Call it before messages are deleted. A name counts its lost messages when it passes them, so it must
-/// outlast a crash. A full disk must not prevent the deletion, so a failure is only logged.
-pub fn before_deletion(broker: &Broker) {
-    if !broker.lite.all().is_empty() && save(broker) {
-        broker.store.flush_log();
+    fn forget_topic(&self, broker: &Broker, topic: &str) {
+        broker.lite.end(|reading| *reading.parent == *topic);
+    }
+
+    fn forget_group(&self, broker: &Broker, group: &str) {
+        broker.lite.end(|reading| *reading.group == *group);
     }
 }
 
 /// Saves the changes of all backlogs. Returns whether the log has them. A failure is logged, and the next
 /// call tries again.
 pub fn save(broker: &Broker) -> bool {
-    let mut journal = broker.lite.journal.lock();
+    let mut journal = broker.journals.backlogs.lock();
     let Some(written) = journal.as_mut() else { return false };
     for reading in broker.lite.all() {
         end_if_outdated(broker, &reading);
@@ -181,7 +235,7 @@ impl Writer<'_> {
 
     fn append(&mut self) -> Result<(), NotPut> {
         // The names may have passed lost messages, which the next master must know.
-        loss_notes::replicate(self.broker)?;
+        losses::replicate(self.broker)?;
         let body = self.note.encode();
         QUEUE.append(&self.broker.appender, &body)?;
         self.len += body.len();
@@ -191,16 +245,8 @@ impl Writer<'_> {
     }
 }
 
-/// Loads the backlogs, and checks them against the log. Call it before consumers are served.
-pub fn load(broker: &Broker) {
-    let notes = QUEUE.offsets(&broker.store);
-    let replayed = replay(broker);
-    if replayed.is_none() && !notes.is_empty() {
-        tracing::warn!("notes are missing, so lite groups continue at their committed offsets");
-    }
-    let (read_from, replay) = replayed.unwrap_or((notes.end, Replay::default()));
-    broker.lite.end(|_| true);
-    broker.lite.take_unsaved();
+/// Gives the groups those of their saved backlogs that fit the log.
+fn restore(broker: &Broker, replay: Replay) {
     for (group, Replayed { backlog, parent, noted_at }) in replay.0 {
         let Some(parent) = parent else { continue };
         let is_bound = broker.groups.get(&group).is_some_and(|own| own.is_bound_to(&parent));
@@ -219,23 +265,4 @@ pub fn load(broker: &Broker) {
         broker.lite.add(reading);
         broker.lite.offer_all(&group);
     }
-    let written = Written { read_from, is_incomplete: !notes.is_empty(), ..Written::default() };
-    *broker.lite.journal.lock() = Some(written);
-}
-
-/// Replays the notes, and returns the offset of the first one that counts. `None` if one is missing:
-/// later changes would skip the names that it has added.
-fn replay(broker: &Broker) -> Option<(QueueOffset, Replay)> {
-    let (store, end) = (&broker.store, QUEUE.offsets(&broker.store).end);
-    let note_at = |offset| {
-        let (body, at) = QUEUE.body_and_place_at(store, offset)?;
-        Some((Note::decode(&body)?, at))
-    };
-    let read_from = note_at(end.plus(-1))?.0.read_from;
-    let mut replay = Replay::default();
-    for offset in (read_from.0..end.0).map(QueueOffset) {
-        let (note, noted_at) = note_at(offset)?;
-        replay.apply(note, noted_at, broker.pops.now());
-    }
-    Some((read_from, replay))
 }

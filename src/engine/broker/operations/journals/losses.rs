@@ -1,0 +1,134 @@
+//! Replicates the changes of the ledger ahead of the progress that passes the lost messages.
+//!
+//! A slave copies the ledger every 10 s, but gets cursors and purges at once with the commit log. A master
+//! therefore appends each change of the ledger as a note, and a new master replays the notes that its saved
+//! ledger lacks. A failover group has the ledger in its entries, and uses no notes.
+
+use super::Journal;
+use super::notes::{MissingNote, NoteQueue};
+use crate::engine::broker::Broker;
+use crate::engine::broker::parts::appends::NotPut;
+use crate::engine::broker::parts::catalog::losses::VersionedLosses;
+use crate::engine::broker::parts::journals::UnreadLosses;
+use crate::engine::protocol::bodies::Body;
+use crate::engine::protocol::names::{PhysicalOffset, QueueOffset};
+use crate::engine::store::Store;
+use crate::engine::util::generics::CollectSorted;
+
+const QUEUE: NoteQueue = NoteQueue::Losses;
+/// Size in bytes at which a note ends.
+const NOTE_LEN: u64 = 256 << 10;
+
+pub(super) struct Losses;
+
+impl Journal for Losses {
+    fn load(&self, broker: &Broker) -> Result<(), MissingNote> {
+        replay(broker)
+    }
+
+    /// The ledger decides no delivery, and each save tries an unreadable note again.
+    fn fall_back(&self, _: &Broker) -> &'static str {
+        "the ledger may lack losses"
+    }
+
+    fn save(&self, broker: &Broker) {
+        broker.journals.unread_losses.lock().retain(|unread| read_again(broker, unread));
+        if let Err(error) = replicate(broker) {
+            tracing::debug!(%error, "the ledger of losses is not in the log yet");
+        }
+    }
+
+    fn hand_over(&self, broker: &Broker) {
+        self.save(broker);
+    }
+
+    /// A slave has the ledger too.
+    fn close(&self, _: &Broker) {}
+
+    fn follow(&self, broker: &Broker) {
+        if let Err(cause) = replay(broker) {
+            tracing::debug!(%cause, "the ledger lacks losses until it is copied from the master");
+        }
+    }
+
+    /// The caller has counted new losses, and saves the whole ledger in its file.
+    fn before_deletion(&self, _: &Broker, _: PhysicalOffset) {}
+
+    fn forget_topic(&self, broker: &Broker, topic: &str) {
+        broker.bookkeeper().before_deletion(topic);
+    }
+
+    fn forget_group(&self, broker: &Broker, group: &str) {
+        broker.offsets.losses.remove_group(group);
+    }
+}
+
+/// Sends the changes of the ledger to the other copies, ahead of all records that are appended later.
+/// After a failure, the next call tries again. Blocks.
+pub fn replicate(broker: &Broker) -> Result<(), NotPut> {
+    let losses = &broker.offsets.losses;
+    let _noting = losses.noting.lock();
+    if let Some(place) = broker.group.get() {
+        if losses.take_unnoted() {
+            place.changes.note_progress(|changed| changed.losses = true);
+        }
+        return Ok(());
+    }
+    if broker.settings().is_slave() {
+        return Ok(());
+    }
+    let len = NOTE_LEN.min(broker.store.log_file_size() / 4) as usize;
+    while let Some(note) = losses.take_note(len) {
+        QUEUE.append(&broker.appender, &note.encode()).inspect_err(|_| losses.return_note(note))?;
+    }
+    Ok(())
+}
+
+/// Applies the notes that the ledger lacks.
+fn replay(broker: &Broker) -> Result<(), MissingNote> {
+    if broker.settings().enable_dleger_commit_log {
+        return Ok(());
+    }
+    let losses = &broker.offsets.losses;
+    let _noting = losses.noting.lock();
+    let known_version = losses.version();
+    let stored = QUEUE.offsets(&broker.store);
+    let mut notes = Vec::new();
+    let mut result = Ok(());
+    for offset in (stored.start.0..stored.end.0).rev().map(QueueOffset) {
+        match note_at(&broker.store, offset) {
+            Ok(note) if note.version <= known_version => break,
+            Ok(note) => notes.push(note),
+            Err(MissingNote::Deleted) => break,
+            Err(MissingNote::Lost) => result = Err(MissingNote::Lost),
+            Err(MissingNote::Unreadable(error)) => {
+                let later = notes.iter().flat_map(|note| &note.losses);
+                let replaced = later.map(|(queue, _)| queue.clone()).collect_sorted();
+                let mut unread = broker.journals.unread_losses.lock();
+                unread.retain(|earlier| earlier.offset != offset);
+                unread.push(UnreadLosses { offset, known_version, replaced });
+                result = Err(error.into());
+            }
+        }
+    }
+    notes.reverse();
+    losses.replay(notes);
+    result
+}
+
+/// Returns whether the note is still unreadable.
+fn read_again(broker: &Broker, unread: &UnreadLosses) -> bool {
+    match note_at(&broker.store, unread.offset) {
+        Ok(mut note) if note.version > unread.known_version => {
+            note.losses.retain(|(queue, _)| !unread.replaced.contains(queue));
+            broker.offsets.losses.add_late(note.losses);
+            false
+        }
+        Ok(_) | Err(MissingNote::Deleted | MissingNote::Lost) => false,
+        Err(MissingNote::Unreadable(_)) => true,
+    }
+}
+
+fn note_at(store: &Store, offset: QueueOffset) -> Result<VersionedLosses, MissingNote> {
+    Ok(QUEUE.read(store, offset, |body| VersionedLosses::decode(body).ok())?.note)
+}

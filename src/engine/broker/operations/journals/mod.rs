@@ -1,0 +1,137 @@
+//! The registry of the state that a master appends to the commit log as notes.
+//!
+//! A note follows the records that it refers to, so it is never ahead of the log, and every copy of the
+//! log has it at once. Invariant: a missing note can repeat messages, and skips none.
+//!
+//! Each event iterates over [`JOURNALS`]. A request whose answer depends on one journal calls the `save` of
+//! that file. To add a journal, give it a [`notes::NoteQueue`], implement [`Journal`], and let the scenario of
+//! `tests/broker/journals.rs` write its notes. The functions block on disk I/O.
+
+pub mod backlogs;
+pub mod cursors;
+mod filters;
+pub mod losses;
+pub mod marks;
+mod notes;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::watch;
+
+use self::notes::MissingNote;
+use crate::engine::broker::Broker;
+use crate::engine::protocol::names::PhysicalOffset;
+use crate::engine::util::generics::spawn_blocking;
+
+/// Pause between two saves.
+const PERIOD: Duration = Duration::from_secs(1);
+
+/// The losses are first: they count by the progress that the others forget, and a copy must get them
+/// before the progress that passes them. Filters and marks refer to the offsets that the progress sets.
+const JOURNALS: [&dyn Journal; 5] =
+    [&losses::Losses, &cursors::Cursors, &backlogs::Backlogs, &filters::Filters, &marks::Marks];
+
+/// What a journal has to answer. No method has a default, so that no event is forgotten.
+trait Journal {
+    /// On a new master: loads what the readable notes allow. Fails if that is not all.
+    fn load(&self, broker: &Broker) -> Result<(), MissingNote>;
+
+    /// Makes the state safe after [`Journal::load`] has failed. Returns the consequence for the log.
+    fn fall_back(&self, broker: &Broker) -> &'static str;
+
+    /// On a master: appends the changes. A failure is logged, and the next call tries again.
+    fn save(&self, broker: &Broker);
+
+    /// Like [`Journal::save`], before a planned change of the leader.
+    fn hand_over(&self, broker: &Broker);
+
+    /// The broker is no longer the master.
+    fn close(&self, broker: &Broker);
+
+    /// On a slave that may delete a log file: reads the notes that it would need as a master.
+    fn follow(&self, broker: &Broker);
+
+    /// Messages are about to be deleted or purged, and the log will begin at `log_start`. A full disk must
+    /// not prevent that, so a failure is only logged.
+    fn before_deletion(&self, broker: &Broker, log_start: PhysicalOffset);
+
+    /// The offsets in `topic` are about to be deleted.
+    fn forget_topic(&self, broker: &Broker, topic: &str);
+
+    /// The offsets of `group` are about to be deleted.
+    fn forget_group(&self, broker: &Broker, group: &str);
+}
+
+/// For a new master, before it serves consumers.
+pub fn load(broker: &Broker) {
+    for journal in JOURNALS {
+        load_one(broker, journal);
+    }
+}
+
+/// For a master that has got an older ledger from its slave.
+pub fn reload_losses(broker: &Broker) {
+    load_one(broker, &losses::Losses);
+}
+
+fn load_one(broker: &Broker, journal: &dyn Journal) {
+    if let Err(cause) = journal.load(broker) {
+        let consequence = journal.fall_back(broker);
+        tracing::warn!(%cause, "notes are missing, so {consequence}");
+    }
+}
+
+/// On a master: saves until `stop` is true, and then stops the deliveries. Does not block.
+pub async fn save_regularly(broker: &Arc<Broker>, mut stop: watch::Receiver<bool>) {
+    while tokio::time::timeout(PERIOD, stop.wait_for(|stop| *stop)).await.is_err() {
+        let broker = broker.clone();
+        // A panic is already reported.
+        drop(spawn_blocking(move || save(&broker)).await);
+    }
+    broker.pops.is_ready.send_replace(false);
+}
+
+fn save(broker: &Broker) {
+    for journal in JOURNALS {
+        journal.save(broker);
+    }
+}
+
+pub fn hand_over(broker: &Broker) {
+    for journal in JOURNALS {
+        journal.hand_over(broker);
+    }
+}
+
+/// Saves for the last time, and drops the state that only a master has.
+pub fn close(broker: &Broker) {
+    save(broker);
+    for journal in JOURNALS {
+        journal.close(broker);
+    }
+}
+
+pub fn follow(broker: &Broker) {
+    for journal in JOURNALS {
+        journal.follow(broker);
+    }
+}
+
+pub fn before_deletion(broker: &Broker, log_start: PhysicalOffset) {
+    for journal in JOURNALS {
+        journal.before_deletion(broker, log_start);
+    }
+}
+
+pub fn forget_topic(broker: &Broker, topic: &str) {
+    for journal in JOURNALS {
+        journal.forget_topic(broker, topic);
+    }
+}
+
+pub fn forget_group(broker: &Broker, group: &str) {
+    for journal in JOURNALS {
+        journal.forget_group(broker, group);
+    }
+}
