@@ -226,7 +226,7 @@ impl Cluster {
     }
 
     /// Makes a broker absent. The name server notices that, unless the broker is frozen.
-    fn take_down(&mut self, broker: &str, outage: Outage) {
+    pub fn take_down(&mut self, broker: &str, outage: Outage) {
         self.absent.read_broker(broker, &mut self.peer(broker));
         let mut server = self.servers.remove(broker).unwrap();
         match outage {
@@ -249,7 +249,7 @@ impl Cluster {
         own_topics.all(|(fact, flag)| dump.value(&fact.replace(" topic ", " route ")) == flag)
     }
 
-    fn wait_for(&mut self, fact: &str) {
+    pub fn wait_for(&mut self, fact: &str) {
         until(fact, || self.dump().matching(fact).next().is_some());
     }
 
@@ -377,7 +377,7 @@ impl Cluster {
     }
 
     /// Sends requests that must succeed, and returns their connection.
-    fn ask(&mut self, server: &str, requests: impl IntoIterator<Item = Request>) -> Peer {
+    pub fn ask(&mut self, server: &str, requests: impl IntoIterator<Item = Request>) -> Peer {
         let mut peer = self.peer(server);
         for request in requests {
             let answer = peer.ask(&request);
@@ -387,7 +387,7 @@ impl Cluster {
         peer
     }
 
-    fn peer(&self, server: &str) -> Peer {
+    pub fn peer(&self, server: &str) -> Peer {
         Peer::local(self.ports[server].server)
     }
 

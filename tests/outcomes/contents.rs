@@ -122,7 +122,7 @@ pub fn topic(name: &str, queues: u32, attributes: &str) -> Request {
     request
 }
 
-fn group(name: &str, attributes: Value) -> Request {
+pub fn group(name: &str, attributes: Value) -> Request {
     let settings = json!({
         "groupName": name,
         "retryMaxTimes": 5,
@@ -137,7 +137,7 @@ fn group(name: &str, attributes: Value) -> Request {
     Request::bare(UpdateAndCreateSubscriptionGroup).with_body(settings.to_string())
 }
 
-fn message(topic: &str, queue: i32, body: &str, properties: &str) -> Request {
+pub fn message(topic: &str, queue: i32, body: &str, properties: &str) -> Request {
     let mut request = send((topic, queue), 0, body.to_owned());
     let common = format!("TAGS\u{1}tag\u{2}KEYS\u{1}key\u{2}UNIQ_KEY\u{1}{}\u{2}", id(body));
     request.fields.set("properties", common + properties);

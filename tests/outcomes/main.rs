@@ -14,6 +14,7 @@ mod findings;
 mod interruption;
 mod relay;
 mod running;
+mod safeguards;
 mod scope;
 #[path = "../support/mod.rs"]
 mod support;

@@ -8,7 +8,7 @@ use bytes::BytesMut;
 use parking_lot::Mutex;
 use rmq::engine::protocol::request::responses::ResponseCode;
 use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::{Frame, Reply};
+use rmq::engine::remoting::frame::{Frame, Reply, Request};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Runtime;
@@ -90,10 +90,22 @@ impl Plan {
     }
 }
 
+/// Decides for each request of a run what the relay does with it.
+pub type Script = Box<dyn FnMut(Call, &Frame) -> Handling + Send>;
+
+pub enum Handling {
+    Forward,
+    /// The server does not get the request.
+    Answer(Reply),
+    /// The server gets this request instead.
+    Replace(Request),
+}
+
 /// What the relays of a cluster do and see during one run.
 #[derive(Default)]
 pub struct Traffic {
     pub plan: Option<Plan>,
+    pub script: Option<Script>,
     pub exchanges: Vec<Exchange>,
     pub is_spoiled: bool,
     pub has_forwarded_change: bool,
@@ -207,7 +219,11 @@ impl Connection {
             }
         }
         traffic.has_forwarded_change |= call.is_change();
-        Step::ToServer(encode(request))
+        match traffic.script.as_mut().map_or(Handling::Forward, |script| script(call, &request)) {
+            Handling::Forward => Step::ToServer(encode(request)),
+            Handling::Answer(answer) => reply(&request, answer),
+            Handling::Replace(other) => Step::ToServer(other.encode(request.opaque, false)),
+        }
     }
 
     fn on_answer(&mut self, answer: Frame) -> Step {

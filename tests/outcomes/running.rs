@@ -7,12 +7,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use rmq::engine::remoting::frame::Frame;
 
 use crate::case::Case;
 use crate::cluster::Cluster;
 use crate::effects::Effect;
 use crate::findings::Verdict;
-use crate::relay::{Plan, Traffic};
+use crate::relay::{Call, Handling, Plan, Traffic};
 use crate::support::node_process::{self, NodeProcess};
 use crate::support::waiting::Wait;
 use crate::{contents, effects};
@@ -75,7 +76,23 @@ impl Cluster {
     }
 
     pub fn run_as_typed(&mut self, line: &str, plan: Option<Plan>) -> Ending {
-        let traffic = Arc::new(Mutex::new(Traffic { plan, ..Traffic::default() }));
+        self.run_with(line, Traffic { plan, ..Traffic::default() })
+    }
+
+    /// Runs a command with `--yes`, behind relays that follow `script`.
+    pub fn run_scripted(
+        &mut self,
+        line: &str,
+        script: impl FnMut(Call, &Frame) -> Handling + Send + 'static,
+    ) -> Ending {
+        self.run_with(
+            &format!("{line} --yes"),
+            Traffic { script: Some(Box::new(script)), ..Traffic::default() },
+        )
+    }
+
+    fn run_with(&mut self, line: &str, traffic: Traffic) -> Ending {
+        let traffic = Arc::new(Mutex::new(traffic));
         *self.traffic.lock() = traffic.clone();
         let stdout = self.directory().join("stdout");
         let stderr = self.directory().join("stderr");

@@ -12,6 +12,7 @@ mod imports;
 #[path = "../support/isolation.rs"]
 mod isolation;
 mod manual;
+mod released;
 mod settings;
 mod sizes;
 mod sources;
@@ -39,6 +40,14 @@ fn each_rule_can_fail() {
         (unsafe_code, "src/x.rs", "let x = unsafe { y };", "#![deny(unsafe_code)] // unsafe"),
         (printing, "src/x.rs", "eprintln!(\"x\");", "// println!"),
         (around_the_view, "src/commands/x.rs", "admin.all_masters()", "admin.view()"),
+        (released::globs, "src/x.rs", "pub use y::*;", "use y::*;"),
+        (
+            released::views,
+            "src/x.rs",
+            "use crate::engine::protocol::grpc::service::Command;",
+            "pub use self::released::Role;",
+        ),
+        (released::views, "src/x.rs", "broker.config()", "broker.settings()"),
         (unfinished, "src/x.rs", "todo!()", "// todo!()"),
         (first_line, "src/x.rs", "use x;", "//! X.\n"),
         (allowed_lints, "src/x.rs", "#[allow(dead_code)]", "#[allow(dead_code, reason = \"x\")]"),

@@ -2,14 +2,16 @@
 
 use serde_json::{Value, json};
 
-use super::client::{GROUP, LiteClient, PARENT, bodies, group, parent};
+use super::client::{GROUP, LiteClient, OK, PARENT, bodies, group, lite_message, parent};
 use super::{Scene, pass_gradually};
 use crate::broker::five::request;
 use crate::broker::losses::survey;
 use crate::broker::support::Peer;
+use crate::support::gated_disk::Fault;
 use crate::support::lags::Lags;
 use crate::support::requests::{purge, set_policy};
 use crate::support::waiting::Wait;
+use crate::support::waiting::in_task::until;
 
 const MINUTE: i64 = 60_000;
 
@@ -194,4 +196,59 @@ async fn a_broker_without_a_parent_has_no_index_of_light_queues() {
     broker.store("T", 0, b"body", "");
     broker.restart(root.path(), "").await.broker.stop().await;
     assert!(!root.path().join("light").exists());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_committed_offsets_stay_before_an_unread_name() {
+    let scene = Scene::new("", &[]).await;
+    scene.ok(parent(1, "")).await;
+    scene.leave_one_name_unread().await;
+    scene.broker.broker.stop().await;
+    let offsets = scene.broker.broker.offsets.of_group(GROUP, PARENT);
+    assert_eq!(offsets.values().map(|offset| offset.0).max(), Some(0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn notes_about_a_deleted_parent_finish_nothing_in_its_successor() {
+    let scene = Scene::new("", &[]).await;
+    scene.first.send("a0").await;
+    scene.first.subscribe(&["a"]).await;
+    assert_eq!(scene.first.take(1).await, "a0");
+    // The deletion of any topic saves the progress.
+    scene.ok(request(215, "topic=Other")).await;
+
+    scene.clock.set_fault(Some(Fault::WritesOf("rmq_sys_pop_progress")));
+    scene.ok(request(215, &format!("topic={PARENT}"))).await;
+    scene.ok(parent(4, "")).await;
+    for body in ["a1", "a2"] {
+        // A message fails too if it is written together with a note.
+        let mut wait = Wait::begin();
+        while scene.first.try_send(lite_message("a", body)).await != OK {
+            wait.sleep("the message is stored").await;
+        }
+    }
+    let broker = scene.broker.restart(scene.root.path(), super::QUICK).await;
+    let client = LiteClient::connect(&broker, "first").await;
+    client.subscribe(&["a"]).await;
+    assert_eq!(bodies(&client.receive(1).await), "a1");
+    broker.broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_message_stays_until_its_dead_letter_is_stored() {
+    let scene = Scene::new("", &[]).await;
+    scene.ok(group(GROUP, 0, &[])).await;
+    scene.first.send("a0 a1").await;
+    scene.first.subscribe(&["a"]).await;
+    assert_eq!(bodies(&scene.first.receive(1).await), "a0");
+    scene.clock.set_fault(Some(Fault::WritesOf("%DLQ%")));
+    scene.let_handles_expire();
+    let recovery = async {
+        until("the append fails", || scene.broker.broker.stats.totals().put_failures > 0).await;
+        scene.clock.set_fault(None);
+        scene.let_handles_expire();
+    };
+    assert_eq!(bodies(&tokio::join!(scene.first.receive(1), recovery).0), "a1");
+    assert_eq!(scene.broker.stored(&format!("%DLQ%{GROUP}"), 0).len(), 1);
+    scene.end().await;
 }

@@ -12,6 +12,7 @@ use super::client::{GROUP, LiteClient, PARENT, QUICK, bodies};
 use crate::broker::five::request;
 use crate::broker::replication::{caught_up, slave_of};
 use crate::broker::support::{Peer, Raw, TestBroker};
+use crate::support::damage::Files;
 use crate::support::requests::{self, commit, committed, create_topic, field, pull, pulled, purge};
 use crate::support::waiting::Wait;
 use crate::support::waiting::in_task::until;
@@ -318,4 +319,22 @@ async fn a_lite_group_continues_where_it_was_with_apache_and_apache_where_it_is_
     broker.broker.stop().await;
     let saved = &saved_offsets(root)["offsetTable"];
     assert_eq!([&saved[key("a")]["0"], &saved[key("b")]["0"]], [2, 2]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_index_of_another_log_is_built_again() {
+    let gateway = Gateway::new(KEYS).await;
+    gateway.send(&[ALL], "x").await;
+    assert_eq!(gateway.read(ALL, 0).await, "0: x -> 1");
+    gateway.broker.broker.stop().await;
+    let index = gateway.root.path().join("light");
+    let of_other_log = Files::of(&index);
+
+    let gateway = gateway.restart(KEYS, |root| std::fs::remove_dir_all(root).unwrap()).await;
+    gateway.ok(create_topic(TOPIC)).await;
+    gateway.send(&[A], "y z").await;
+    let gateway = gateway.restart(KEYS, |_| of_other_log.restore(&index)).await;
+    assert_eq!(gateway.read(A, 0).await, "0: y z -> 2");
+    assert_eq!(gateway.read(ALL, 0).await, "19: -> 0");
+    gateway.end().await;
 }

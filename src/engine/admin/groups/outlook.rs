@@ -68,7 +68,8 @@ impl Admin {
     ) -> Result<Option<GroupOutlook>> {
         // A mistyped topic must not give a lag of 0.
         for topic in topics {
-            self.for_side_question().route(topic).await?;
+            let side = self.for_side_question();
+            side.route(topic).await.inspect_err(|_| self.adopt_gaps(&side))?;
         }
         let Survey { mut groups, mut gaps } = self.about_topics(topics).survey(Some(group)).await?;
         let mut state = groups.remove(group).unwrap_or_default();

@@ -292,3 +292,61 @@ impl Blanks {
         table.limit_to(end);
     }
 }
+
+#[cfg(test)]
+pub(super) mod tests {
+    use super::{Head, Heads, LightName, PhysicalOffset, QueueOffset, Table, TimestampMs, UnitId};
+
+    /// The head of a queue with `count` messages.
+    pub fn head(count: i64) -> Head {
+        Head {
+            last_unit: UnitId(1),
+            end: QueueOffset(count),
+            first_at: PhysicalOffset(0),
+            last_at: PhysicalOffset(count),
+            last_stored: TimestampMs(1),
+        }
+    }
+
+    #[test]
+    fn a_queue_is_not_forgotten_if_it_has_a_new_message_or_one_on_the_way() {
+        let name = LightName::lite("P", "a");
+        let mut table = Table::default();
+        table.set(name, head(1));
+        assert_eq!(table.reserve(name), QueueOffset(1));
+        table.forget(name, &head(1));
+        assert_eq!(table.head(name), Some(head(1)));
+        table.set(name, head(2));
+        table.forget(name, &head(1));
+        assert_eq!(table.head(name), Some(head(2)));
+        table.forget(name, &head(2));
+        assert!(!table.exists(name));
+    }
+
+    #[test]
+    fn the_offset_of_a_failed_append_is_given_out_again() {
+        let name = LightName::lite("P", "a");
+        let mut table = Table::default();
+        table.set(name, head(5));
+        table.reserve(name);
+        table.reserve(name);
+        table.release(name);
+        assert_eq!(table.reserve(name), QueueOffset(6));
+    }
+
+    #[test]
+    fn no_offset_is_given_out_before_the_heads_include_the_log() {
+        let mut table = Table::default();
+        assert!(!table.is_current());
+        table.install(Heads::new(), PhysicalOffset(10)..PhysicalOffset(50));
+        table.checked_era = Some(table.era);
+        assert!(table.takes_plain());
+        table.take_over(PhysicalOffset(100));
+        assert!(!table.is_current());
+        table.cover_to(PhysicalOffset(100));
+        assert!(table.is_current());
+        assert!(!table.takes_plain(), "the committed offsets are not checked yet");
+        table.require_from(PhysicalOffset(0));
+        assert!(!table.is_current());
+    }
+}

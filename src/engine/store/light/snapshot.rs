@@ -182,3 +182,39 @@ fn read(file: &dyn DiskFile) -> Option<(Heads, Extent)> {
         position += (FRAME_LEN + bytes.len()) as u64;
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::{Extent, Names, PhysicalOffset, Snapshots, UnitId, read};
+    use crate::engine::protocol::light::LightName;
+    use crate::engine::store::disk::OsDisk;
+    use crate::engine::store::light::names::tests::head;
+
+    #[test]
+    fn a_snapshot_with_any_changed_byte_is_not_used() {
+        let dir = tempfile::tempdir().unwrap();
+        let snapshots = Snapshots { disk: Arc::new(OsDisk), dir: dir.path().to_owned() };
+        let names = Names::default();
+        names.lock().set(LightName::lite("P", "a"), head(3));
+        let extent = Extent {
+            covered: PhysicalOffset(0)..PhysicalOffset(9),
+            units: UnitId(1)..UnitId(4),
+            has_plain: false,
+            last_record: PhysicalOffset(3),
+            last_record_sum: 7,
+        };
+        let len = snapshots.save(&names, extent).unwrap();
+        assert!(snapshots.load().unwrap().is_some());
+        let path = snapshots.path(0);
+        let intact = std::fs::read(&path).unwrap();
+        for at in 0..len as usize {
+            let mut damaged = intact.clone();
+            damaged[at] ^= 1;
+            std::fs::write(&path, damaged).unwrap();
+            assert!(read(&*snapshots.disk.open_to_read(&path).unwrap()).is_none(), "byte {at}");
+        }
+        assert!(snapshots.load().unwrap().is_none());
+    }
+}

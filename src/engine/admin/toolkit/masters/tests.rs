@@ -143,3 +143,70 @@ fn a_joining_master_gets_nothing_that_is_deleted_or_disputed() {
         ["Change group on c: retries: 16 -> 3"]
     );
 }
+
+fn join_of_b(masters: &Masters) -> Vec<String> {
+    lines(&masters.plan_join(&["b".into()], &[]).expect("a plan"))
+}
+
+#[test]
+fn a_join_and_a_handover_give_offsets_also_in_topics_that_the_master_has() {
+    let both = [group(3), topic(2, &[])];
+    let masters = masters(&[&both, &both], &[]);
+    assert_eq!(join_of_b(&masters), ["Change topic on b: offsets for g"]);
+    assert_eq!(
+        lines(&masters.plan_handover(&masters.all[0])),
+        ["Change topic on b: offsets for g"]
+    );
+}
+
+#[test]
+fn a_master_without_access_control_does_not_join_protected_ones() {
+    let mut masters = masters(&[&[topic(2, &[])], &[]], &[]);
+    masters.all[1].kinds.remove(&Kind::Account);
+    let error = masters.plan_join(&["b".into()], &[]).err().expect("a refusal");
+    assert!(error.to_string().contains("has no access control"), "{error}");
+}
+
+#[test]
+fn a_join_changes_no_queues_and_copies_no_account_without_its_secret() {
+    let only_warning = |masters: &Masters, start: &str| {
+        let found = join_of_b(masters);
+        assert!(matches!(&found[..], [line] if line.starts_with(start)), "{found:?}");
+    };
+    only_warning(&masters(&[&[topic(2, &[])], &[topic(4, &[])]], &[]), "b keeps its own");
+    only_warning(&masters(&[&[group(3)], &[group(5)]], &[]), "b keeps its own");
+    let hidden = (account("").0, Object::Account(PlainAccessConfig::default()));
+    only_warning(&masters(&[&[hidden], &[]], &[]), "the other masters do not show");
+    let mut cluster = masters(&[&[topic(2, &[])], &[]], &[]);
+    cluster.lacked_by_absent.insert(topic(0, &[]).0);
+    only_warning(&cluster, "these topics are on some masters only");
+    cluster.all[0].mapped.insert("T".into());
+    only_warning(&cluster, "these topics are static");
+}
+
+#[test]
+fn a_handover_leaves_out_what_was_deleted_and_masters_that_take_no_messages() {
+    let objects: &[&[_]] = &[&[], &[topic(8, &[]), account("s")]];
+    let handover = |masters: &Masters| lines(&masters.plan_handover(&masters.all[1]));
+    assert_eq!(handover(&masters(objects, &[])), ["Create account on a: ", "Create topic on a: "]);
+    let deleted = [Missed::deleted(topic(0, &[]).0), Missed::deleted(account("").0)];
+    assert_eq!(handover(&masters(objects, &deleted)), [""; 0]);
+    let mut drained = masters(objects, &[]);
+    drained.all[0].config.insert("brokerPermission".into(), "4".into());
+    assert_eq!(handover(&drained), [""; 0]);
+}
+
+#[test]
+fn an_alignment_takes_no_reader_and_no_protection_away() {
+    let write_only = Object::Topic(TopicConfig { perm: 2, ..TopicConfig::new("T", 2) });
+    let readable = topic(2, &[]).1;
+    assert!(write_only.without_loss_of(&readable, false).is_like(&readable));
+
+    let mut protected = SubscriptionGroupConfig::new("g");
+    protected.retry_queue_nums = 4;
+    protected.consume_message_orderly = true;
+    protected.forbidden_topics.insert("Secret".into());
+    protected.attributes.insert("rmq.keepUnread".into(), "*".into());
+    let protected = Object::Group(protected);
+    assert_eq!(group(16).1.without_loss_of(&protected, false).differences(&protected), [""; 0]);
+}
