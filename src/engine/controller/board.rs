@@ -21,12 +21,12 @@ const LONGEST_TEXT: usize = 300;
 const SILENCE: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
-pub struct Board(Mutex<BTreeMap<String, Name>>);
+pub struct BrokerRegistry(Mutex<BTreeMap<String, AnnouncedGroup>>);
 
 #[derive(Default)]
-struct Name {
+struct AnnouncedGroup {
     /// By the address for other members.
-    brokers: BTreeMap<String, Post>,
+    brokers: BTreeMap<String, AnnouncedBroker>,
     /// With the time at which it is dropped.
     wish: Option<(Wish, Instant)>,
     /// Counts the changes of the leader and of the members that are in sync.
@@ -34,7 +34,7 @@ struct Name {
     last_leading: Option<Leading>,
 }
 
-struct Post {
+struct AnnouncedBroker {
     announcement: Announcement,
     connection: Weak<Connection>,
     at: Instant,
@@ -55,14 +55,14 @@ pub struct MemberView {
     pub is_running: bool,
 }
 
-impl Post {
+impl AnnouncedBroker {
     fn is_running(&self) -> bool {
         let is_open = self.connection.upgrade().is_some_and(|connection| !connection.is_closed());
         is_open && self.at.elapsed() < SILENCE
     }
 }
 
-impl Board {
+impl BrokerRegistry {
     /// Returns what the broker should know, except for the witness. The error is the reason.
     pub fn post(
         &self,
@@ -72,7 +72,7 @@ impl Board {
         check_size(&own)?;
         let mut names = self.0.lock();
         if !names.contains_key(&own.broker_name) && names.len() >= MOST_NAMES {
-            names.retain(|_, name| name.brokers.values().any(Post::is_running));
+            names.retain(|_, name| name.brokers.values().any(AnnouncedBroker::is_running));
             if names.len() >= MOST_NAMES {
                 return Err(format!("a controller serves at most {MOST_NAMES} broker names"));
             }
@@ -94,7 +94,8 @@ impl Board {
         }
         let connection = Arc::downgrade(connection);
         let address = own.address.clone();
-        name.brokers.insert(address, Post { announcement: own, connection, at: Instant::now() });
+        name.brokers
+            .insert(address, AnnouncedBroker { announcement: own, connection, at: Instant::now() });
         Ok(Bulletin { others, witness: None, wish })
     }
 
@@ -143,7 +144,7 @@ impl Board {
     }
 }
 
-impl Name {
+impl AnnouncedGroup {
     fn note_leading(&mut self, leading: &Leading) {
         let is_news = |last: &Leading| last.epoch <= leading.epoch && last != leading;
         if self.last_leading.as_ref().is_none_or(is_news) {

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use tokio::sync::Semaphore;
 
-use self::board::Board;
+use self::board::BrokerRegistry;
 use self::witnesses::Witnesses;
 use crate::engine::consensus::transport::{GROUP_REQUEST, reply_with};
 use crate::engine::protocol::bodies::pair::{self, ANNOUNCE, Announcement, Standing};
@@ -63,7 +63,7 @@ pub enum StartError {
 
 struct State {
     settings: ControllerSettings,
-    board: Board,
+    board: BrokerRegistry,
     witnesses: Witnesses,
     waiting: Arc<Semaphore>,
 }
@@ -79,7 +79,8 @@ impl Controller {
         let witnesses = Witnesses::open(settings.dir.clone()).map_err(StartError::Folder)?;
         let address = settings.listen;
         let waiting = Arc::new(Semaphore::new(MOST_WAITING));
-        let state = Arc::new(State { settings, board: Board::default(), witnesses, waiting });
+        let state =
+            Arc::new(State { settings, board: BrokerRegistry::default(), witnesses, waiting });
         let server = Server::bind_with(address, Arc::new(ControllerRouter(state)), IDLE, tls).await;
         server.map(Self).map_err(StartError::Listen)
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::board::{Board, GroupView};
+use super::board::{BrokerRegistry, GroupView};
 use super::{ControllerSettings, State, failed};
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::five::controller::{Replica, SyncState, SyncStates};
@@ -43,7 +43,7 @@ pub fn controllers(settings: &ControllerSettings, connection: &Connection) -> Re
 }
 
 /// Leaves unknown names out.
-pub fn sync_states(board: &Board, request: &Frame) -> Result<Reply, Reply> {
+pub fn sync_states(board: &BrokerRegistry, request: &Frame) -> Result<Reply, Reply> {
     let mut states = SyncStates::default();
     for name in Vec::<BrokerName>::decode(request.body())? {
         if let Some(view) = board.view(&name) {
@@ -145,7 +145,7 @@ pub async fn forget(state: Arc<State>, header: ForgetBrokersHeader) -> Result<Re
 
 /// Passes `wish` on unless it `is_fulfilled`, and waits for that. Returns `None` after the timeout.
 async fn until(
-    board: &Board,
+    board: &BrokerRegistry,
     name: &str,
     wish: Wish,
     is_fulfilled: impl Fn(&GroupView) -> bool,
@@ -164,7 +164,7 @@ async fn until(
     None
 }
 
-fn known(board: &Board, name: &str) -> Result<GroupView, Reply> {
+fn known(board: &BrokerRegistry, name: &str) -> Result<GroupView, Reply> {
     board.view(name).ok_or_else(|| unknown(name))
 }
 

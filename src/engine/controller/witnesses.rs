@@ -27,27 +27,27 @@ const LONGEST_STEM: usize = 100;
 pub struct Witnesses {
     dir: PathBuf,
     /// By the name of the file.
-    all: Mutex<BTreeMap<String, Arc<Slot>>>,
+    all: Mutex<BTreeMap<String, Arc<HostedWitness>>>,
     /// Held while a file is created or removed. Has the error of the last attempt to create one.
     changing: Mutex<Option<String>>,
     _lock: Box<dyn DiskLock>,
 }
 
-struct Slot {
+struct HostedWitness {
     of: WitnessOf,
     /// Stays locked while the record is flushed.
-    voter: Mutex<Voter>,
+    voter: Mutex<WitnessState>,
 }
 
-struct Voter {
+struct WitnessState {
     witness: Witness,
     /// The connection on which the leader was last heard.
     leader: Option<Weak<Connection>>,
 }
 
 /// A request for a witness.
-pub struct Asked {
-    slot: Arc<Slot>,
+pub struct WitnessRequest {
+    slot: Arc<HostedWitness>,
     request: Request,
     lease: Duration,
     connection: Weak<Connection>,
@@ -65,7 +65,7 @@ impl Witnesses {
         {
             let path = dir.join(&entry.name);
             match Witness::load(&OsDisk, &path, &|| identity(&path))? {
-                Some(witness) => _ = all.insert(entry.name, Slot::of(witness)),
+                Some(witness) => _ = all.insert(entry.name, HostedWitness::of(witness)),
                 None => tracing::warn!(
                     file = %path.display(),
                     "this witness is damaged or a copy, and does not vote: its group gets a new one as soon as both brokers run"
@@ -95,7 +95,7 @@ impl Witnesses {
         match created {
             Ok(witness) => {
                 tracing::info!(broker_name, "this controller can be the witness of a group");
-                self.all.lock().insert(name, Slot::of(witness));
+                self.all.lock().insert(name, HostedWitness::of(witness));
             }
             Err(error) if last_error.replace(error.to_string()) != Some(error.to_string()) => {
                 tracing::error!(%error, broker_name, "this controller cannot be a witness");
@@ -117,14 +117,18 @@ impl Witnesses {
     }
 
     /// Finds the witness that `frame` is for. The error is the reason.
-    pub fn ask(&self, connection: &Arc<Connection>, frame: &Frame) -> Result<Asked, String> {
+    pub fn ask(
+        &self,
+        connection: &Arc<Connection>,
+        frame: &Frame,
+    ) -> Result<WitnessRequest, String> {
         let fields = frame.fields();
         let text = |key| fields.get(key).ok().flatten().ok_or_else(|| format!("{key} is missing"));
         let number = |key| text(key)?.parse::<u64>().map_err(|_| format!("{key} is no number"));
         let wanted = WitnessOf { group: number(GROUP_FIELD)?, member: number(MEMBER_FIELD)? };
         let slot = self.all.lock().get(&file_name(&text(NAME_FIELD)?)).cloned();
         let slot = slot.filter(|slot| slot.of == wanted);
-        Ok(Asked {
+        Ok(WitnessRequest {
             slot: slot.ok_or("this controller is not that witness, or has lost its file")?,
             request: decode(frame.body_bytes()).map_err(|error| error.to_string())?,
             lease: Duration::from_millis(number(LEASE_FIELD)?),
@@ -133,14 +137,14 @@ impl Witnesses {
     }
 }
 
-impl Slot {
+impl HostedWitness {
     fn of(witness: Witness) -> Arc<Self> {
         let of = WitnessOf { group: witness.group(), member: witness.member() };
-        Arc::new(Self { of, voter: Mutex::new(Voter { witness, leader: None }) })
+        Arc::new(Self { of, voter: Mutex::new(WitnessState { witness, leader: None }) })
     }
 }
 
-impl Asked {
+impl WitnessRequest {
     /// `None` if the answer needs the disk.
     pub fn answer_at_once(&self) -> Option<Response> {
         let mut voter = self.slot.voter.try_lock()?;
@@ -152,7 +156,7 @@ impl Asked {
         self.answer_by(&mut self.slot.voter.lock())
     }
 
-    fn answer_by(&self, voter: &mut Voter) -> Response {
+    fn answer_by(&self, voter: &mut WitnessState) -> Response {
         let is_closed =
             |leader: &mut Weak<Connection>| leader.upgrade().is_none_or(|open| open.is_closed());
         if voter.leader.take_if(is_closed).is_some() {

@@ -29,7 +29,7 @@ use super::network::addresses::{Addresses, Locating};
 use super::network::dead_leader::Watcher;
 use super::network::probes;
 use super::network::{Network, STORE_TIMEOUT, WithWitnesses};
-use super::pair::copies::{AloneRules, Copies};
+use super::pair::copies::{AloneRules, CopyTracker};
 use super::peers::Dial;
 use super::storage::{LogStore, Storage};
 pub use super::types::timing::Timing;
@@ -54,7 +54,7 @@ pub struct Member {
     pub(super) transfer: Mutex<Option<(u64, tokio::time::Instant)>>,
     pub(crate) timing: Timing,
     pub(super) addresses: Arc<Addresses>,
-    pub(super) copies: Arc<Copies>,
+    pub(super) copies: Arc<CopyTracker>,
     /// Whether an operator lets the group continue with what the running members have.
     accepts_loss: AtomicBool,
     /// Whether the commit log may end in acknowledged messages whose entries the journal has lost.
@@ -101,7 +101,7 @@ impl Member {
             addresses.configured.get_or_init(BTreeMap::new);
         }
         let dial = Locating { dial, addresses: addresses.clone() };
-        let copies = Arc::new(Copies::new(storage.clone(), timing));
+        let copies = Arc::new(CopyTracker::new(storage.clone(), timing));
         let network = Network { dial: dial.clone(), storage: storage.clone() };
         let network = WithWitnesses { network, copies: copies.clone() };
         let raft = Raft::new(storage.member, config, network, log, machine).await;

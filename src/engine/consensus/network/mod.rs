@@ -27,7 +27,7 @@ use tokio::time::Instant;
 use self::pace::Paced;
 use super::copying::copy_within;
 use super::machine::LogStart;
-use super::pair::copies::Copies;
+use super::pair::copies::CopyTracker;
 use super::pair::is_witness;
 use super::peers::{Dial, Peer, Request, Response};
 use super::storage::Storage;
@@ -58,7 +58,7 @@ pub struct Network<D> {
 pub struct Link<P> {
     target: MemberId,
     /// Is told of the answers of a copy, and decides what a witness learns.
-    copies: Option<Arc<Copies>>,
+    copies: Option<Arc<CopyTracker>>,
     paced: Paced<P>,
     storage: Arc<Storage>,
     /// The committed entry that the member was told last, and when.
@@ -78,7 +78,7 @@ impl<D: Dial> RaftNetworkFactory<Types> for Network<D> {
 /// A [`Network`] whose members can be witnesses.
 pub(super) struct WithWitnesses<D> {
     pub network: Network<D>,
-    pub copies: Arc<Copies>,
+    pub copies: Arc<CopyTracker>,
 }
 
 impl<D: Dial> RaftNetworkFactory<Types> for WithWitnesses<D> {
@@ -106,7 +106,7 @@ impl<P: Peer> Link<P> {
         accepted(self.paced.peer.call(request, timeout).await)
     }
 
-    fn copies_if_witness(&self) -> Option<Arc<Copies>> {
+    fn copies_if_witness(&self) -> Option<Arc<CopyTracker>> {
         self.copies.as_ref().filter(|_| is_witness(self.target)).cloned()
     }
 

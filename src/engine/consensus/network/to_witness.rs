@@ -8,7 +8,7 @@ use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest};
 use openraft::vote::leader_id_std::CommittedLeaderId;
 
 use super::{Result, STORE_TIMEOUT, accepted, unexpected, unreachable};
-use crate::engine::consensus::pair::copies::Copies;
+use crate::engine::consensus::pair::copies::CopyTracker;
 use crate::engine::consensus::peers::{Peer, Request, Response};
 use crate::engine::consensus::types::timing::Timing;
 use crate::engine::consensus::types::{LogId, MemberId, Types};
@@ -16,7 +16,7 @@ use crate::engine::consensus::types::{LogId, MemberId, Types};
 /// Returns when `witness` has recorded the last entry of `rpc`, or a later one. `heartbeat` is the time
 /// that the library allows for a heartbeat.
 pub(super) async fn report(
-    copies: &Copies,
+    copies: &CopyTracker,
     witness: MemberId,
     peer: &mut impl Peer,
     rpc: AppendEntriesRequest<Types>,
@@ -48,7 +48,7 @@ pub(super) async fn report(
 
 /// The request for the vote of a witness. After an operator has given up the other copies, it claims
 /// a log that is newer than theirs.
-pub(super) fn candidacy(copies: &Copies, mut rpc: VoteRequest<Types>) -> VoteRequest<Types> {
+pub(super) fn candidacy(copies: &CopyTracker, mut rpc: VoteRequest<Types>) -> VoteRequest<Types> {
     if copies.is_last_copy.load(Ordering::Relaxed) {
         let leader_id = CommittedLeaderId { term: rpc.vote.leader_id.term };
         rpc.last_log_id = Some(LogId { leader_id, index: 0 });

@@ -40,20 +40,20 @@ pub(crate) struct AloneRules {
     pub refuses_messages: bool,
 }
 
-pub(crate) struct Copies {
+pub(crate) struct CopyTracker {
     storage: Arc<Storage>,
     timing: Timing,
     pub(crate) rules: Mutex<AloneRules>,
     /// Whether an operator has given up all other copies. The witness then votes for this one.
     pub(crate) is_last_copy: AtomicBool,
-    term: Mutex<Term>,
+    term: Mutex<TermState>,
     /// Wakes the requests to the witness when a copy is away.
     lost_copy: Notify,
 }
 
 /// What the leader of a term knows.
 #[derive(Default)]
-struct Term {
+struct TermState {
     number: u64,
     copies: BTreeMap<MemberId, OtherCopy>,
     witnesses: BTreeMap<MemberId, KnownWitness>,
@@ -68,12 +68,12 @@ struct OtherCopy {
     /// When the copy counts as silent, unless it answers before.
     silent_at: Instant,
     failures: u8,
-    owed: Option<Owed>,
+    owed: Option<UnconfirmedEntry>,
 }
 
 /// An entry that a copy has not confirmed yet.
 #[derive(Clone, Copy)]
-struct Owed {
+struct UnconfirmedEntry {
     entry: LogId,
     since: Instant,
 }
@@ -88,7 +88,7 @@ struct KnownWitness {
 }
 
 /// A request with entries or a heartbeat on its way to a copy.
-pub(crate) struct Sent {
+pub(crate) struct SentRequest {
     copy: MemberId,
     term: u64,
     /// The copy has the log up to this entry if it accepts the request.
@@ -99,7 +99,7 @@ pub(crate) struct Sent {
 }
 
 /// The voters besides this member.
-struct Others {
+struct OtherVoters {
     copies: Vec<MemberId>,
     has_witness: bool,
     /// Whether every entry that the other copy confirms is committed without the witness.
@@ -114,7 +114,7 @@ enum Clearance {
     Everything,
 }
 
-impl Copies {
+impl CopyTracker {
     pub(crate) fn new(storage: Arc<Storage>, timing: Timing) -> Self {
         Self {
             storage,
@@ -127,10 +127,10 @@ impl Copies {
     }
 
     /// `None` if a later term has begun.
-    fn term(&self, number: u64) -> Option<MappedMutexGuard<'_, Term>> {
+    fn term(&self, number: u64) -> Option<MappedMutexGuard<'_, TermState>> {
         let mut term = self.term.lock();
         if term.number < number {
-            *term = Term { number, ..Term::default() };
+            *term = TermState { number, ..TermState::default() };
         }
         MutexGuard::try_map(term, |term| (term.number == number).then_some(term)).ok()
     }
@@ -139,7 +139,7 @@ impl Copies {
         self.rules.lock().longest_wait.unwrap_or(self.timing.scaled(LONGEST_WAIT))
     }
 
-    fn copy<'t>(&self, term: &'t mut Term, id: MemberId) -> &'t mut OtherCopy {
+    fn copy<'t>(&self, term: &'t mut TermState, id: MemberId) -> &'t mut OtherCopy {
         term.copies.entry(id).or_insert_with(|| OtherCopy {
             confirmed: None,
             is_away: false,
@@ -149,28 +149,28 @@ impl Copies {
         })
     }
 
-    fn others(&self) -> Others {
+    fn others(&self) -> OtherVoters {
         let stored = self.storage.journal.lock().latest_membership();
         let members = stored.membership();
         let is_other = |id: &MemberId| !is_witness(*id) && *id != self.storage.member;
         let copies = Vec::from_iter(members.voter_ids().filter(is_other));
-        Others {
+        OtherVoters {
             has_witness: members.voter_ids().any(is_witness),
             is_plain_pair: copies.len() == 1 && members.get_joint_config().len() == 1,
             copies,
         }
     }
 
-    pub(crate) fn sending(&self, copy: MemberId, vote: Vote, end: Option<LogId>) -> Sent {
+    pub(crate) fn sending(&self, copy: MemberId, vote: Vote, end: Option<LogId>) -> SentRequest {
         let number = vote.leader_id.term;
         let needed = self.term(number).and_then(|mut term| {
             let owed = self.copy(&mut term, copy).owed.map(|owed| owed.entry);
             owed.max(term.reported)
         });
-        Sent { copy, term: number, end, is_all: end >= needed, at: Instant::now() }
+        SentRequest { copy, term: number, end, is_all: end >= needed, at: Instant::now() }
     }
 
-    pub(crate) fn note_answer(&self, sent: &Sent, answer: &io::Result<Response>) {
+    pub(crate) fn note_answer(&self, sent: &SentRequest, answer: &io::Result<Response>) {
         let longest_wait = self.longest_wait();
         let Some(mut term) = self.term(sent.term) else { return };
         let copy = self.copy(&mut term, sent.copy);
@@ -261,7 +261,7 @@ impl Copies {
     }
 
     /// For each copy that is not away, the last entry that it has confirmed.
-    fn present(&self, term: &mut Term, others: &Others) -> Vec<Option<LogId>> {
+    fn present(&self, term: &mut TermState, others: &OtherVoters) -> Vec<Option<LogId>> {
         let mut confirmed = Vec::new();
         for id in &others.copies {
             let copy = self.copy(term, *id);
@@ -276,8 +276,9 @@ impl Copies {
             let others = self.others();
             // Without a witness, no entry is committed unless another copy has it.
             let can_be_alone = others.has_witness || others.copies.is_empty();
-            let is_alone =
-                |mut term: MappedMutexGuard<'_, Term>| self.present(&mut term, &others).is_empty();
+            let is_alone = |mut term: MappedMutexGuard<'_, TermState>| {
+                self.present(&mut term, &others).is_empty()
+            };
             can_be_alone && self.term(number).is_none_or(is_alone)
         };
         self.storage.log.set_too_few_copies(is_forbidden);
@@ -336,14 +337,14 @@ impl Copies {
     }
 
     /// `last` is the last entry of this member.
-    fn check(&self, number: u64, others: &Others, last: Option<LogId>) {
+    fn check(&self, number: u64, others: &OtherVoters, last: Option<LogId>) {
         let now = Instant::now();
         let longest_wait = self.longest_wait();
         let Some(mut term) = self.term(number) else { return };
         for id in &others.copies {
             let copy = self.copy(&mut term, *id);
             if copy.owed.is_none() && copy.confirmed < last {
-                copy.owed = last.map(|entry| Owed { entry, since: now });
+                copy.owed = last.map(|entry| UnconfirmedEntry { entry, since: now });
             }
             let is_slow = copy.owed.is_some_and(|owed| now - owed.since > longest_wait);
             if (is_slow || now > copy.silent_at) && !std::mem::replace(&mut copy.is_away, true) {
@@ -353,7 +354,7 @@ impl Copies {
     }
 }
 
-impl Term {
+impl TermState {
     fn witness(&mut self, id: MemberId) -> &mut KnownWitness {
         let now = Instant::now();
         let new = KnownWitness {
@@ -367,7 +368,7 @@ impl Term {
 }
 
 impl OtherCopy {
-    fn confirm(&mut self, sent: &Sent, longest_wait: Duration) {
+    fn confirm(&mut self, sent: &SentRequest, longest_wait: Duration) {
         self.confirmed = self.confirmed.max(sent.end);
         self.owed.take_if(|owed| Some(owed.entry) <= sent.end);
         // A copy that answers just in time would make the senders wait again and again.
