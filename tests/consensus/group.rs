@@ -121,6 +121,7 @@ pub struct Node {
     pub log: Arc<SimLog>,
     pub member: Arc<Member>,
     pub leadership: watch::Receiver<Leadership>,
+    pub flusher: Arc<SlowFlush>,
     tasks: JoinSet<()>,
 }
 
@@ -219,6 +220,7 @@ impl Group {
         let model = self.model.clone();
         let log =
             Arc::new(SimLog { member: id, files, settings, model, to_do, state: Mutex::default() });
+        let flusher = Arc::new(SlowFlush::new(seed));
         let storage = Storage {
             member: id,
             journal: Mutex::new(journal),
@@ -228,7 +230,7 @@ impl Group {
             led: 0.into(),
             closing: false.into(),
             flush: self.flush,
-            flusher: Arc::new(SlowFlush::new(seed)),
+            flusher: flusher.clone(),
             boot: machine.boots.to_string(),
         };
         let dial = SimDial { from: id, net: self.net.clone() };
@@ -246,7 +248,7 @@ impl Group {
             self.net.lock().lease = timing.patience * 2;
             tasks.spawn(keep_witness(member.clone(), self.net.clone(), self.heartbeat));
         }
-        self.nodes.insert(id, Node { log, member, leadership, tasks });
+        self.nodes.insert(id, Node { log, member, leadership, flusher, tasks });
         Ok(())
     }
 

@@ -14,7 +14,7 @@ use rand::{RngExt, SeedableRng};
 use rmq::engine::consensus::local::{LocalLog, Work};
 use rmq::engine::consensus::storage::FlushWork;
 use rmq::engine::protocol::names::PhysicalOffset;
-use tokio::sync::mpsc;
+use tokio::sync::{OwnedMutexGuard, mpsc};
 
 use super::logs::{FileLog, StoreLog, content, offset, record, records};
 use super::settings::{QueueEnds, SimSettings};
@@ -201,24 +201,35 @@ impl LocalLog for SimLog {
 }
 
 /// Flushes take a random time.
-pub struct SlowFlush(mpsc::UnboundedSender<Box<dyn FnOnce() + Send>>);
+pub struct SlowFlush {
+    sender: mpsc::UnboundedSender<Box<dyn FnOnce() + Send>>,
+    running: Arc<tokio::sync::Mutex<()>>,
+}
 
 impl SlowFlush {
     pub fn new(seed: u64) -> Self {
         let (sender, mut work) = mpsc::unbounded_channel::<Box<dyn FnOnce() + Send>>();
         let mut random = StdRng::seed_from_u64(seed);
+        let flusher = Self { sender, running: Arc::default() };
+        let running = flusher.running.clone();
         tokio::spawn(async move {
             while let Some(run) = work.recv().await {
                 tokio::time::sleep(Duration::from_millis(random.random_range(0..4))).await;
+                let _running = running.lock().await;
                 run();
             }
         });
-        Self(sender)
+        flusher
+    }
+
+    /// Lets all flushes wait until the result is dropped.
+    pub async fn pause(&self) -> OwnedMutexGuard<()> {
+        self.running.clone().lock_owned().await
     }
 }
 
 impl FlushWork for SlowFlush {
     fn run(&self, work: Box<dyn FnOnce() + Send>) {
-        let _ = self.0.send(work);
+        let _ = self.sender.send(work);
     }
 }

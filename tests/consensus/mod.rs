@@ -6,6 +6,7 @@ mod dead_leader;
 mod flushes;
 mod format;
 mod group;
+mod library_faults;
 mod local;
 mod logs;
 mod network;

@@ -12,11 +12,25 @@ use rand::rngs::StdRng;
 use rmq::engine::consensus::member::Member;
 use rmq::engine::consensus::peers::{Dial, Peer, Request, Response};
 use rmq::engine::consensus::types::{Change, Piece};
+use tokio::sync::oneshot;
 
 use super::controllers::{CONTROLLERS, Controller, controller_at};
 
 /// Bytes per millisecond on a slow link.
 const SLOW_RATE: u32 = 8;
+
+/// An answer that arrives when it is delivered. If it is dropped, its connection is reset.
+pub struct HeldAnswer {
+    pub from: u64,
+    pub request: Request,
+    arrival: oneshot::Sender<()>,
+}
+
+impl HeldAnswer {
+    pub fn deliver(self) {
+        self.arrival.send(()).expect("the sender of the request still waits");
+    }
+}
 
 /// Links are pairs of sender and receiver.
 pub struct Net {
@@ -36,6 +50,11 @@ pub struct Net {
     pub slow: Option<u64>,
     /// The shares of the packets that are lost, and that are late.
     pub noise: (f64, f64),
+    /// By member: the kind of request whose next answer is put into `held`.
+    pub to_hold: BTreeMap<u64, fn(&Request) -> bool>,
+    pub held: Vec<HeldAnswer>,
+    /// A member whose entries and heartbeats are lost.
+    pub muted_leader: Option<u64>,
     pub random: StdRng,
     /// The candidate that got the vote of a member in a term.
     votes: BTreeMap<(u64, u64), u64>,
@@ -54,6 +73,9 @@ impl Net {
             refused,
             slow: None,
             noise: (0.0, 0.0),
+            to_hold: BTreeMap::new(),
+            held: Vec::new(),
+            muted_leader: None,
             random,
             votes,
             problems,
@@ -154,6 +176,16 @@ impl SimPeer {
         if is_lost { Err(io::ErrorKind::ConnectionReset.into()) } else { Ok(()) }
     }
 
+    async fn wait_if_held(&self, request: Request) -> io::Result<()> {
+        if !self.net.lock().to_hold.get(&self.target).is_some_and(|is_held| is_held(&request)) {
+            return Ok(());
+        }
+        self.net.lock().to_hold.remove(&self.target);
+        let (arrival, arrived) = oneshot::channel();
+        self.net.lock().held.push(HeldAnswer { from: self.target, request, arrival });
+        arrived.await.map_err(|_| io::ErrorKind::ConnectionReset.into())
+    }
+
     fn member(&self) -> Option<Arc<Member>> {
         self.net.lock().members.get(&self.address).cloned()
     }
@@ -164,6 +196,10 @@ impl Peer for SimPeer {
         let bytes = pieces(&request).iter().map(|piece| piece.bytes.len() as u32).sum();
         let call = async {
             self.travel(self.link, bytes).await?;
+            let is_muted = self.net.lock().muted_leader == Some(self.link.0);
+            if is_muted && matches!(request, Request::Append(_)) {
+                return Err(io::ErrorKind::ConnectionReset.into());
+            }
             if let Some(controller) = controller_at(&self.address) {
                 let answer = self.net.lock().witness_answer(controller, self.target, &request);
                 self.travel((self.link.1, self.link.0), 0).await?;
@@ -176,6 +212,7 @@ impl Peer for SimPeer {
             }
             self.net.lock().check(&member, &request, &answer);
             self.travel((self.link.1, self.link.0), 0).await?;
+            self.wait_if_held(request).await?;
             Ok(answer)
         };
         tokio::time::timeout(timeout, call).await.unwrap_or(Err(io::ErrorKind::TimedOut.into()))

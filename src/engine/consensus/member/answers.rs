@@ -1,9 +1,12 @@
 //! Answers the other members, and keeps requests from the Raft library that it must not follow.
 
+use openraft::LogIdOptionExt;
+use openraft::raft::AppendEntriesRequest;
+
 use super::Member;
 use crate::engine::consensus::doubt::Doubt;
 use crate::engine::consensus::peers::{Request, Response};
-use crate::engine::consensus::types::{Entry, LogId, Piece, piece_of};
+use crate::engine::consensus::types::{Entry, LogId, Piece, Types, piece_of};
 
 /// Why a member takes no messages of the group.
 const OTHER_MESSAGES: &str =
@@ -26,6 +29,9 @@ impl Member {
             Request::Append(rpc) if !rpc.entries.iter().all(|entry| self.can_take(entry)) => {
                 Response::Failed("a piece of the commit log was changed on its way".to_owned())
             }
+            Request::Append(rpc) if !is_consecutive(&rpc) => {
+                Response::Failed("the entries do not follow each other".to_owned())
+            }
             // The first entry would replace these messages.
             Request::Append(rpc)
                 if rpc.prev_log_id.is_none()
@@ -34,7 +40,7 @@ impl Member {
             {
                 Response::Failed(OTHER_MESSAGES.to_owned())
             }
-            Request::Append(rpc) => match self.raft.append_entries(rpc).await {
+            Request::Append(rpc) => match self.append(rpc).await {
                 Ok(answer) => Response::Append(answer),
                 Err(error) => failed(&error),
             },
@@ -54,10 +60,12 @@ impl Member {
             {
                 Response::Failed(OTHER_MESSAGES.to_owned())
             }
-            Request::Start(vote, meta, start) => match self.install(vote, meta, start).await {
-                Ok(answer) => Response::Start(answer),
-                Err(error) => failed(&error),
-            },
+            Request::Start(vote, meta, start) => {
+                match self.install_after_flush(vote, meta, start).await {
+                    Ok(answer) => Response::Start(answer),
+                    Err(error) => failed(&error),
+                }
+            }
             Request::Older => Response::Older(self.storage.older_messages()),
             Request::Copy(vote, piece) => match self.storage.take_copy(vote, &piece) {
                 Ok(()) => Response::Copied,
@@ -119,4 +127,18 @@ impl Member {
         }
         refused.is_some()
     }
+}
+
+/// The Raft library and the journal rely on this order. A leader of an earlier release can leave a gap
+/// after it has removed old entries.
+fn is_consecutive(rpc: &AppendEntriesRequest<Types>) -> bool {
+    let mut previous = rpc.prev_log_id;
+    for entry in &rpc.entries {
+        let id = entry.log_id;
+        if id.index.checked_sub(1) != previous.index() || Some(id) < previous {
+            return false;
+        }
+        previous = Some(id);
+    }
+    true
 }

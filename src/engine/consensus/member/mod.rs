@@ -1,6 +1,7 @@
 //! A member of a group: starts and stops the Raft library.
 
 mod answers;
+mod pending_flush;
 mod reconcile;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,6 +22,7 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 
+use self::pending_flush::PendingFlush;
 use super::doubt::{Doubt, Progress};
 use super::journal::Complete;
 use super::local::{Scope, Work};
@@ -61,6 +63,8 @@ pub struct Member {
     pub(super) has_orphans: AtomicBool,
     /// A leader that lacks entries that this member knows to be committed (`answers.rs`).
     refused_leader: Mutex<Option<Vote>>,
+    /// The latest flush during which a heartbeat has arrived.
+    pending_flush: Mutex<Option<PendingFlush>>,
     /// Watches the leader. It ends with the member, because it keeps the Raft library alive.
     _watcher: JoinSet<()>,
 }
@@ -123,6 +127,7 @@ impl Member {
             accepts_loss: false.into(),
             has_orphans,
             refused_leader: Mutex::default(),
+            pending_flush: Mutex::default(),
             _watcher: watcher,
         })
     }

@@ -43,6 +43,8 @@ const COMMIT_PERIOD: Duration = Duration::from_millis(10);
 const SPARE_PAUSE: Duration = Duration::from_millis(2);
 /// A member that lacks more bytes than this catches up without pauses.
 const SPARE_LAG: i64 = 256 << 10;
+/// Number of requests without entries in a row after which a stream ends. Commits cause only a few.
+const MOST_EMPTY_REQUESTS: u32 = 8;
 /// Longest time that a member may need to store entries.
 pub(super) const STORE_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -170,7 +172,7 @@ impl<P: Peer> RaftNetworkV2<Types> for Link<P> {
             }
         };
         if let Some((copies, sent)) = self.copies.as_ref().zip(sent) {
-            copies.note_answer(&sent, &answer);
+            copies.note_answer(&sent, &answer).map_err(|error| unreachable(&error))?;
         }
         match accepted(answer)? {
             Response::Append(answer) if answer.is_success() && count < wanted => {
@@ -196,6 +198,13 @@ impl<P: Peer> RaftNetworkV2<Types> for Link<P> {
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
     {
+        // A stream whose entries were removed yields empty requests forever. Only after its end does
+        // the library look at what the member needs now.
+        let mut empty_requests = 0;
+        let requests = requests.take_while(move |rpc| {
+            empty_requests = if rpc.entries.is_empty() { empty_requests + 1 } else { 0 };
+            ready(empty_requests <= MOST_EMPTY_REQUESTS)
+        });
         // The first request can be a heartbeat, or ask where the log of the member ends.
         let mut is_first = true;
         let needed = requests
@@ -220,7 +229,12 @@ impl<P: Peer> RaftNetworkV2<Types> for Link<P> {
         option: RPCOption,
     ) -> Result<VoteResponse<Types>> {
         match self.call(Request::PreVote(self.candidacy(rpc)), option.hard_ttl()).await? {
-            Response::Vote(answer) => Ok(answer),
+            Response::Vote(mut answer) => {
+                // The library takes the committed form of its own vote for a newer vote, and cancels
+                // the round. It has no other use for the flag.
+                answer.vote.committed = false;
+                Ok(answer)
+            }
             _ => Err(unexpected()),
         }
     }

@@ -68,6 +68,8 @@ struct OtherCopy {
     /// When the copy counts as silent, unless it answers before.
     silent_at: Instant,
     failures: u8,
+    /// Number of requests that it has rejected, for example because it lacks earlier entries.
+    rejections: u64,
     owed: Option<UnconfirmedEntry>,
 }
 
@@ -95,6 +97,8 @@ pub(crate) struct SentRequest {
     end: Option<LogId>,
     /// Whether the copy has then caught up.
     is_all: bool,
+    /// [`OtherCopy::rejections`] when the request was sent.
+    rejections: u64,
     at: Instant,
 }
 
@@ -145,6 +149,7 @@ impl CopyTracker {
             is_away: false,
             silent_at: Instant::now() + self.timing.heartbeat * FIRST_ANSWER,
             failures: 0,
+            rejections: 0,
             owed: None,
         })
     }
@@ -163,25 +168,42 @@ impl CopyTracker {
 
     pub(crate) fn sending(&self, copy: MemberId, vote: Vote, end: Option<LogId>) -> SentRequest {
         let number = vote.leader_id.term;
-        let needed = self.term(number).and_then(|mut term| {
-            let owed = self.copy(&mut term, copy).owed.map(|owed| owed.entry);
-            owed.max(term.reported)
-        });
-        SentRequest { copy, term: number, end, is_all: end >= needed, at: Instant::now() }
+        let mut needed = None;
+        let mut rejections = 0;
+        if let Some(mut term) = self.term(number) {
+            let known = self.copy(&mut term, copy);
+            rejections = known.rejections;
+            needed = known.owed.map(|owed| owed.entry).max(term.reported);
+        }
+        SentRequest {
+            copy,
+            term: number,
+            end,
+            is_all: end >= needed,
+            rejections,
+            at: Instant::now(),
+        }
     }
 
-    pub(crate) fn note_answer(&self, sent: &SentRequest, answer: &io::Result<Response>) {
+    /// Fails for a confirmation that a rejection has overtaken: the copy may have lost these entries
+    /// since, and the Raft library would count it for a majority again.
+    pub(crate) fn note_answer(
+        &self,
+        sent: &SentRequest,
+        answer: &io::Result<Response>,
+    ) -> io::Result<()> {
         let longest_wait = self.longest_wait();
-        let Some(mut term) = self.term(sent.term) else { return };
+        let Some(mut term) = self.term(sent.term) else { return Ok(()) };
         let copy = self.copy(&mut term, sent.copy);
         match answer {
             Ok(Response::Append(answer)) => {
                 copy.failures = 0;
                 copy.silent_at = Instant::now() + longest_wait;
-                match answer {
-                    AppendEntriesResponse::Success => copy.confirm(sent, longest_wait),
-                    _ => copy.confirmed = None,
+                if matches!(answer, AppendEntriesResponse::Success) {
+                    return copy.confirm(sent, longest_wait);
                 }
+                copy.confirmed = None;
+                copy.rejections += 1;
             }
             // A busy machine misses the short timeout of a heartbeat.
             Err(error) if error.kind() == io::ErrorKind::TimedOut => {}
@@ -192,6 +214,7 @@ impl CopyTracker {
                 }
             }
         }
+        Ok(())
     }
 
     /// The newest entry that `witness` has recorded for the leader with this `vote`.
@@ -368,13 +391,17 @@ impl TermState {
 }
 
 impl OtherCopy {
-    fn confirm(&mut self, sent: &SentRequest, longest_wait: Duration) {
+    fn confirm(&mut self, sent: &SentRequest, longest_wait: Duration) -> io::Result<()> {
+        if sent.end.is_some() && sent.rejections != self.rejections {
+            return Err(io::Error::other("the member has rejected another request meanwhile"));
+        }
         self.confirmed = self.confirmed.max(sent.end);
         self.owed.take_if(|owed| Some(owed.entry) <= sent.end);
         // A copy that answers just in time would make the senders wait again and again.
         if sent.is_all && sent.at.elapsed() < longest_wait / 2 {
             self.is_away = false;
         }
+        Ok(())
     }
 }
 
