@@ -132,6 +132,7 @@ impl RaftStateMachine<Types> for Machine {
         while let Some(next) = entries.next().await {
             let (entry, responder) = next?;
             let id = entry.log_id();
+            assert!(Some(id) > self.applied, "entries are applied once, and in order");
             match entry.payload {
                 EntryPayload::Normal(Change::Piece(piece)) => end = Some(piece.end()),
                 EntryPayload::Membership(membership) => {
@@ -151,6 +152,7 @@ impl RaftStateMachine<Types> for Machine {
             responders.extend(responder);
         }
         if let Some(end) = end {
+            debug_assert!(end <= self.storage.log.end(), "the log has the applied pieces");
             self.storage.log.commit(end);
         }
         responders.into_iter().for_each(|responder| responder.send(()));
@@ -175,6 +177,7 @@ impl RaftStateMachine<Types> for Machine {
         meta: &openraft::type_config::alias::SnapshotMetaOf<Types>,
         snapshot: LogStart,
     ) -> Result<(), io::Error> {
+        assert!(meta.last_log_id >= self.applied, "no applied entry overtakes a snapshot");
         if let Some(last) = meta.last_log_id {
             let install = || self.continue_after(last, snapshot.0);
             self.storage.until_done("installing a snapshot", install).await?;

@@ -76,6 +76,7 @@ pub struct Journal {
 
 impl Journal {
     fn remember(&mut self, entry: &Entry, record: Record) {
+        assert_eq!(record.id.index, self.next_index(), "the journal has no gaps");
         if let EntryPayload::Membership(membership) = &entry.payload {
             let membership = StoredMembership::new(Some(entry.log_id()), membership.clone());
             self.memberships.push(membership);
@@ -85,6 +86,18 @@ impl Journal {
         self.newest.push_back(record);
         if self.newest.len() > KEPT_IN_MEMORY {
             self.newest.pop_front();
+        }
+    }
+
+    /// What [`Journal::record`] and [`Journal::read`] rely on after entries were removed.
+    fn assert_consistent(&self) {
+        debug_assert!(
+            self.first_index() + self.newest.len() as u64 <= self.next_index(),
+            "removed entries are not kept in memory"
+        );
+        if let Some(newest) = self.newest.back() {
+            debug_assert_eq!(newest.id.index + 1, self.next_index(), "the last entry is in memory");
+            debug_assert_eq!(newest.end, self.log_end, "the log ends with the last entry");
         }
     }
 
@@ -514,6 +527,7 @@ impl Journal {
             self.memberships.push(self.state.membership.clone());
         }
         self.log_end = kept.map_or(self.state.removed_end, |kept| kept.end);
+        self.assert_consistent();
         // The last entry can be in the file before.
         self.flush()
     }
@@ -550,6 +564,7 @@ impl Journal {
         }
         self.memberships.retain(|membership| *membership.log_id() > removed);
         self.memberships.insert(0, membership);
+        self.assert_consistent();
         // Files that stay after a failure go with the next ones.
         let per_file = self.per_file;
         while let Some(file) =

@@ -182,6 +182,8 @@ impl Witness {
     }
 
     fn save(&mut self, record: Record) -> io::Result<()> {
+        assert!(record.vote >= self.record.vote, "a witness never takes a vote back");
+        assert!(record.last >= self.record.last, "a witness never forgets an entry");
         if record != self.record {
             self.write(&record)?;
             self.record = record;
