@@ -17,6 +17,7 @@ mod simulation;
 mod slow_start;
 mod storage;
 mod table_crashes;
+mod witness;
 
 #[test]
 fn the_watch_channel_passes_the_tests_of_the_raft_library() {

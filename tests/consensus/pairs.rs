@@ -2,11 +2,14 @@
 
 use std::time::Duration;
 
+use futures_util::FutureExt;
+use openraft::ChangeMembers;
 use rmq::engine::consensus::local::LocalLog;
+use rmq::engine::consensus::pair::{FIRST_WITNESS, WitnessAt};
 use rmq::engine::store::FlushMode;
 use tokio::time::{Instant, sleep};
 
-use super::controllers::{CONTROLLERS, controller_at};
+use super::controllers::{CONTROLLERS, address_of, controller_at};
 use super::group::{Group, Machine, simulate};
 use crate::store::disk::{Crash, MemDisk};
 use crate::support::runs::sized;
@@ -188,4 +191,49 @@ fn a_witness_that_is_gone_or_empty_is_replaced() {
             group.settle().await.unwrap();
         });
     }
+}
+
+fn absent_witness() -> WitnessAt {
+    WitnessAt::new(FIRST_WITNESS, address_of(CONTROLLERS[0]))
+}
+
+#[test]
+fn a_lone_leader_keeps_its_witness() {
+    with_pair(async |mut pair| {
+        leave_alone(&mut pair).await;
+        let member = pair.group.leader().unwrap().member.clone();
+        let before = member.witness();
+        member.keep_voters(None, Some(absent_witness())).await.unwrap();
+        assert_eq!(member.witness(), before);
+        acknowledge(&mut pair.group).await;
+    });
+}
+
+#[test]
+fn only_two_copies_get_a_witness() {
+    for size in [1, 3] {
+        simulate(0, size, async |mut group| {
+            group.start(0..size).await.unwrap();
+            group.settle().await.unwrap();
+            let member = &group.leader().unwrap().member;
+            member.keep_voters(None, Some(absent_witness())).await.unwrap();
+            assert_eq!(member.witness(), None);
+        });
+    }
+}
+
+#[test]
+fn a_change_of_the_voters_that_was_interrupted_is_finished() {
+    simulate(0, 3, async |mut group| {
+        group.start(0..3).await.unwrap();
+        group.settle().await.unwrap();
+        let member = group.leader().unwrap().member.clone();
+        let removal = ChangeMembers::RemoveVoters([(member.storage.member + 1) % 3].into());
+        // This proposes only the first of the two entries.
+        assert!(member.raft.change_membership(removal, false).now_or_never().is_none());
+        acknowledge(&mut group).await;
+        assert_eq!(member.voters().len(), 3);
+        member.keep_voters(None, None).await.unwrap();
+        assert_eq!(member.voters().len(), 2);
+    });
 }

@@ -211,3 +211,6 @@ impl State {
 fn failed(remark: impl Into<String>) -> Reply {
     Reply::refuse(ResponseCode::SystemError, remark.into())
 }
+
+#[cfg(test)]
+mod tests;

@@ -26,3 +26,6 @@ pub const FIRST_WITNESS: MemberId = 1 << 62;
 pub fn is_witness(member: MemberId) -> bool {
     member >= FIRST_WITNESS
 }
+
+#[cfg(test)]
+mod tests;
