@@ -4,7 +4,7 @@
 //! them, and the leader of each group picks one as its witness (`consensus/pair/`). The announcements are
 //! kept in memory. The only files are those of the witnesses, with 64 bytes for each broker name.
 
-mod board;
+mod registry;
 mod tools;
 mod witnesses;
 
@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use tokio::sync::Semaphore;
 
-use self::board::BrokerRegistry;
+use self::registry::BrokerRegistry;
 use self::witnesses::Witnesses;
 use crate::engine::consensus::transport::{GROUP_REQUEST, reply_with};
 use crate::engine::protocol::bodies::pair::{self, ANNOUNCE, Announcement, Standing};
@@ -63,7 +63,7 @@ pub enum StartError {
 
 struct State {
     settings: ControllerSettings,
-    board: BrokerRegistry,
+    registry: BrokerRegistry,
     witnesses: Witnesses,
     waiting: Arc<Semaphore>,
 }
@@ -80,7 +80,7 @@ impl Controller {
         let address = settings.listen;
         let waiting = Arc::new(Semaphore::new(MOST_WAITING));
         let state =
-            Arc::new(State { settings, board: BrokerRegistry::default(), witnesses, waiting });
+            Arc::new(State { settings, registry: BrokerRegistry::default(), witnesses, waiting });
         let server = Server::bind_with(address, Arc::new(ControllerRouter(state)), IDLE, tls).await;
         server.map(Self).map_err(StartError::Listen)
     }
@@ -131,7 +131,7 @@ impl State {
         let may_write = self.settings.writers.as_ref().is_none_or(|list| list.contains(peer));
         match request.code {
             GET_CONTROLLERS => Ok(Answering::Now(tools::controllers(&self.settings, connection))),
-            GET_SYNC_STATES => tools::sync_states(&self.board, request).map(Answering::Now),
+            GET_SYNC_STATES => tools::sync_states(&self.registry, request).map(Answering::Now),
             GET_CONFIG => Ok(Answering::Now(Reply::with_body(self.settings.config_text.clone()))),
             UPDATE_CONFIG => Err(failed(
                 "a controller of rmq reads its settings at its start: edit its file, and restart it",
@@ -191,7 +191,7 @@ impl State {
             Standing::Member { group, .. } => Some(group),
             Standing::New { .. } => None,
         };
-        let mut bulletin = match self.board.post(own, connection) {
+        let mut bulletin = match self.registry.post(own, connection) {
             Ok(bulletin) => bulletin,
             Err(reason) => return Answering::Now(failed(reason)),
         };

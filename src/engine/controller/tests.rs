@@ -11,13 +11,13 @@ use tempfile::TempDir;
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
-use super::board::{BrokerRegistry, GroupView, MOST_NAMES};
+use super::registry::{BrokerRegistry, GroupView, MOST_NAMES};
 use super::witnesses::{WitnessRequest, Witnesses};
 use super::{ControllerSettings, State, tools};
 use crate::engine::consensus::peers::{Request, Response};
 use crate::engine::consensus::types::Vote;
 use crate::engine::protocol::bodies::pair::{
-    Announcement, Bulletin, Leading, MOST_MEMBERS, Standing, Wish, WitnessOf,
+    Announcement, AnnouncementReply, Leading, MOST_MEMBERS, OperatorRequest, Standing, WitnessOf,
 };
 use crate::engine::protocol::headers::five::{ElectMasterHeader, ForgetBrokersHeader};
 use crate::engine::protocol::request::responses::ResponseCode;
@@ -100,16 +100,16 @@ impl PairController {
         let witness = witnesses.create(NAME, GROUP).unwrap();
         let waiting = Arc::new(Semaphore::new(1));
         let state =
-            Arc::new(State { settings, board: BrokerRegistry::default(), witnesses, waiting });
+            Arc::new(State { settings, registry: BrokerRegistry::default(), witnesses, waiting });
         let controller = Self { state, witness, connections: [connection(), connection()], dir };
         controller.announce(0, Some(leading(1, &[0, 1])));
         controller.announce(1, None);
         controller
     }
 
-    fn announce(&self, member: u64, leading: Option<Leading>) -> Bulletin {
+    fn announce(&self, member: u64, leading: Option<Leading>) -> AnnouncementReply {
         let connection = &self.connections[member as usize];
-        self.state.board.post(announcement(NAME, member, leading), connection).unwrap()
+        self.state.registry.post(announcement(NAME, member, leading), connection).unwrap()
     }
 
     fn disconnect(&mut self, member: usize) {
@@ -117,7 +117,7 @@ impl PairController {
     }
 
     fn view(&self) -> GroupView {
-        self.state.board.view(NAME).unwrap()
+        self.state.registry.view(NAME).unwrap()
     }
 
     async fn elect(&self, broker_id: i64) -> Result<Reply, Reply> {
@@ -196,7 +196,10 @@ async fn an_election_succeeds_when_the_broker_leads() {
     let mut electing = pin!(controller.elect(2));
     assert!(electing.as_mut().now_or_never().is_none());
     assert_eq!(controller.announce(1, None).wish, None);
-    assert_eq!(controller.announce(0, Some(leading(1, &[0, 1]))).wish, Some(Wish::HandOver(1)));
+    assert_eq!(
+        controller.announce(0, Some(leading(1, &[0, 1]))).wish,
+        Some(OperatorRequest::HandOver(1))
+    );
     assert_eq!(controller.announce(1, Some(leading(2, &[0, 1]))).wish, None);
     assert!(electing.await.is_ok());
 }
@@ -242,7 +245,10 @@ async fn a_member_is_forgotten_when_it_has_stopped_and_the_leader_has_removed_it
     let mut forgetting = pin!(controller.forget(Some("2")));
     assert!(forgetting.as_mut().now_or_never().is_none());
     let mut alone = leading(1, &[0]);
-    assert_eq!(controller.announce(0, Some(alone.clone())).wish, Some(Wish::Remove(vec![1])));
+    assert_eq!(
+        controller.announce(0, Some(alone.clone())).wish,
+        Some(OperatorRequest::Remove(vec![1]))
+    );
     alone.members.remove(&1);
     controller.announce(0, Some(alone));
     assert!(forgetting.await.is_ok());
@@ -252,7 +258,7 @@ async fn a_member_is_forgotten_when_it_has_stopped_and_the_leader_has_removed_it
 async fn the_old_address_of_a_member_does_not_hide_that_it_runs() {
     let controller = PairController::new();
     let old = Announcement { address: "old".to_owned(), ..announcement(NAME, 1, None) };
-    controller.state.board.post(old, &connection()).unwrap();
+    controller.state.registry.post(old, &connection()).unwrap();
     assert_refused(controller.forget(Some("2")).await, "broker 2 is running");
 }
 

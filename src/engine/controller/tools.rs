@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::board::{BrokerRegistry, GroupView};
+use super::registry::{BrokerRegistry, GroupView};
 use super::{ControllerSettings, State, failed};
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::five::controller::{Replica, SyncState, SyncStates};
-use crate::engine::protocol::bodies::pair::Wish;
+use crate::engine::protocol::bodies::pair::OperatorRequest;
 use crate::engine::protocol::headers::five::{
     ControllersReply, ElectMasterHeader, ElectMasterReply, ForgetBrokersHeader,
 };
@@ -43,10 +43,10 @@ pub fn controllers(settings: &ControllerSettings, connection: &Connection) -> Re
 }
 
 /// Leaves unknown names out.
-pub fn sync_states(board: &BrokerRegistry, request: &Frame) -> Result<Reply, Reply> {
+pub fn sync_states(registry: &BrokerRegistry, request: &Frame) -> Result<Reply, Reply> {
     let mut states = SyncStates::default();
     for name in Vec::<BrokerName>::decode(request.body())? {
-        if let Some(view) = board.view(&name) {
+        if let Some(view) = registry.view(&name) {
             states.replicas_info_table.insert(name.clone(), sync_state(&name, &view));
         }
     }
@@ -80,7 +80,7 @@ fn sync_state(name: &BrokerName, view: &GroupView) -> SyncState {
 /// Asks the leader to hand over.
 pub async fn elect(state: Arc<State>, header: ElectMasterHeader) -> Result<Reply, Reply> {
     let ElectMasterHeader { broker_name: name, broker_id: id, .. } = header;
-    let view = known(&state.board, &name)?;
+    let view = known(&state.registry, &name)?;
     let refuse = |remark: String| refusal(ELECTION_FAILED, remark);
     if view.leader.is_none() {
         return Err(refuse(format!(
@@ -90,7 +90,9 @@ pub async fn elect(state: Arc<State>, header: ElectMasterHeader) -> Result<Reply
     let in_sync = view.leading.map(|leading| leading.in_sync).unwrap_or_default();
     let next = in_sync.into_iter().find(|member| broker_id(*member) == id);
     let next = next.ok_or_else(|| refuse(format!("{name} has no broker {id} that is in sync")))?;
-    let view = until(&state.board, &name, Wish::HandOver(next), |view| view.leader == Some(next));
+    let view = until(&state.registry, &name, OperatorRequest::HandOver(next), |view| {
+        view.leader == Some(next)
+    });
     let view = view.await.ok_or_else(|| {
         refuse(format!("broker {id} has not taken over in time; see the log of the master"))
     })?;
@@ -111,19 +113,19 @@ pub async fn forget(state: Arc<State>, header: ForgetBrokersHeader) -> Result<Re
     let name = header.broker_name;
     let refuse = |remark: String| refusal(NOT_FORGOTTEN, remark);
     let Some(ids) = header.ids.filter(|ids| !ids.is_empty()) else {
-        let view = state.board.view(&name);
+        let view = state.registry.view(&name);
         if view.is_none() && state.witnesses.of(&name).is_none() {
             return Err(unknown(&name));
         }
         if view.is_some_and(|view| view.members.values().any(|member| member.is_running)) {
             return Err(refuse(format!("members of {name} are running; stop them first")));
         }
-        state.board.forget(&name);
+        state.registry.forget(&name);
         let removed = spawn_blocking(move || state.witnesses.remove(&name)).await;
         let removed = removed.map_err(|error| failed(error.to_string()))?;
         return removed.map(|()| Reply::success()).map_err(|error| failed(error.to_string()));
     };
-    let view = known(&state.board, &name)?;
+    let view = known(&state.registry, &name)?;
     let mut members = Vec::new();
     for id in ids.split_terminator(';') {
         match view.members.iter().find(|(member, _)| id.parse() == Ok(broker_id(**member))) {
@@ -137,7 +139,7 @@ pub async fn forget(state: Arc<State>, header: ForgetBrokersHeader) -> Result<Re
         }
     }
     let are_gone = |view: &GroupView| members.iter().all(|id| !view.members.contains_key(id));
-    match until(&state.board, &name, Wish::Remove(members.clone()), are_gone).await {
+    match until(&state.registry, &name, OperatorRequest::Remove(members.clone()), are_gone).await {
         Some(_) => Ok(Reply::success()),
         None => Err(refuse(format!("no master of {name} has removed them in time; see its log"))),
     }
@@ -145,27 +147,27 @@ pub async fn forget(state: Arc<State>, header: ForgetBrokersHeader) -> Result<Re
 
 /// Passes `wish` on unless it `is_fulfilled`, and waits for that. Returns `None` after the timeout.
 async fn until(
-    board: &BrokerRegistry,
+    registry: &BrokerRegistry,
     name: &str,
-    wish: Wish,
+    wish: OperatorRequest,
     is_fulfilled: impl Fn(&GroupView) -> bool,
 ) -> Option<GroupView> {
     let end = Instant::now() + WISH_TIMEOUT;
     let mut wish = Some(wish);
     while Instant::now() < end {
-        if let Some(view) = board.view(name).filter(&is_fulfilled) {
+        if let Some(view) = registry.view(name).filter(&is_fulfilled) {
             return Some(view);
         }
         if let Some(wish) = wish.take() {
-            board.wish(name, wish, end);
+            registry.wish(name, wish, end);
         }
         tokio::time::sleep(PAUSE).await;
     }
     None
 }
 
-fn known(board: &BrokerRegistry, name: &str) -> Result<GroupView, Reply> {
-    board.view(name).ok_or_else(|| unknown(name))
+fn known(registry: &BrokerRegistry, name: &str) -> Result<GroupView, Reply> {
+    registry.view(name).ok_or_else(|| unknown(name))
 }
 
 fn unknown(name: &str) -> Reply {

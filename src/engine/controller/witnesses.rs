@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use super::board::MOST_NAMES;
+use super::registry::MOST_NAMES;
 use crate::engine::consensus::pair::Witness;
 use crate::engine::consensus::peers::{Request, Response};
 use crate::engine::consensus::transport::decode;

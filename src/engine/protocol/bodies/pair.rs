@@ -1,6 +1,6 @@
 //! What brokers of rmq in controller mode tell their controllers and each other, as JSON.
 //!
-//! Controllers check no signatures. A broker therefore takes the addresses in a [`Bulletin`] only as hints
+//! Controllers check no signatures. A broker therefore takes the addresses in a [`AnnouncementReply`] only as hints
 //! where to send its [`Introduction`], which it signs.
 
 use std::collections::BTreeMap;
@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::BodyError;
 use super::five::controller::Epoch;
 
-/// Request code at a controller: an [`Announcement`], answered with a [`Bulletin`].
+/// Request code at a controller: an [`Announcement`], answered with a [`AnnouncementReply`].
 pub const ANNOUNCE: i32 = 51_150;
 /// Request code at the port of a member: an [`Introduction`], answered with a [`Welcome`].
 pub const INTRODUCE: i32 = 51_151;
@@ -92,13 +92,13 @@ pub struct Leading {
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct Bulletin {
+pub struct AnnouncementReply {
     /// The other brokers of the name that are running.
     pub others: Vec<Announcement>,
     /// The witness that the controller keeps for the name.
     pub witness: Option<WitnessOf>,
     /// Only for the leader.
-    pub wish: Option<Wish>,
+    pub wish: Option<OperatorRequest>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -109,7 +109,7 @@ pub struct WitnessOf {
 
 /// What an operator has asked of a controller.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Wish {
+pub enum OperatorRequest {
     HandOver(u64),
     /// Applies only to members that do not answer their leader.
     Remove(Vec<u64>),

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::copies::{Form, Parcel};
+use super::mover::{Form, MovedMessage};
 use super::{Retirement, has_timers, heir_for, heir_for_retry, heirs};
 use crate::engine::admin::toolkit::copy::timers::timer_property;
 use crate::engine::admin::toolkit::masters::{Master, prefer};
@@ -54,7 +54,7 @@ impl Retirement {
         portion: &[Waiting],
         stuck_levels: &mut BTreeSet<QueueId>,
     ) -> Result<u64> {
-        let mut parcels = Vec::new();
+        let mut messages = Vec::new();
         let mut timers = Vec::new();
         let mut level_ends = BTreeMap::new();
         for waiting in portion {
@@ -86,9 +86,9 @@ impl Retirement {
                 });
             }
             let (name, value) = timer_property(waiting.due, TimestampMs::now());
-            parcels.push(Parcel { record, to, form: Form::Delayed(name, value) });
+            messages.push(MovedMessage { record, to, form: Form::Delayed(name, value) });
         }
-        self.copies.store(&parcels).await?;
+        self.mover.store(&messages).await?;
         if !timers.is_empty() {
             self.release(&Release::Timers(timers)).await?;
         }
@@ -96,7 +96,7 @@ impl Retirement {
             let ends = level_ends.into_iter().map(|(id, end)| QueueEnd { id, end });
             self.release(&Release::Levels(ends.collect())).await?;
         }
-        Ok(parcels.len() as u64)
+        Ok(messages.len() as u64)
     }
 
     /// The queue to which another master will deliver the message; `None` if no master can.
@@ -111,7 +111,7 @@ impl Retirement {
         if let Some(group) = topic.strip_prefix(RETRY_TOPIC_PREFIX) {
             let consumed = property_value(record.properties, property::RETRY_TOPIC);
             return match heir_for_retry(&heirs, group, consumed.unwrap_or(topic), *queue_id) {
-                Some(heir) => Ok(Some(self.copies.open_retries(heir, group).await?)),
+                Some(heir) => Ok(Some(self.mover.open_retries(heir, group).await?)),
                 None => Ok(None),
             };
         }

@@ -1,19 +1,19 @@
 //! Moves the messages that wait on a broker to the other masters of its cluster (`docs/growing.md`).
 //!
 //! Each portion is copied, read back from its new master, and only then released on the old one
-//! (`copies.rs`). There is no state besides the messages and offsets themselves, so a run that is
+//! (`mover.rs`). There is no state besides the messages and offsets themselves, so a run that is
 //! interrupted can be repeated. Whether the broker is empty is not decided here: `transfer/holdings.rs`
 //! counts what is left.
 
-mod copies;
 mod delayed;
+mod mover;
 pub(crate) mod obstacle;
 mod unread;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use self::copies::Copies;
+use self::mover::MessageMover;
 use self::obstacle::{Obstacle, Reading};
 use super::masters::{Detail, Master, Masters, prefer};
 use super::transfer::error::Result;
@@ -45,7 +45,7 @@ pub(crate) struct Retirement {
     terms: Terms,
     /// Read again before each round.
     pub(crate) masters: Masters,
-    copies: Copies,
+    mover: MessageMover,
     /// Numbers of the messages that this run has moved.
     pub(crate) moved: BTreeMap<Reason, u64>,
     /// A sentence for each queue with unread messages that the broker could not return.
@@ -56,16 +56,8 @@ impl Retirement {
     /// Reads the cluster of the broker `name`. Changes nothing.
     pub(crate) async fn new(site: Site, name: BrokerName, terms: Terms) -> ClientResult<Self> {
         let masters = Masters::around(&site.admin, &name, Detail::WithRights).await?;
-        let copies = Copies::new(site.clone(), name.clone());
-        Ok(Self {
-            site,
-            name,
-            terms,
-            masters,
-            copies,
-            moved: BTreeMap::new(),
-            warnings: Vec::new(),
-        })
+        let mover = MessageMover::new(site.clone(), name.clone());
+        Ok(Self { site, name, terms, masters, mover, moved: BTreeMap::new(), warnings: Vec::new() })
     }
 
     pub(crate) async fn refresh(&mut self) -> ClientResult<()> {
@@ -125,7 +117,7 @@ impl Retirement {
             if let Some(heir) = heir.filter(|_| !is_known && seen.insert(group))
                 && self.reader(&self.name, group, topic).await?.reads_retries == Some(true)
             {
-                self.copies.open_retries(heir, group).await?;
+                self.mover.open_retries(heir, group).await?;
             }
         }
         Ok(())

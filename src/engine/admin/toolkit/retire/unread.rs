@@ -1,7 +1,7 @@
 //! Moves the unread messages of a group into its retry topic on other masters, and its dead letters into
 //! its dead-letter topic there. No other group gets them again.
 
-use super::copies::{Copies, Form, Parcel};
+use super::mover::{Form, MessageMover, MovedMessage};
 use super::{Retirement, heir_for, heir_for_retry, heirs};
 use crate::engine::admin::toolkit::masters::Master;
 use crate::engine::admin::toolkit::transfer::error::{CopyError, Result};
@@ -49,12 +49,12 @@ impl Retirement {
         let mut walk = Walk::new(&site, queue, (unread.first(), unread.end));
         let mut count = 0;
         while let Some(chunk) = walk.next().await? {
-            let mut parcels = Vec::new();
+            let mut messages = Vec::new();
             let mut end = unread.first();
             for (record, _) in records(&chunk).filter(|(own, _)| unread.contains(own.queue_offset))
             {
                 let is_recent = TimestampMs::now().since(record.store_timestamp) < self.grace_ms();
-                if is_online && is_recent && count == 0 && parcels.is_empty() {
+                if is_online && is_recent && count == 0 && messages.is_empty() {
                     return Ok(0);
                 }
                 let form = form_of(&record, group);
@@ -64,16 +64,16 @@ impl Retirement {
                     return Ok(count);
                 };
                 end = record.queue_offset.plus(1);
-                parcels.push(Parcel {
-                    to: self.copies.open_retries(heir, group).await?,
+                messages.push(MovedMessage {
+                    to: self.mover.open_retries(heir, group).await?,
                     record,
                     form,
                 });
             }
-            if !parcels.is_empty() {
-                self.copies.store(&parcels).await?;
+            if !messages.is_empty() {
+                self.mover.store(&messages).await?;
                 self.release(&release(end)).await?;
-                count += parcels.len() as u64;
+                count += messages.len() as u64;
             }
         }
         self.release(&release(unread.end)).await?;
@@ -93,25 +93,25 @@ impl Retirement {
             let leaving = self.masters.named(&self.name)?;
             let heir = heir_for(&heirs(&self.masters, &self.name), queue.queue_id);
             let Some((heir, model)) = heir.zip(leaving.group_topics.get(topic)) else { continue };
-            let to = self.copies.open(heir, model.clone()).await?;
+            let to = self.mover.open(heir, model.clone()).await?;
             let ends = site.ends(&queue).await?;
             let mut handled = site.admin.handled_letters(&queue, ends).await?;
             let mut walk = Walk::new(&site, &queue, (handled.first_pending(), ends.1));
             while let Some(chunk) = walk.next().await? {
                 let pending =
                     records(&chunk).filter(|(own, _)| !handled.contains(own.queue_offset));
-                let parcel =
-                    |(record, _)| Parcel { record, to: to.clone(), form: Form::DeadLetter };
-                let parcels = Vec::from_iter(pending.map(parcel));
-                self.copies.store(&parcels).await?;
-                for Parcel { record, .. } in &parcels {
+                let message =
+                    |(record, _)| MovedMessage { record, to: to.clone(), form: Form::DeadLetter };
+                let messages = Vec::from_iter(pending.map(message));
+                self.mover.store(&messages).await?;
+                for MovedMessage { record, .. } in &messages {
                     handled.add(record.queue_offset, record.store_timestamp);
                 }
                 if let Some(failure) = site.admin.store_handled(&queue, &mut handled).await? {
                     let what = format!("the note about the moved letters of {topic}");
                     return Err(CopyError::NotCreated { what, failure });
                 }
-                count += parcels.len() as u64;
+                count += messages.len() as u64;
             }
         }
         Ok(count)
@@ -125,8 +125,8 @@ impl Retirement {
     }
 }
 
-impl Copies {
-    /// Like [`Copies::open`], for the retry topic of a group that `heir` has.
+impl MessageMover {
+    /// Like [`MessageMover::open`], for the retry topic of a group that `heir` has.
     pub(super) async fn open_retries(
         &mut self,
         heir: &Master,

@@ -13,7 +13,7 @@ use super::{forward, lite};
 use crate::engine::broker::Phase;
 use crate::engine::broker::operations::lite::receive as lite_receive;
 use crate::engine::broker::operations::pop::receive;
-use crate::engine::broker::operations::pop::receive::{Subscription, Wish};
+use crate::engine::broker::operations::pop::receive::{ReceiveOptions, Subscription};
 use crate::engine::broker::parts::pop::cursor::{RENEWAL_MS, Recipient};
 use crate::engine::protocol::bodies::groups::heartbeat::{EXPRESSION_SQL92, SUBSCRIBE_ALL};
 use crate::engine::protocol::grpc::calls::{
@@ -131,7 +131,7 @@ async fn receive_here(
         filter: (is_sql.then_some(EXPRESSION_SQL92), Some(&filter.expression)),
         peer: call.caller.peer,
     };
-    let wish = Wish {
+    let options = ReceiveOptions {
         account: call.caller.account.clone(),
         max: request.batch_size,
         invisible_ms: invisible_time,
@@ -146,8 +146,8 @@ async fn receive_here(
     // When the client cancels its call, this future is dropped.
     let is_lite = call.broker.groups.get(group).is_some_and(|own| own.lite_parent().is_some());
     let received = match is_lite {
-        true => Box::pin(receive_lite(call, subscription, wish)).await,
-        false => receive_shared(call, subscription, wish).await,
+        true => Box::pin(receive_lite(call, subscription, options)).await,
+        false => receive_shared(call, subscription, options).await,
     };
     let topic = request.message_queue.as_ref().and_then(|queue| queue.topic.as_ref());
     Ok(in_parts(match received {
@@ -166,10 +166,10 @@ struct Batch {
 async fn receive_shared(
     call: &Call,
     subscription: Subscription<'_>,
-    wish: Wish,
+    options: ReceiveOptions,
 ) -> Result<Option<Batch>, Status> {
     let received =
-        receive::receive(&call.broker, subscription, wish, call.session.connection()).await;
+        receive::receive(&call.broker, subscription, options, call.session.connection()).await;
     Ok(received.map_err(refused)?.map(|mut receipt| {
         let (pop_time, invisible_time) = (receipt.popped, receipt.invisible_ms);
         let revive_qid = receipt.source();
@@ -182,14 +182,14 @@ async fn receive_shared(
 async fn receive_lite(
     call: &Call,
     subscription: Subscription<'_>,
-    wish: Wish,
+    options: ReceiveOptions,
 ) -> Result<Option<Batch>, Status> {
     lite::bound_group(call, subscription.topic, subscription.group)?;
     if !matches!(subscription.filter, (None, None | Some("" | SUBSCRIBE_ALL))) {
         return Err(status(Code::IllegalFilterExpression, "a lite consumer has no filter"));
     }
     let received =
-        lite_receive::receive(&call.broker, subscription, wish, lite::client(call)).await;
+        lite_receive::receive(&call.broker, subscription, options, lite::client(call)).await;
     Ok(received.map_err(refused)?.map(|mut receipt| {
         let (pop_time, invisible_time) = (receipt.popped, receipt.invisible_ms);
         let delivery = PopMessageReply { pop_time, invisible_time, ..PopMessageReply::default() };

@@ -14,7 +14,7 @@ use super::pull::LONGEST_WAIT;
 use crate::engine::broker::Broker;
 use crate::engine::broker::operations::policies::limits::account_of;
 use crate::engine::broker::operations::pop::receive::{
-    Message, Receipt, Subscription, Wish, receive,
+    Message, Receipt, ReceiveOptions, Subscription, receive,
 };
 use crate::engine::broker::parts::pop::cursor::Recipient;
 use crate::engine::broker::parts::waiting::busy::{OVERLOAD, busy};
@@ -69,7 +69,7 @@ async fn deliver(
         filter: (header.expression_type.as_deref(), header.expression.as_deref()),
         peer: connection.peer(),
     };
-    let wish = Wish {
+    let options = ReceiveOptions {
         account: account_of(broker, request).map(String::from),
         max: header.max_msg_nums,
         invisible_ms: header.invisible_time,
@@ -81,7 +81,7 @@ async fn deliver(
         },
         deadline: deadline(header.poll_time),
     };
-    let received = receive(broker, subscription, wish, connection).await?;
+    let received = receive(broker, subscription, options, connection).await?;
     let mut receipt = received.ok_or_else(|| {
         Reply::refuse(ResponseCode::POLLING_TIMEOUT, "no message within the polling time")
     })?;

@@ -15,7 +15,8 @@ use super::follow::reading_of;
 use crate::engine::broker::Broker;
 use crate::engine::broker::operations::policies::limits;
 use crate::engine::broker::operations::pop::receive::{
-    BURIAL_MS, LONGEST_INVISIBLE_MS, MAX_MESSAGES, Message, Subscription, Wish, admit, not_serving,
+    BURIAL_MS, LONGEST_INVISIBLE_MS, MAX_MESSAGES, Message, ReceiveOptions, Subscription, admit,
+    not_serving,
 };
 use crate::engine::broker::operations::read_checks::read_limits;
 use crate::engine::broker::operations::retry::bury;
@@ -78,21 +79,21 @@ impl Drop for LiteReceipt {
 pub async fn receive(
     broker: &Arc<Broker>,
     subscription: Subscription<'_>,
-    wish: Wish,
+    options: ReceiveOptions,
     client: Client,
 ) -> Result<Option<LiteReceipt>, Reply> {
     let (group, _) = admit(broker, subscription).await?;
-    let attempt = wish.recipient.attempt.filter(|attempt| attempt.len() <= LONGEST_ATTEMPT);
+    let attempt = options.recipient.attempt.filter(|attempt| attempt.len() <= LONGEST_ATTEMPT);
     let request = Arc::new(Request {
         broker: broker.clone(),
         parent: subscription.topic.into(),
         is_wildcard: group.lite_sharing() == Sharing::Wildcard,
         group,
         client,
-        max: wish.max.clamp(1, MAX_MESSAGES),
-        invisible_ms: wish.invisible_ms.clamp(0, LONGEST_INVISIBLE_MS),
-        recipient: Recipient { owner: wish.recipient.owner, attempt },
-        account: wish.account,
+        max: options.max.clamp(1, MAX_MESSAGES),
+        invisible_ms: options.invisible_ms.clamp(0, LONGEST_INVISIBLE_MS),
+        recipient: Recipient { owner: options.recipient.owner, attempt },
+        account: options.account,
     });
     request.repeat_lost_answer();
     let mut is_ready = broker.pops.is_ready.subscribe();
@@ -108,10 +109,11 @@ pub async fn receive(
         news.as_mut().enable();
         let pause = match request.look().await {
             Ok(receipt) => return Ok(Some(receipt)),
-            Err(_) if Instant::now() >= wish.deadline => return Ok(None),
+            Err(_) if Instant::now() >= options.deadline => return Ok(None),
             Err(pause) => pause,
         };
-        let until = pause.map_or(wish.deadline, |pause| wish.deadline.min(Instant::now() + pause));
+        let until =
+            pause.map_or(options.deadline, |pause| options.deadline.min(Instant::now() + pause));
         tokio::select! {
             () = news => {}
             () = tokio::time::sleep_until(until.into()) => {}

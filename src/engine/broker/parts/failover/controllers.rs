@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 
 use crate::engine::broker::config::keys::BrokerConfig;
 use crate::engine::broker::parts::registration::name_lookup::{look_up, one_for_each_server};
-use crate::engine::protocol::bodies::pair::{self, ANNOUNCE, Announcement, Bulletin};
+use crate::engine::protocol::bodies::pair::{self, ANNOUNCE, Announcement, AnnouncementReply};
 use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::remoting::client::Client;
@@ -31,7 +31,7 @@ pub struct Controllers {
 pub struct Answer {
     pub controller: String,
     pub ip: IpAddr,
-    pub bulletin: Bulletin,
+    pub bulletin: AnnouncementReply,
 }
 
 impl Controllers {

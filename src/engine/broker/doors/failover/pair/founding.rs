@@ -85,7 +85,7 @@ pub fn next_step(own: &Candidate, answers: &[Answer]) -> Step {
 #[cfg(test)]
 mod tests {
     use super::{Announcement, Answer, Awaited, Candidate, Rank, Standing, Step, next_step};
-    use crate::engine::protocol::bodies::pair::{Bulletin, WitnessOf};
+    use crate::engine::protocol::bodies::pair::{AnnouncementReply, WitnessOf};
 
     fn rank(epoch: i32, log_end: i64) -> Option<Rank> {
         Some(Rank { epoch, log_end, ..Rank::default() })
@@ -98,7 +98,7 @@ mod tests {
     }
 
     fn answer(others: Vec<Announcement>, witness: Option<WitnessOf>) -> [Answer; 1] {
-        let bulletin = Bulletin { others, witness, wish: None };
+        let bulletin = AnnouncementReply { others, witness, wish: None };
         [Answer { controller: "c".into(), ip: [127, 0, 0, 1].into(), bulletin }]
     }
 

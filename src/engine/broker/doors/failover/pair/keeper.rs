@@ -10,14 +10,14 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::{Unwelcome, announcement, introduce};
+use super::{JoinError, announcement, introduce};
 use crate::engine::broker::Broker;
 use crate::engine::broker::parts::failover::GroupPlace;
 use crate::engine::broker::parts::failover::controllers::{Answer, Controllers};
 use crate::engine::broker::parts::failover::pair::{Offer, Pair};
 use crate::engine::consensus::doubt::Doubt;
 use crate::engine::consensus::pair::WitnessAt;
-use crate::engine::protocol::bodies::pair::{Caller, Leading, Standing, Wish};
+use crate::engine::protocol::bodies::pair::{Caller, Leading, OperatorRequest, Standing};
 use crate::engine::util::generics::join_all;
 
 /// Pause between two checks whether there is news for the others.
@@ -101,18 +101,18 @@ impl Keeper {
         *self.hints.lock() = hints;
     }
 
-    async fn follow(&self, wish: &Wish) -> io::Result<()> {
+    async fn follow(&self, wish: &OperatorRequest) -> io::Result<()> {
         let member = &self.place.member;
         tracing::info!(?wish, "a controller passes on the request of an operator");
         match wish {
-            Wish::HandOver(next) => {
+            OperatorRequest::HandOver(next) => {
                 let _turn = self.place.handing_over.lock().await;
                 if let (_, Some(obstacle)) = self.place.fit_followers(|id| id == *next).await {
                     return Err(io::Error::other(obstacle));
                 }
                 member.hand_over(Some(&[*next])).await.map(drop)
             }
-            Wish::Remove(ids) => {
+            OperatorRequest::Remove(ids) => {
                 let _changing = self.pair.changing.lock().await;
                 for id in ids {
                     if !member.silent_members().contains(id) {
@@ -145,7 +145,7 @@ impl Keeper {
             let asking =
                 others.iter().map(|to| introduce(&self.broker, &client, to, caller.clone()));
             let refusal = join_all(asking).await.into_iter().find_map(|answer| match answer {
-                Err(Unwelcome::Refused(reason)) => Some(reason),
+                Err(JoinError::Refused(reason)) => Some(reason),
                 _ => None,
             });
             if let Some(reason) = refusal.as_ref().filter(|_| refusal != logged) {

@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::founding::{Awaited, Candidate, Step, next_step};
-use super::{Unwelcome, announcement, introduce};
+use super::{JoinError, announcement, introduce};
 use crate::engine::broker::Broker;
 use crate::engine::broker::config::rules::GroupMember;
 use crate::engine::broker::parts::failover::apache_epochs;
@@ -183,8 +183,8 @@ impl<'b> Newcomer<'b> {
                     for member in members {
                         match introduce(broker, &client, &member, self.as_caller()).await {
                             Ok(welcome) => return Ok(welcome),
-                            Err(Unwelcome::Refused(why)) => return Err(io::Error::other(why)),
-                            Err(Unwelcome::NotNow(why)) => reason = why,
+                            Err(JoinError::Refused(why)) => return Err(io::Error::other(why)),
+                            Err(JoinError::NotNow(why)) => reason = why,
                         }
                         client.disconnect(&member).await;
                     }

@@ -24,7 +24,7 @@ use crate::engine::remoting::frame::Request;
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Why another member has not welcomed this broker.
-enum Unwelcome {
+enum JoinError {
     /// Another attempt or another member may succeed.
     NotNow(String),
     Refused(String),
@@ -45,7 +45,7 @@ async fn introduce(
     client: &Client,
     to: &str,
     caller: Caller,
-) -> Result<Welcome, Unwelcome> {
+) -> Result<Welcome, JoinError> {
     let config = broker.settings();
     let votes = !broker.settings().async_learner;
     let own = Introduction {
@@ -57,13 +57,13 @@ async fn introduce(
     drop(config);
     let request = Request::of(RequestKind::Other(INTRODUCE)).with_body(pair::encode(&own));
     let answer = client.call(to, &request, TIMEOUT).await;
-    let answer = answer.map_err(|error| Unwelcome::NotNow(error.to_string()))?;
+    let answer = answer.map_err(|error| JoinError::NotNow(error.to_string()))?;
     let remark = format!("{to}: {}", answer.remark.as_deref().unwrap_or_default());
     match answer.response_code() {
         ResponseCode::Success => {
-            pair::decode(answer.body()).map_err(|error| Unwelcome::NotNow(error.to_string()))
+            pair::decode(answer.body()).map_err(|error| JoinError::NotNow(error.to_string()))
         }
-        ResponseCode::SystemError | ResponseCode::NoPermission => Err(Unwelcome::Refused(remark)),
-        _ => Err(Unwelcome::NotNow(remark)),
+        ResponseCode::SystemError | ResponseCode::NoPermission => Err(JoinError::Refused(remark)),
+        _ => Err(JoinError::NotNow(remark)),
     }
 }

@@ -64,7 +64,7 @@ pub struct Subscription<'a> {
 }
 
 /// How a consumer wants to receive messages.
-pub struct Wish {
+pub struct ReceiveOptions {
     pub max: i32,
     pub invisible_ms: i64,
     /// Whether the messages of a message group come in order; `None` for the setting of the group.
@@ -137,7 +137,7 @@ impl Drop for Receipt {
 pub async fn receive(
     broker: &Arc<Broker>,
     subscription: Subscription<'_>,
-    wish: Wish,
+    options: ReceiveOptions,
     connection: &Arc<Connection>,
 ) -> Result<Option<Receipt>, Reply> {
     let (group, filter) = admit(broker, subscription).await?;
@@ -151,8 +151,8 @@ pub async fn receive(
         .offsets
         .resets
         .retain(|group, topic| (group, topic) != (subscription.group, subscription.topic));
-    let in_order = wish.in_order.unwrap_or(group.consume_message_orderly);
-    let attempt = wish.recipient.attempt.filter(|_| in_order);
+    let in_order = options.in_order.unwrap_or(group.consume_message_orderly);
+    let attempt = options.recipient.attempt.filter(|_| in_order);
     let own = broker.pops.of(subscription.topic, subscription.group);
     let is_member = || broker.consumers.is_member(subscription.group, connection.id());
     let was_member = is_member();
@@ -167,21 +167,21 @@ pub async fn receive(
         retries: broker.pops.of(&retry_topic(subscription.group), subscription.group),
         inherited: inherited(broker, subscription),
         only: subscription.only,
-        starts_at_first: wish.starts_at_first,
-        max: wish.max.clamp(1, MAX_MESSAGES),
-        invisible_ms: wish.invisible_ms.clamp(0, LONGEST_INVISIBLE_MS),
+        starts_at_first: options.starts_at_first,
+        max: options.max.clamp(1, MAX_MESSAGES),
+        invisible_ms: options.invisible_ms.clamp(0, LONGEST_INVISIBLE_MS),
         selection: if in_order { Selection::InOrder } else { Selection::Any },
-        recipient: Recipient { owner: wish.recipient.owner, attempt },
-        account: wish.account,
+        recipient: Recipient { owner: options.recipient.owner, attempt },
+        account: options.account,
         group,
         filter,
     });
-    if let Some(pause) = request.pause_to_gather(wish.deadline) {
+    if let Some(pause) = request.pause_to_gather(options.deadline) {
         tokio::time::sleep(pause).await;
     }
     let sources = [&request.own, &request.retries];
     let is_gone = || connection.is_closed() || (was_member && !is_member());
-    match poll(&broker.pops, sources, wish.deadline, &is_gone, || request.look()).await {
+    match poll(&broker.pops, sources, options.deadline, &is_gone, || request.look()).await {
         None if !*broker.pops.is_ready.borrow() => Err(not_serving()),
         received => Ok(received),
     }

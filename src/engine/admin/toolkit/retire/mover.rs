@@ -38,7 +38,7 @@ const OLD_TIMERS_MS: i64 = 3_600_000;
 const NOTE_CODES: i64 = 1 << 48;
 
 /// A message on its way.
-pub(super) struct Parcel<'r> {
+pub(super) struct MovedMessage<'r> {
     pub(super) record: Record<'r>,
     pub(super) to: MessageQueue,
     pub(super) form: Form<'r>,
@@ -61,14 +61,14 @@ struct Found {
     fingerprints: HashSet<u64>,
 }
 
-pub(super) struct Copies {
+pub(super) struct MessageMover {
     site: Site,
     leaving: BrokerName,
     began: TimestampMs,
     found: BTreeMap<MessageQueue, Found>,
 }
 
-impl Parcel<'_> {
+impl MovedMessage<'_> {
     /// The queue in which the new master stores the copy.
     fn stored_in(&self) -> MessageQueue {
         match self.form {
@@ -109,7 +109,7 @@ fn fingerprint(origin: &str, body: &[u8]) -> u64 {
     hasher.finish()
 }
 
-impl Copies {
+impl MessageMover {
     pub(super) fn new(site: Site, leaving: BrokerName) -> Self {
         Self { site, leaving, began: TimestampMs::now(), found: BTreeMap::new() }
     }
@@ -134,14 +134,14 @@ impl Copies {
         Ok(queue)
     }
 
-    /// Returns when the new masters have all `parcels`.
-    pub(super) async fn store(&mut self, parcels: &[Parcel<'_>]) -> Result<()> {
-        let mut by_queue = BTreeMap::<MessageQueue, Vec<&Parcel<'_>>>::new();
-        for parcel in parcels {
-            by_queue.entry(parcel.stored_in()).or_default().push(parcel);
+    /// Returns when the new masters have all `messages`.
+    pub(super) async fn store(&mut self, messages: &[MovedMessage<'_>]) -> Result<()> {
+        let mut by_queue = BTreeMap::<MessageQueue, Vec<&MovedMessage<'_>>>::new();
+        for message in messages {
+            by_queue.entry(message.stored_in()).or_default().push(message);
         }
-        for (queue, parcels) in by_queue {
-            self.store_in(&queue, parcels).await?;
+        for (queue, messages) in by_queue {
+            self.store_in(&queue, messages).await?;
         }
         Ok(())
     }
@@ -149,7 +149,7 @@ impl Copies {
     async fn store_in(
         &mut self,
         queue: &MessageQueue,
-        mut missing: Vec<&Parcel<'_>>,
+        mut missing: Vec<&MovedMessage<'_>>,
     ) -> Result<()> {
         let leaving = self.leaving.clone();
         for attempt in 0..=ATTEMPTS {
@@ -190,13 +190,13 @@ impl Copies {
     }
 
     /// Messages to one queue keep their order.
-    async fn send_all(&self, parcels: &[&Parcel<'_>]) -> ClientResult<()> {
-        let mut by_queue = BTreeMap::<&MessageQueue, Vec<&Parcel<'_>>>::new();
-        for parcel in parcels {
-            by_queue.entry(&parcel.to).or_default().push(parcel);
+    async fn send_all(&self, messages: &[&MovedMessage<'_>]) -> ClientResult<()> {
+        let mut by_queue = BTreeMap::<&MessageQueue, Vec<&MovedMessage<'_>>>::new();
+        for message in messages {
+            by_queue.entry(&message.to).or_default().push(message);
         }
-        for (queue, parcels) in by_queue {
-            let mut rest = parcels.as_slice();
+        for (queue, messages) in by_queue {
+            let mut rest = messages.as_slice();
             while !rest.is_empty() {
                 let (batch, later) = rest.split_at(batch_len(rest.iter().map(|own| &own.record)));
                 self.send_batch(queue, batch).await?;
@@ -206,7 +206,11 @@ impl Copies {
         Ok(())
     }
 
-    async fn send_batch(&self, queue: &MessageQueue, batch: &[&Parcel<'_>]) -> ClientResult<()> {
+    async fn send_batch(
+        &self,
+        queue: &MessageQueue,
+        batch: &[&MovedMessage<'_>],
+    ) -> ClientResult<()> {
         if let Some(request) = self.batch_request(queue, batch) {
             match self.send(queue, &request).await {
                 // A batch is larger than its messages, and can exceed maxMessageSize.
@@ -214,19 +218,20 @@ impl Copies {
                 result => return result,
             }
         }
-        for parcel in batch {
-            let properties = parcel.properties(&self.leaving);
-            self.send(queue, &request(queue, &parcel.record, Content::Single(&properties))).await?;
+        for message in batch {
+            let properties = message.properties(&self.leaving);
+            self.send(queue, &request(queue, &message.record, Content::Single(&properties)))
+                .await?;
         }
         Ok(())
     }
 
     /// `None` if a message does not fit into a batch.
-    fn batch_request(&self, queue: &MessageQueue, batch: &[&Parcel<'_>]) -> Option<Request> {
+    fn batch_request(&self, queue: &MessageQueue, batch: &[&MovedMessage<'_>]) -> Option<Request> {
         let mut body = Vec::new();
-        for parcel in batch {
-            let Record { flag, body: content, .. } = parcel.record;
-            let properties = &parcel.properties(&self.leaving);
+        for message in batch {
+            let Record { flag, body: content, .. } = message.record;
+            let properties = &message.properties(&self.leaving);
             BatchMessage { flag, body: content, properties }.encode(&mut body).ok()?;
         }
         let first = batch.first()?;

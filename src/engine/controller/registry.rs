@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::engine::protocol::bodies::pair::{
-    Announcement, Bulletin, Leading, MOST_MEMBERS, Standing, Wish,
+    Announcement, AnnouncementReply, Leading, MOST_MEMBERS, OperatorRequest, Standing,
 };
 use crate::engine::remoting::connection::Connection;
 
@@ -28,7 +28,7 @@ struct AnnouncedGroup {
     /// By the address for other members.
     brokers: BTreeMap<String, AnnouncedBroker>,
     /// With the time at which it is dropped.
-    wish: Option<(Wish, Instant)>,
+    wish: Option<(OperatorRequest, Instant)>,
     /// Counts the changes of the leader and of the members that are in sync.
     changes: i32,
     last_leading: Option<Leading>,
@@ -68,7 +68,7 @@ impl BrokerRegistry {
         &self,
         own: Announcement,
         connection: &Arc<Connection>,
-    ) -> Result<Bulletin, String> {
+    ) -> Result<AnnouncementReply, String> {
         check_size(&own)?;
         let mut names = self.0.lock();
         if !names.contains_key(&own.broker_name) && names.len() >= MOST_NAMES {
@@ -96,11 +96,11 @@ impl BrokerRegistry {
         let address = own.address.clone();
         name.brokers
             .insert(address, AnnouncedBroker { announcement: own, connection, at: Instant::now() });
-        Ok(Bulletin { others, witness: None, wish })
+        Ok(AnnouncementReply { others, witness: None, wish })
     }
 
     /// Passes `wish` on to the leader, if it announces itself before `end`.
-    pub fn wish(&self, name: &str, wish: Wish, end: Instant) {
+    pub fn wish(&self, name: &str, wish: OperatorRequest, end: Instant) {
         if let Some(name) = self.0.lock().get_mut(name) {
             name.wish = Some((wish, end));
         }
