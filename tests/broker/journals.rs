@@ -6,7 +6,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
-use rmq::engine::protocol::name_rules::POP_PROGRESS_TOPIC as NOTES;
 use rmq::engine::protocol::request::table::RequestCode;
 use rmq::engine::remoting::frame::{Frame, Request};
 use rmq::engine::store::Moment;
@@ -26,6 +25,7 @@ use crate::support::requests::{commit, create_group, create_topic, request, set_
 use crate::support::waiting::Wait;
 use crate::support::waiting::in_task::until;
 
+const NOTES: &str = "rmq_sys_pop_progress";
 const JOURNALS: [Journal; 5] =
     [Journal::Cursors, Journal::Losses, Journal::Filters, Journal::Marks, Journal::Backlogs];
 /// Each round writes a note to every journal. It uses its name for a tag, a lite topic and a topic.
@@ -92,7 +92,8 @@ impl History {
                 master.begin_next_file();
             }
         }
-        assert_eq!(master.running.broker.store.queue_ids(NOTES).len(), JOURNALS.len());
+        let queues = std::fs::read_dir(root.path().join("consumequeue").join(NOTES)).unwrap();
+        assert_eq!(queues.count(), JOURNALS.len(), "the list has every journal");
         let notes = JOURNALS.map(|journal| master.notes_of(journal)).concat();
         master.running.store("Filler", 0, b"the last record", "");
         master.stop().await;

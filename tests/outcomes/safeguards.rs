@@ -158,6 +158,7 @@ fn a_short_answer_among_parallel_pulls_leaves_no_gap() {
         "broker-b",
         (3..9).map(|offset| message("Orders", 0, &format!("order-b-0-{offset}"), "")),
     );
+    cluster.ask("broker-b", [commit("audit", ("Orders", 0), 9)]);
     let ending = cluster.run_scripted(RETIRE, |call, request| {
         if call.code != PullMessage || topic_of(request) != "Orders" {
             return Handling::Forward;

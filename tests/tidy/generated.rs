@@ -7,7 +7,6 @@ use clap_complete::{Generator, Shell};
 use rmq::commands::shell::{completions, json_keys, man};
 use rmq::commands::table::COMMANDS;
 
-use crate::configuration_page;
 use crate::sources::root;
 
 /// Compares the files in `directory` with newly generated ones.
@@ -43,17 +42,6 @@ fn man_pages_are_fresh() {
 fn the_page_of_json_keys_is_fresh() {
     let found = fs::read_to_string(root().join("docs/json.md")).expect("a readable file");
     assert!(found == json_keys::page(&COMMANDS), "docs/json.md is stale: run `just gen`");
-}
-
-/// With `RMQ_GENERATE=1`, the test writes the page first.
-#[test]
-fn the_page_of_configuration_keys_is_fresh() {
-    let (path, expected) = (root().join("docs/configuration.md"), configuration_page::text());
-    if std::env::var_os("RMQ_GENERATE").is_some() {
-        fs::write(&path, &expected).expect("a writable file");
-    }
-    let found = fs::read_to_string(path).expect("a readable file");
-    assert!(found == expected, "docs/configuration.md is stale: run `just gen`");
 }
 
 /// With `RMQ_GENERATE=1`, the test writes the table first.

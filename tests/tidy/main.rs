@@ -5,7 +5,6 @@
 //! with files that violate it.
 
 mod code;
-mod configuration_page;
 mod documents;
 mod generated;
 mod imports;

@@ -7,7 +7,6 @@ use rmq::commands::parser::Help;
 use rmq::commands::table::COMMANDS;
 use rmq::engine::remoting::tls::TlsSettings;
 
-use crate::configuration_page;
 use crate::sources::{Source, check_all, root};
 
 #[test]
@@ -107,7 +106,7 @@ pub fn keys(sources: &[Source]) -> Vec<String> {
     const DEFINITIONS: [&str; 5] =
         ["src/", "tests/processes/", "deploy/", "docs/json", "docs/cluster-file.schema"];
     let is_separator = |c: char| !c.is_ascii_alphanumeric() && c != '_';
-    let page = configuration_page::text();
+    let page = include_str!("../../docs/configuration.md");
     let tls = TlsSettings::KEYS.iter().map(|key| key.name);
     let settings: HashSet<&str> = page.split('`').chain(tls).collect();
     let defining = sources.iter().filter(|s| DEFINITIONS.iter().any(|d| s.path.starts_with(d)));

@@ -6,10 +6,10 @@ use std::ops::Range;
 
 use crate::engine::broker::Broker;
 use crate::engine::broker::filter::message_filter::MessageFilter;
+use crate::engine::broker::operations::journals;
 use crate::engine::broker::operations::lite::standing::Standing;
 use crate::engine::broker::operations::policies::keeping::{kept_topics, readers_of};
 use crate::engine::broker::operations::progress::{is_of_users, oldest_unfinished};
-use crate::engine::broker::operations::{journals, lite};
 use crate::engine::broker::parts::appends::hidden_messages::is_withdrawn;
 use crate::engine::broker::parts::catalog::losses::GroupQueue;
 use crate::engine::broker::parts::lite::Reading;

@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 
 use parking_lot::Mutex;
 
-use super::catalog::losses::QueueKey;
 use super::{lite, pop};
+use crate::engine::broker::parts::catalog::slave_progress::QueueKey;
 use crate::engine::protocol::names::QueueOffset;
 
 #[derive(Default)]

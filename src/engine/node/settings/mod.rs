@@ -343,6 +343,9 @@ fn unknown(given: &Given, known: &[&str]) -> Warning {
 }
 
 #[cfg(test)]
+mod configuration_page;
+
+#[cfg(test)]
 mod tests {
     use super::{Given, Origin, unknown};
 

@@ -294,11 +294,11 @@ impl Blanks {
 }
 
 #[cfg(test)]
-pub(super) mod tests {
+mod tests {
     use super::{Head, Heads, LightName, PhysicalOffset, QueueOffset, Table, TimestampMs, UnitId};
 
     /// The head of a queue with `count` messages.
-    pub fn head(count: i64) -> Head {
+    fn head(count: i64) -> Head {
         Head {
             last_unit: UnitId(1),
             end: QueueOffset(count),

@@ -187,17 +187,25 @@ fn read(file: &dyn DiskFile) -> Option<(Heads, Extent)> {
 mod tests {
     use std::sync::Arc;
 
-    use super::{Extent, Names, PhysicalOffset, Snapshots, UnitId, read};
+    use super::{Extent, Head, Names, PhysicalOffset, Snapshots, UnitId, read};
     use crate::engine::protocol::light::LightName;
+    use crate::engine::protocol::names::QueueOffset;
     use crate::engine::store::disk::OsDisk;
-    use crate::engine::store::light::names::tests::head;
+    use crate::engine::util::clock::TimestampMs;
 
     #[test]
     fn a_snapshot_with_any_changed_byte_is_not_used() {
         let dir = tempfile::tempdir().unwrap();
         let snapshots = Snapshots { disk: Arc::new(OsDisk), dir: dir.path().to_owned() };
         let names = Names::default();
-        names.lock().set(LightName::lite("P", "a"), head(3));
+        let head = Head {
+            last_unit: UnitId(3),
+            end: QueueOffset(3),
+            first_at: PhysicalOffset(0),
+            last_at: PhysicalOffset(3),
+            last_stored: TimestampMs(1),
+        };
+        names.lock().set(LightName::lite("P", "a"), head);
         let extent = Extent {
             covered: PhysicalOffset(0)..PhysicalOffset(9),
             units: UnitId(1)..UnitId(4),

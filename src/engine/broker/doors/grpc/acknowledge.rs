@@ -11,7 +11,6 @@ use super::status::{Answer, not_acknowledged, ok, overall, refused, status};
 use crate::engine::broker::Broker;
 use crate::engine::broker::operations::blocking::blocking;
 use crate::engine::broker::operations::journals::{backlogs, cursors};
-use crate::engine::broker::operations::lite;
 use crate::engine::broker::operations::lite::acknowledge::{Attempt, LiteDeliveries};
 use crate::engine::broker::operations::pop::acknowledge::Deliveries;
 use crate::engine::broker::operations::pop::receive::not_serving;

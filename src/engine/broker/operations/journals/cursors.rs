@@ -5,10 +5,7 @@
 //! files can be deleted. If notes are missing, groups continue at their committed offsets, which
 //! only repeats messages.
 
-use std::sync::Arc;
 use std::time::Duration;
-
-use tokio::sync::watch;
 
 use super::notes::{MissingNote, NoteQueue};
 use super::{Journal, losses};
@@ -18,12 +15,8 @@ use crate::engine::broker::parts::pop::Progress;
 use crate::engine::broker::parts::pop::journal::{
     CursorKey, Note, Replay, Replayed, Update, Written,
 };
-use crate::engine::protocol::message::record::Record;
-use crate::engine::protocol::name_rules::POP_PROGRESS_TOPIC as TOPIC;
 use crate::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset, pop_retry_topics};
 use crate::engine::store::{Store, StoreError};
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::spawn_blocking;
 
 const QUEUE: NoteQueue = NoteQueue::Cursors;
 /// Size in bytes at which a note ends.

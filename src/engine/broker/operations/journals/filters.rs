@@ -3,8 +3,6 @@
 //! After a restart or a failover, the members connect one after the other. Without the notes, the
 //! first one would skip the messages that only a later one wants. Each note lists all such groups.
 
-use std::sync::Arc;
-
 use serde::{Deserialize, Serialize};
 
 use super::Journal;
@@ -12,10 +10,7 @@ use super::notes::{MissingNote, NoteQueue};
 use crate::engine::broker::Broker;
 use crate::engine::broker::filter::message_filter::{FilterText, MessageFilter};
 use crate::engine::broker::operations::pop::roster::roster;
-use crate::engine::broker::parts::appends::NotPut;
 use crate::engine::broker::parts::journals::FilterNotes;
-use crate::engine::broker::parts::pop::Progress;
-use crate::engine::broker::parts::pop::journal::Written;
 use crate::engine::broker::parts::pop::member_filters::Roster;
 use crate::engine::protocol::bodies::groups::heartbeat::{EXPRESSION_TAG, SUBSCRIBE_ALL};
 use crate::engine::protocol::names::{GroupName, PhysicalOffset, RETRY_TOPIC_PREFIX, TopicName};

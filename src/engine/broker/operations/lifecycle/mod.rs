@@ -12,9 +12,7 @@ use crate::engine::broker::Broker;
 use crate::engine::broker::operations::journals;
 use crate::engine::broker::operations::policies::purge;
 use crate::engine::broker::parts::catalog::losses::GroupQueue;
-use crate::engine::protocol::names::{
-    GroupName, QueueId, QueueOffset, TopicName, pop_retry_topics,
-};
+use crate::engine::protocol::names::{GroupName, QueueOffset, TopicName};
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::remoting::frame::Reply;
 

@@ -6,7 +6,6 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use crate::engine::broker::Broker;
-use crate::engine::broker::operations::journals;
 use crate::engine::broker::operations::progress::lag::Lag;
 use crate::engine::broker::operations::progress::{is_of_users, waiting_offsets};
 use crate::engine::broker::parts::catalog::losses::GroupQueue;

@@ -19,7 +19,6 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 use self::backlog::{Backlog, Queues};
-use self::journal::Written;
 use self::members::Members;
 use crate::engine::protocol::light::Digest;
 use crate::engine::protocol::names::{GroupName, TopicName};

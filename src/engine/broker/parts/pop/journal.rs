@@ -7,7 +7,6 @@
 use std::collections::{BTreeMap, HashMap};
 use std::hash::Hash;
 
-use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::cursor::{Change, Cursor, Open};

@@ -1,9 +1,9 @@
 //! Generates `docs/configuration.md` from the tables of configuration keys.
 
-use rmq::engine::broker::config::added::BrokerSettings;
-use rmq::engine::namesrv::config::{AddedKeys as NamesrvKeys, NamesrvConfig};
-use rmq::engine::node::proxy::config::{AddedKeys as ProxyKeys, ProxyConfig};
-use rmq::engine::util::config_keys::{Key, Unit, When};
+use crate::engine::broker::config::keys::BrokerConfig;
+use crate::engine::namesrv::config::keys::NamesrvConfig;
+use crate::engine::node::proxy::keys::ProxyConfig;
+use crate::engine::util::config_keys::{Key, Unit, When};
 
 const INTRODUCTION: &str = "\
 # Configuration keys
@@ -33,18 +33,28 @@ const COMPUTED: &[(&str, &str)] = &[
     ("configStorePath", "`~/namesrv/namesrv.properties`"),
 ];
 
-/// Returns the text of the page.
-pub fn text() -> String {
-    let (broker, namesrv) = (BrokerSettings::default(), NamesrvConfig::default());
-    let keys: Vec<Key> = BrokerSettings::keys().copied().collect();
-    let broker = server("Broker", &keys, &|key| broker.value_of(key));
-    let (keys, added) = ([NamesrvConfig::KEYS, NamesrvKeys::KEYS].concat(), NamesrvKeys::default());
-    let namesrv =
-        server("Name server", &keys, &|key| namesrv.value_of(key).or(added.value_of(key)));
-    let (keys, proxy) = ([ProxyConfig::KEYS, ProxyKeys::KEYS].concat(), ProxyConfig::default());
-    let proxy =
-        server("Proxy", &keys, &|key| proxy.value_of(key).or(ProxyKeys::default().value_of(key)));
-    [INTRODUCTION, &broker, &namesrv, &proxy].concat()
+/// With `RMQ_GENERATE=1`, the test writes the page first.
+#[test]
+fn the_page_is_fresh() {
+    let path = &std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/configuration.md");
+    let expected = text();
+    if std::env::var_os("RMQ_GENERATE").is_some() {
+        std::fs::write(path, &expected).expect("a writable file");
+    }
+    let found = std::fs::read_to_string(path).expect("a readable file");
+    assert!(found == expected, "docs/configuration.md is stale: run `just gen`");
+}
+
+fn text() -> String {
+    let broker = BrokerConfig::default();
+    let namesrv = NamesrvConfig::default();
+    let proxy = ProxyConfig::default();
+    let sections = [
+        server("Broker", BrokerConfig::KEYS, &|key| broker.value_of(key)),
+        server("Name server", NamesrvConfig::KEYS, &|key| namesrv.value_of(key)),
+        server("Proxy", ProxyConfig::KEYS, &|key| proxy.value_of(key)),
+    ];
+    INTRODUCTION.to_owned() + &sections.concat()
 }
 
 fn server(title: &str, keys: &[Key], default: &dyn Fn(&str) -> Option<String>) -> String {
