@@ -19,7 +19,7 @@ use crate::broker::losses::survey;
 use crate::broker::member_filters::Member;
 use crate::broker::support::{Peer, TestBroker};
 use crate::support::damage::Files;
-use crate::support::gated_disk::{Gate, GatedDisk};
+use crate::support::gated_disk::{Fault, Gate, GatedDisk};
 use crate::support::ports::free_port;
 use crate::support::requests::{commit, create_group, create_topic, request, set_policy};
 use crate::support::waiting::Wait;
@@ -296,5 +296,25 @@ async fn nothing_expires_while_the_marks_are_unreadable() {
         master.clean() == 1
     })
     .await;
+    master.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cursor_of_a_deleted_topic_skips_nothing_in_its_successor() {
+    let history = History::write(Layout::OneFile).await;
+    let master = history.start("").await;
+    master.clock.set_fault(Some(Fault::WritesOf(NOTES)));
+    master.ok(request(RequestCode::DeleteTopicInBroker, "topic=T")).await;
+    master.ok(create_topic("T")).await;
+    // A message fails too if it is written together with a note.
+    while master.running.stored("T", 0).len() < 10 {
+        master.store_tagged("paid", "new");
+    }
+    master.stop().await;
+    let master = history.start("").await;
+    assert_eq!(
+        Member::join(&master.running, "first", "paid").await.receive().await,
+        ["new"; 10].join(" ")
+    );
     master.stop().await;
 }

@@ -174,16 +174,30 @@ fn deliveries_that_cannot_be_read_cause_a_warning() {
     }
 }
 
-#[test]
-fn a_mirror_shows_a_group_with_unacknowledged_messages_as_behind() {
-    let source = World::with_cluster();
+/// Lets `source` look like Apache 5 with the notes of this file.
+fn with_open_deliveries(source: &World) -> Disguise {
     source.ok("topic create Orders --queues 1");
     source.ok("group create billing");
     source.ok("produce Orders x --count 10");
-    let apache = Disguise::start(&source, "5.5.0", |request| {
+    Disguise::start(source, "5.5.0", |request| {
         let is_about_notes = [TIMER_TOPIC, REVIVE_TOPIC].contains(&text(request, "topic").as_str());
         (is_about_notes || matches!(request.code, 26 | 43 | 60)).then(|| answer(request, ""))
-    });
+    })
+}
+
+#[test]
+fn a_broker_holds_its_unacknowledged_messages() {
+    let source = World::with_cluster();
+    let apache = with_open_deliveries(&source);
+    let held =
+        source.ok(&format!("broker drain broker-a --dry-run -o jsonl -n {}", apache.address));
+    assert!(held.contains(r#""reason":"unacknowledged","messages":3"#), "{held}");
+}
+
+#[test]
+fn a_mirror_shows_a_group_with_unacknowledged_messages_as_behind() {
+    let source = World::with_cluster();
+    let apache = with_open_deliveries(&source);
     let target = World::with_cluster();
     let mut mirror = target
         .command(&["mirror", "--from", &apache.address, "--to", &target.namesrv(), "-o", "jsonl"])

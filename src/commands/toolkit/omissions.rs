@@ -85,6 +85,20 @@ impl Omissions {
         }
     }
 
+    /// A group that is not behind may have consumed since an earlier restore, so it causes only a warning.
+    pub(super) fn running_groups(&mut self, cli: &Cli, carried: &Carried) {
+        const CAUSE: &str = "it has members";
+        const HINT: &str = "stop them and run the command again";
+        for group in &carried.online {
+            let what = format!("the offsets of {group} were not set");
+            if carried.left_behind.contains(group) {
+                self.add(what, CAUSE, HINT);
+            } else {
+                cli.out.warn(&format!("{what}, because {CAUSE}; {HINT}"));
+            }
+        }
+    }
+
     /// Repeats are accepted if the command `appends`, and among retries and dead letters. The
     /// comparison warns of them.
     pub(super) fn repeats(&mut self, carried: &Carried, appends: bool) {

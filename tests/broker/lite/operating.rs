@@ -4,9 +4,10 @@ use serde_json::{Value, json};
 
 use super::client::{GROUP, LiteClient, OK, PARENT, bodies, group, lite_message, parent};
 use super::{Scene, pass_gradually};
+use crate::broker::damaged_store::flip;
 use crate::broker::five::request;
 use crate::broker::losses::survey;
-use crate::broker::support::Peer;
+use crate::broker::support::{Peer, TestBroker};
 use crate::support::gated_disk::Fault;
 use crate::support::lags::Lags;
 use crate::support::requests::{purge, set_policy};
@@ -192,7 +193,7 @@ async fn the_reports_name_subscribers_and_lags() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_broker_without_a_parent_has_no_index_of_light_queues() {
     let root = tempfile::tempdir().unwrap();
-    let broker = crate::broker::support::TestBroker::start(root.path(), super::QUICK).await;
+    let broker = TestBroker::start(root.path(), super::QUICK).await;
     broker.store("T", 0, b"body", "");
     broker.restart(root.path(), "").await.broker.stop().await;
     assert!(!root.path().join("light").exists());
@@ -250,5 +251,45 @@ async fn a_message_stays_until_its_dead_letter_is_stored() {
     };
     assert_eq!(bodies(&tokio::join!(scene.first.receive(1), recovery).0), "a1");
     assert_eq!(scene.broker.stored(&format!("%DLQ%{GROUP}"), 0).len(), 1);
+    scene.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_damaged_message_is_counted_and_its_successors_arrive() {
+    let scene = Scene::new("", &[]).await;
+    scene.ok(parent(1, "")).await;
+    scene.leave_one_name_unread().await;
+    let first = scene.broker.stored(PARENT, 0)[0].physical_offset;
+    flip(&scene.root.path().join(format!("commitlog/{:020}", 0)), first.0 + 88);
+    scene.first.subscribe(&["b"]).await;
+    assert_eq!(scene.first.take(1).await, "b1");
+    scene.until_standing(GROUP, json!({"lag": 0, "damaged": 1})).await;
+    scene.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn messages_whose_name_is_unknown_are_counted() {
+    let scene = Scene::new("", &[]).await;
+    scene.ok(parent(1, "")).await;
+    scene.broker.store(PARENT, 0, b"without a name", "");
+    scene.first.send("a0 b0").await;
+    let damaged = scene.broker.stored(PARENT, 0)[1].physical_offset;
+    flip(&scene.root.path().join(format!("commitlog/{:020}", 0)), damaged.0 + 88);
+    scene.first.subscribe(&["a", "b"]).await;
+    assert_eq!(scene.first.take(1).await, "b0");
+    scene.until_standing(GROUP, json!({"lag": 0, "damaged": 1, "filtered": 1})).await;
+    scene.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_handle_of_another_broker_finishes_nothing() {
+    let scene = Scene::new("", &[]).await;
+    scene.first.send("a0").await;
+    scene.first.subscribe(&["a"]).await;
+    let mut held = scene.first.receive(1).await.remove(0);
+    held.handle = held.handle.replace("broker-a", "broker-z");
+    assert_ne!(scene.first.try_acknowledge(&held).await, OK);
+    scene.let_handles_expire();
+    assert_eq!(scene.first.take(1).await, "a0");
     scene.end().await;
 }

@@ -9,10 +9,12 @@ use tempfile::TempDir;
 
 use super::Scene;
 use super::client::{GROUP, LiteClient, PARENT, QUICK, bodies};
+use crate::broker::damaged_store::flip;
 use crate::broker::five::request;
 use crate::broker::replication::{caught_up, slave_of};
 use crate::broker::support::{Peer, Raw, TestBroker};
 use crate::support::damage::Files;
+use crate::support::gated_disk::Fault;
 use crate::support::requests::{self, commit, committed, create_topic, field, pull, pulled, purge};
 use crate::support::waiting::Wait;
 use crate::support::waiting::in_task::until;
@@ -336,5 +338,41 @@ async fn an_index_of_another_log_is_built_again() {
     let gateway = gateway.restart(KEYS, |_| of_other_log.restore(&index)).await;
     assert_eq!(gateway.read(A, 0).await, "0: y z -> 2");
     assert_eq!(gateway.read(ALL, 0).await, "19: -> 0");
+    gateway.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failed_append_leaves_no_gap_in_a_queue() {
+    let root = tempfile::tempdir().unwrap();
+    let (broker, gate) = TestBroker::start_gated(root.path(), KEYS).await;
+    let gateway = Gateway { peer: Peer::new(&broker.address), broker, root };
+    gateway.ok(create_topic(TOPIC)).await;
+    gateway.send(&[A], "x").await;
+    gate.set_fault(Some(Fault::WritesOf("refused")));
+    assert_ne!(gateway.peer.call(listing(&[A], "refused", "")).await.code, 0);
+    gateway.send(&[A], "y").await;
+    assert_eq!(gateway.read(A, 0).await, "0: x y -> 2");
+    gateway.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn neither_a_pull_nor_a_new_index_passes_a_message_that_waits_for_its_repair() {
+    let mut gateway = Gateway::new(KEYS).await;
+    gateway.send(&[A], "x y z").await;
+    let second = gateway.broker.stored(TOPIC, 0)[1].physical_offset.0;
+    let flip_second = |root: &Path| flip(&root.join(format!("commitlog/{:020}", 0)), second + 88);
+    // Such a master gives up no record while its slave is away.
+    let keys = format!("{KEYS}brokerRole=SYNC_MASTER\n");
+    gateway = gateway.restart(&keys, flip_second).await;
+    assert_eq!(gateway.read(A, 0).await, "0: x -> 1");
+
+    gateway =
+        gateway.restart(&keys, |root| std::fs::remove_dir_all(root.join("light")).unwrap()).await;
+    flip_second(gateway.root.path());
+    let mut wait = Wait::begin();
+    while gateway.peer.call(pull(DEVICE, (A, 0), 2)).await.code != 0 {
+        wait.sleep("the index is built").await;
+    }
+    assert_eq!(gateway.read(A, 0).await, "0: x y z -> 3");
     gateway.end().await;
 }

@@ -108,9 +108,7 @@ impl BackupRestore {
         if self.dry_run {
             return omissions.end(cli, Ok(()));
         }
-        for group in &carried.online {
-            cli.out.warn(&format!("the offsets of {group} were not set, because it has members; stop them and run the command again"));
-        }
+        omissions.running_groups(cli, &carried);
         for group in carried.moved.keys() {
             cli.out
                 .note(&format!("Group {group} keeps its offsets, which are newer than the backup"));

@@ -51,6 +51,8 @@ pub(crate) struct Copied {
 pub(crate) struct Carried {
     /// Groups that were left alone, because they have members in the target.
     pub(crate) online: BTreeSet<GroupName>,
+    /// Those of them that are before their offsets in the source.
+    pub(crate) left_behind: BTreeSet<GroupName>,
     pub(crate) moved: Ahead,
     /// Numbers of consumed messages that follow an unconsumed one in the target.
     pub(crate) repeats: BTreeMap<(GroupName, TopicName), u64>,
@@ -83,6 +85,16 @@ impl Copied {
 
 fn note_name(MessageQueue { topic, broker_name, queue_id }: &MessageQueue) -> String {
     format!("{:x}", digest(&format!("{topic}\n{broker_name}\n{queue_id}")))
+}
+
+/// The `unused` notes about the copied queues are from a deleted topic or group.
+fn clear_unused(notes: &mut Notes<Progress>, mut unused: BTreeSet<String>, source: &Consumed) {
+    if unused.is_empty() {
+        return;
+    }
+    let queues: BTreeSet<_> = source.queues.keys().map(note_name).collect_sorted();
+    unused.retain(|name| name.split_once('@').is_some_and(|(queue, _)| queues.contains(queue)));
+    unused.iter().for_each(|name| notes.set(name, Progress::default()));
 }
 
 impl Site {
@@ -161,6 +173,9 @@ impl Site {
                 carried.online.insert(group.clone());
             }
             if carried.online.contains(group) {
+                if current.unwrap_or(0) < offset {
+                    carried.left_behind.insert(group.clone());
+                }
                 // A restore that is repeated without the members has to set the offset.
                 if mirror.is_some() {
                     notes.set(&name, Progress { undone: None, ..note });
@@ -183,11 +198,7 @@ impl Site {
                 forth.push(change);
             }
         }
-        // The other notes about these queues are from a deleted topic or group.
-        let queues: BTreeSet<_> =
-            source.queues.keys().filter(|_| !unused.is_empty()).map(note_name).collect_sorted();
-        unused.retain(|name| name.split_once('@').is_some_and(|own| queues.contains(own.0)));
-        unused.iter().for_each(|name| notes.set(name, Progress::default()));
+        clear_unused(&mut notes, unused, source);
         // In this order, an interruption leaves no offset ahead of its note.
         self.commit_all(back).await?;
         for (group, topic) in rewound {

@@ -210,3 +210,22 @@ fn an_alignment_takes_no_reader_and_no_protection_away() {
     let protected = Object::Group(protected);
     assert_eq!(group(16).1.without_loss_of(&protected, false).differences(&protected), [""; 0]);
 }
+
+#[test]
+fn a_missed_creation_counts_after_a_change_but_spreads_no_ordered_topic() {
+    let missed = [Missed::created(topic(0, &[]).0), Missed::changed(topic(0, &[]).0)];
+    assert_eq!(aligned(&[&[topic(8, &[])], &[]], &missed), ["Create topic on b: "]);
+    assert_eq!(
+        aligned(&[&[topic(8, FIFO)], &[]], &missed),
+        ["topic T is ordered and missing on b; `rmq broker join b --topic T` adds it"]
+    );
+}
+
+#[test]
+fn an_alignment_copies_no_account_without_its_secret() {
+    let hidden = (account("").0, Object::Account(PlainAccessConfig::default()));
+    assert_eq!(
+        aligned(&[&[hidden], &[]], &[Missed::created(account("").0)]),
+        ["account shop: the brokers do not show its secret"]
+    );
+}

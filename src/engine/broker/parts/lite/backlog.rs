@@ -491,4 +491,17 @@ mod tests {
         assert!(release(&mut loaded, 5));
         assert_eq!((loaded.floor(), loaded.unfinished_in(QUEUE)), (Some(PhysicalOffset(10)), 3));
     }
+
+    #[test]
+    fn a_name_that_has_changed_since_it_was_read_is_not_delivered() {
+        let mut backlog = Backlog::default();
+        backlog.add(digest("x"), QUEUE, PhysicalOffset(10));
+        let seen = backlog.name(digest("x")).unwrap();
+        backlog.add(digest("x"), QUEUE, PhysicalOffset(20));
+        assert!(backlog.still(digest("x"), &seen).is_some());
+        deliver(&mut backlog, &[10], 20);
+        assert!(backlog.still(digest("x"), &seen).is_none());
+        acknowledge(&mut backlog, 10);
+        assert!(backlog.still(digest("x"), &seen).is_none());
+    }
 }
