@@ -57,7 +57,8 @@ fn lite_quota(
 
 /// Completes the settings of a client, and registers it.
 pub async fn accept(call: &Call, mut settings: Settings) -> Result<Settings, Status> {
-    let (broker, keys) = (&call.broker, Arc::clone(&call.broker.settings()));
+    let broker = &call.broker;
+    let keys = Arc::clone(&broker.settings());
     let kind = settings.client_type.unwrap_or_default();
     let Ok(kind) = ClientType::try_from(kind) else {
         return Err(status(
@@ -72,7 +73,7 @@ pub async fn accept(call: &Call, mut settings: Settings) -> Result<Settings, Sta
     register(call, groups.clone()).await?;
     match &mut settings.pub_sub {
         Some(Role::Publishing(publishing)) => {
-            publishing.max_body_size = broker.settings().longest_body();
+            publishing.max_body_size = keys.longest_body();
             publishing.validate_message_type = broker.settings().enable_topic_message_type_check;
             let backoff = ExponentialBackoff {
                 initial: Some(pause(keys.grpc_client_producer_backoff_initial_millis)),

@@ -75,6 +75,7 @@ pub fn follow_or_log(broker: &Broker) {
 fn read_newest(broker: &Broker, known: &mut MarkNotes) -> Result<(), MissingNote> {
     let stored = QUEUE.offsets(&broker.store);
     if stored.end == known.end {
+        broker.marks.set_outdated(false);
         return Ok(());
     }
     let mut result = Ok(());

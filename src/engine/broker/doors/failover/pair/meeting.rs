@@ -113,9 +113,8 @@ struct Newcomer<'b> {
 impl<'b> Newcomer<'b> {
     fn new(broker: &'b Broker, has_new_journal: bool, was_master: bool) -> io::Result<Self> {
         let config = broker.settings();
-        let keys = broker.settings();
         let log = broker.store.group_log().ok_or(io::ErrorKind::Unsupported)?;
-        let epochs = apache_epochs::read(&keys.epoch_file(), log.end())?;
+        let epochs = apache_epochs::read(&config.epoch_file(), log.end())?;
         let offsets = broker.offsets.to_table().offset_table;
         let offsets = offsets.values().flat_map(|queues| queues.values());
         let rank = Rank {
@@ -125,17 +124,17 @@ impl<'b> Newcomer<'b> {
             table_entries: broker.topics.snapshot().entries.len()
                 + broker.groups.snapshot().entries.len(),
             consumed: offsets.fold(0, |sum: i64, offset| sum.saturating_add(offset.0)),
-            priority: -i64::from(keys.broker_election_priority),
+            priority: -i64::from(config.broker_election_priority),
         };
         // No slave of an ordinary master has messages that the master lacks.
         let is_ordinary_master = was_master && epochs.is_empty() && rank.log_end > 0;
         let candidate = Candidate {
             address: config.ha_address(),
-            rank: (has_new_journal && !keys.async_learner).then_some(rank),
+            rank: (has_new_journal && !config.async_learner).then_some(rank),
             supports: None,
             awaited: if is_ordinary_master { 1 } else { config.wanted_copies() },
         };
-        let former_number = apache_epochs::former_number(&keys.identity_file())
+        let former_number = apache_epochs::former_number(&config.identity_file())
             .filter(|number| *number < 100 * MOST_MEMBERS as u64);
         Ok(Self { broker, log, epochs, former_number, candidate })
     }
