@@ -4,6 +4,7 @@
 //! is retried already. The retry of message 2 is due. Messages 5 and 7 are still invisible.
 
 use std::io::{BufRead, BufReader};
+use std::sync::Arc;
 
 use rmq::engine::protocol::message::record::{Record, body_crc};
 use rmq::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset};
@@ -41,8 +42,9 @@ const NOTES: [Note; 5] = [
 fn record(topic: &str, offset: i64) -> Vec<u8> {
     let Note { tag, due, fields } = NOTES[offset as usize];
     let body = format!(r#"{{"t":"Orders","c":"billing","q":0,{fields}}}"#);
-    let properties =
-        format!("TAGS\u{1}{tag}\u{2}REAL_TOPIC\u{1}{REVIVE_TOPIC}\u{2}TIMER_OUT_MS\u{1}{due}\u{2}");
+    let properties = format!(
+        "TAGS\u{1}{tag}\u{2}REAL_TOPIC\u{1}{REVIVE_TOPIC}\u{2}REAL_QID\u{1}0\u{2}TIMER_OUT_MS\u{1}{due}\u{2}"
+    );
     let host = ([127, 0, 0, 1], 1).into();
     let record = Record {
         body_crc: body_crc(body.as_bytes()),
@@ -98,6 +100,7 @@ fn answer(request: &Frame, address: &str) -> Reply {
         43 => Reply::with_body(format!(
             r#"{{"offsetTable":{{"{REVIVE_TOPIC}@CID_RMQ_SYS_REVIVE_GROUP":{{0:0}},"Orders@billing":{{0:8}}}}}}"#
         )),
+        45 => Reply::with_body(r#"{"offsetTable":{}}"#),
         60 => Reply::with_body([TIMER_TIME, 0, 5].map(i64::to_be_bytes).concat()),
         105 => Reply::with_body(format!(r#"{{"brokerDatas":[{broker}],"queueDatas":[{queues}]}}"#)),
         106 => Reply::with_body(format!(
@@ -175,13 +178,13 @@ fn deliveries_that_cannot_be_read_cause_a_warning() {
 }
 
 /// Lets `source` look like Apache 5 with the notes of this file.
-fn with_open_deliveries(source: &World) -> Disguise {
+fn with_open_deliveries(source: &World) -> Arc<Disguise> {
     source.ok("topic create Orders --queues 1");
     source.ok("group create billing");
     source.ok("produce Orders x --count 10");
     Disguise::start(source, "5.5.0", |request| {
         let is_about_notes = [TIMER_TOPIC, REVIVE_TOPIC].contains(&text(request, "topic").as_str());
-        (is_about_notes || matches!(request.code, 26 | 43 | 60)).then(|| answer(request, ""))
+        (is_about_notes || matches!(request.code, 26 | 43 | 45 | 60)).then(|| answer(request, ""))
     })
 }
 

@@ -46,7 +46,7 @@ fn a_change_that_selects_nothing_fails_and_changes_nothing() {
         ("topic update Solo --queues 3 --broker broker-b", "does not exist on"),
         ("topic create Solo --like broker-b -c Test", "does not exist on"),
         ("topic create Fresh -c Test --lite-expiry 1h", "needs --type lite"),
-        ("topic purge Orders --before first", "needs a time or an offset"),
+        ("topic purge Orders --before first", "no place to end"),
         ("limit set topic Solo --send-messages 5 --broker broker-b", "none of the selected"),
     ] {
         assert_fails(&cluster.run(line), error);
@@ -82,5 +82,6 @@ fn users_about_whom_the_source_disagrees_are_not_copied() {
     let mut cluster = Cluster::start(&Setup { extra: Some(Extra::Users), ..Setup::default() });
     let changed = json!({"username": "alice", "password": "new-secret"}).to_string();
     cluster.ask("broker-b", [request(UpdateUser, "username=alice").with_body(changed)]);
-    assert_fails(&cluster.run("acl copy --from $namesrv -c Prod"), "disagree about `alice`");
+    assert!(cluster.run("context add source -n $namesrv").is_success());
+    assert_fails(&cluster.run("acl copy --from source -c Prod"), "disagree about `alice`");
 }

@@ -151,12 +151,16 @@ fn retries_move_whether_they_are_due_or_not() {
 #[test]
 fn the_messages_of_a_batch_that_is_too_large_move_one_by_one() {
     let mut cluster = shop();
-    cluster.ask("broker-a", [Request::bare(UpdateBrokerConfig).with_body("maxMessageSize=1500")]);
     cluster.ask(
         "broker-b",
         ["x", "y"].map(|letter| message("%DLQ%billing", 0, &letter.repeat(1000), "")),
     );
-    let ending = cluster.run(RETIRE);
+    let ending = cluster.run_scripted(RETIRE, |call, request| {
+        if call.is_send() && request.body().len() > 1500 {
+            return Handling::Answer(Reply::refuse(ResponseCode::MessageIllegal, "too large"));
+        }
+        Handling::Forward
+    });
     assert!(ending.is_success(), "{ending}");
     assert_eq!(cluster.dump().matching("broker-a message %DLQ%billing *").count(), 6);
 }

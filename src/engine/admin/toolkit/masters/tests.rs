@@ -163,7 +163,7 @@ fn a_join_and_a_handover_give_offsets_also_in_topics_that_the_master_has() {
 fn a_master_without_access_control_does_not_join_protected_ones() {
     let mut masters = masters(&[&[topic(2, &[])], &[]], &[]);
     masters.all[1].kinds.remove(&Kind::Account);
-    let error = masters.plan_join(&["b".into()], &[]).err().expect("a refusal");
+    let error = masters.plan_join(&["b".into()], &[]).expect_err("a refusal");
     assert!(error.to_string().contains("has no access control"), "{error}");
 }
 
