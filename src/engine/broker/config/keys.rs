@@ -13,8 +13,8 @@ use crate::engine::remoting::exporter::Exporter;
 use crate::engine::remoting::tls::TlsSettings;
 use crate::engine::util::addresses::AddressList;
 use crate::engine::util::addresses::advertised::Advertised;
-use crate::engine::util::config_keys::values::Secret;
 use crate::engine::util::config_keys::config_keys;
+use crate::engine::util::config_keys::values::Secret;
 use crate::engine::util::monitor::ConfiguredLabels;
 use crate::engine::util::platform;
 
