@@ -42,6 +42,9 @@ const PREFIX: &str = "rmq-run-";
 /// if this process is killed. The command finds the cluster in NAMESRV_ADDR, and gRPC clients find it
 /// in RMQ_GRPC_ENDPOINT. Standard input and output belong to the command. The exit code is that of the
 /// command, 127 if it does not exist, or 128 plus the number of the signal that ended it.
+///
+/// RMQ_GRPC_ENDPOINT is the first broker. A test that kills or freezes brokers needs `rmq proxy` as
+/// its endpoint.
 #[derive(Debug, clap::Args)]
 #[command(override_usage = "rmq run [OPTIONS] -- <COMMAND>...")]
 pub(crate) struct Run {

@@ -24,8 +24,19 @@ pub(super) fn is_on(value: Option<&str>) -> bool {
 impl Spec {
     /// Whether any broker is in controller mode.
     pub(super) fn has_controllers(&self) -> bool {
+        self.has_switch(CONTROLLER_MODE)
+    }
+
+    /// Whether brokers elect their master.
+    pub(crate) fn has_failover(&self) -> bool {
+        self.topology == Topology::Group
+            || self.has_controllers()
+            || self.has_switch("enableDLegerCommitLog")
+    }
+
+    fn has_switch(&self, switch: &str) -> bool {
         let mut keys = self.conf.iter().flat_map(|file| &file.keys).chain(&self.settings);
-        keys.any(|(key, value)| key == CONTROLLER_MODE && is_on(Some(value)))
+        keys.any(|(key, value)| key == switch && is_on(Some(value)))
     }
 
     /// The port of the controller in the name server with this index. One name server on 9876 has

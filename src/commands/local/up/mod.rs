@@ -224,7 +224,8 @@ impl Command for Up {
             report::warn_of_hidden_messages(cli, earlier, &Local::at(clusters.clone(), &place)?);
         }
         let view = started?;
-        let access = clusters.find(&place)?.access();
+        let spec = clusters.find(&place)?;
+        let access = spec.access();
         let was_secure = earlier.as_ref().is_some_and(|spec| spec.access().is_some());
         let context = save_context(&cli.global, &view, access.as_ref(), was_secure)?;
         let signing = access.as_ref().map(|_| cli.in_context(&plan.name)).transpose()?;
@@ -236,7 +237,7 @@ impl Command for Up {
             true => cli.out.list(&NodeRow::all_of(&view.cluster))?,
             false => cli.out.item(&view, String::new)?,
         }
-        cli.out.note(&report::summary(&view));
+        cli.out.note(&report::summary(&view, &spec));
         if !new_masters.is_empty() && setup.is_none() {
             let command =
                 format!("rmq broker join {} --topic TOPIC --context {}", new_masters[0], plan.name);

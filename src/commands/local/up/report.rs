@@ -20,7 +20,7 @@ const NEXT: [&str; 5] = [
     "rmq down",
 ];
 
-pub(super) fn summary(view: &UpView) -> String {
+pub(super) fn summary(view: &UpView, spec: &Spec) -> String {
     let state = match view.started.as_slice() {
         [] => "All nodes were already running".to_owned(),
         started => format!("Started {} in {} ms", started.join(", "), view.took_ms),
@@ -31,10 +31,19 @@ pub(super) fn summary(view: &UpView) -> String {
     let namesrv = &view.cluster.namesrv;
     let broker = view.cluster.nodes.iter().find(|node| node.kind() == NodeKind::Broker);
     let endpoint = broker.map_or("-", |broker| &broker.address);
+    let mut failover = String::new();
+    if spec.has_failover() {
+        failover = format!(
+            "\n  Clients stall if this broker fails, or if any broker freezes. To avoid that,\
+             \n  start a proxy, and use its port 9081 as the endpoint:\
+             \n  rmq proxy -n {} --set grpcServerPort=9081 --set remotingListenPort=0",
+            quoted(namesrv)
+        );
+    }
     format!(
         "\n{state}. Current context: {name} ({namesrv})\n\
          Name server for remoting clients: {namesrv}\n\
-         Endpoint for gRPC clients: {endpoint}{console}"
+         Endpoint for gRPC clients: {endpoint}{failover}{console}"
     )
 }
 
