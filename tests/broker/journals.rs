@@ -26,8 +26,14 @@ use crate::support::waiting::Wait;
 use crate::support::waiting::in_task::until;
 
 const NOTES: &str = "rmq_sys_pop_progress";
-const JOURNALS: [Journal; 5] =
-    [Journal::Cursors, Journal::Losses, Journal::Filters, Journal::Marks, Journal::Backlogs];
+const JOURNALS: [Journal; 6] = [
+    Journal::Cursors,
+    Journal::Losses,
+    Journal::Filters,
+    Journal::Marks,
+    Journal::Backlogs,
+    Journal::Subscriptions,
+];
 /// Each round writes a note to every journal. It uses its name for a tag, a lite topic and a topic.
 const ROUNDS: [&str; 3] = ["a", "b", "c"];
 const FILE_LEN: i64 = 65_536;
@@ -41,6 +47,7 @@ enum Journal {
     Filters,
     Marks,
     Backlogs,
+    Subscriptions,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -163,7 +170,9 @@ impl Master {
         self.ok(commit("archive", (name, 0), 0)).await;
         self.running.store(name, 0, b"unread", "");
         self.ok(request(RequestCode::DeleteTopicInBroker, &format!("topic={name}"))).await;
-        LiteClient::connect(&self.running, "lite").await.send(name).await;
+        let lite = LiteClient::connect(&self.running, "saved").await;
+        lite.subscribe(&[name]).await;
+        lite.send(name).await;
     }
 
     fn store_tagged(&self, tag: &str, body: &str) {
@@ -276,6 +285,9 @@ async fn a_kill_after_the_deletion_of_notes_skips_no_message() {
         killed.restore(history.root.path());
         let master = history.start("").await;
         master.assert_delivers(&ROUNDS[deleted..]).await;
+        let subscriber = LiteClient::connect(&master.running, "saved").await;
+        subscriber.send("a1").await;
+        assert_eq!(subscriber.take(1).await, "a1");
         master.assert_remembers(None).await;
         master.stop().await;
     }

@@ -17,6 +17,7 @@ mod mutated_frames;
 mod ordinary_client;
 mod pairs;
 mod pops;
+mod shapes;
 mod stopping;
 #[path = "../support/mod.rs"]
 mod support;

@@ -23,6 +23,8 @@ const KEPT: &[&str] = &[
     "RMQ_FAULTS_",
     "RMQ_FLIPS",
     "RMQ_GROWING_SECONDS",
+    "RMQ_SHAPES_SECONDS",
+    "RMQ_SHAPES_SEED",
     "RMQ_GENERATE",
     "RMQ_HISTOR",
     "RMQ_HOSTILE",

@@ -19,7 +19,10 @@ use tonic_prost::ProstCodec;
 use crate::broker::five::request;
 use crate::broker::grpc_client::{Client, message, path, resource};
 use crate::broker::support::TestBroker;
+use crate::support::lite_calls::Synchronization;
 use crate::support::waiting::PATIENCE;
+
+pub use crate::support::lite_calls::{Action, Start};
 
 pub const PARENT: &str = "Sessions";
 pub const GROUP: &str = "agents";
@@ -29,46 +32,6 @@ pub const INVISIBLE: Duration = Duration::from_secs(60);
 /// Settings of a broker that answers an empty receive at once, and looks for expired names all the time.
 pub const QUICK: &str =
     "grpcClientConsumerMinLongPollingTimeoutMillis=0\nminLiteTTl=0\nliteTtlCheckInterval=100\n";
-
-#[derive(Clone, Copy, Debug)]
-pub enum Action {
-    Add,
-    Remove,
-    Replace,
-}
-
-#[derive(Clone, Copy, PartialEq, prost::Oneof)]
-pub enum Start {
-    /// 1 for the first message, 2 for the end.
-    #[prost(int32, tag = "1")]
-    Policy(i32),
-    #[prost(int64, tag = "2")]
-    Offset(i64),
-    #[prost(int64, tag = "3")]
-    Back(i64),
-    #[prost(int64, tag = "4")]
-    Time(i64),
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-struct OffsetOption {
-    #[prost(oneof = "Start", tags = "1, 2, 3, 4")]
-    start: Option<Start>,
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-struct Synchronization {
-    #[prost(int32, tag = "1")]
-    action: i32,
-    #[prost(message, optional, tag = "2")]
-    topic: Option<Resource>,
-    #[prost(message, optional, tag = "3")]
-    group: Option<Resource>,
-    #[prost(string, repeated, tag = "4")]
-    names: Vec<String>,
-    #[prost(message, optional, tag = "6")]
-    option: Option<OffsetOption>,
-}
 
 #[derive(Clone, PartialEq, prost::Message)]
 struct Suspension {
@@ -160,13 +123,7 @@ impl LiteClient {
     }
 
     pub async fn synchronize(&self, action: Action, names: &[&str], start: Option<Start>) -> i32 {
-        let request = Synchronization {
-            action: action as i32,
-            topic: resource(PARENT),
-            group: resource(self.group),
-            names: names.iter().map(|name| (*name).to_owned()).collect(),
-            option: start.map(|start| OffsetOption { start: Some(start) }),
-        };
+        let request = Synchronization::new(PARENT, self.group, action, names, start);
         code_of(self.client.ask::<_, StatusResponse>("SyncLiteSubscription", request).await.status)
     }
 

@@ -311,8 +311,22 @@ async fn a_subscription_reaches_every_broker_of_the_parent() {
     let counts =
         [&scene.broker, &other].map(|own| (0..4).flat_map(|id| own.stored(PARENT, id)).count());
     assert!(counts[0] > 0 && counts[1] > 0, "{counts:?}");
-    let taken = format!("{} {}", scene.first.take(counts[0]).await, there.take(counts[1]).await);
-    assert_eq!(taken.split(' ').count(), 6);
+    assert_eq!(there.take(6).await, "a0 b0 c0 d0 e0 f0");
     other.broker.stop().await;
+    scene.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_saved_subscription_yields_to_the_list_of_another_member() {
+    let mut scene = Scene::new("", &[("lite.sub.model", "Exclusive")]).await;
+    scene.first.subscribe(&["a", "b", "c"]).await;
+    assert_eq!(scene.first.synchronize(Action::Remove, &["c"], None).await, OK);
+    scene.broker = scene.broker.restart(scene.root.path(), QUICK).await;
+    let first = LiteClient::connect(&scene.broker, "first").await;
+    let second = LiteClient::connect(&scene.broker, "second").await;
+    assert_eq!(second.synchronize(Action::Replace, &["b"], None).await, OK);
+    first.send("c0 b0 a0").await;
+    assert_eq!(first.take(1).await, "a0");
+    assert_eq!(second.take(1).await, "b0");
     scene.end().await;
 }

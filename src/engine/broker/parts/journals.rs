@@ -3,6 +3,7 @@
 //! Each lock is held while its journal is read or written, and only by threads that may block.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 use parking_lot::Mutex;
 
@@ -16,6 +17,8 @@ pub struct JournalStates {
     pub cursors: Mutex<Option<pop::journal::Written>>,
     /// `None` unless this broker is the master.
     pub backlogs: Mutex<Option<lite::journal::Written>>,
+    /// `None` unless this broker is the master.
+    pub subscriptions: Mutex<Option<SubscriptionNotes>>,
     pub filters: Mutex<FilterNotes>,
     pub marks: Mutex<MarkNotes>,
     pub unread_losses: Mutex<Vec<UnreadLosses>>,
@@ -47,4 +50,11 @@ pub struct UnreadLosses {
     pub known_version: u64,
     /// The queues for which later notes have replaced it.
     pub replaced: BTreeSet<QueueKey>,
+}
+
+pub struct SubscriptionNotes {
+    /// The notes that describe the subscriptions to lite topics.
+    pub needed: Range<QueueOffset>,
+    /// Whether they lack a change.
+    pub is_incomplete: bool,
 }

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use prost::{DecodeError, Message};
 
 use super::directory::{Directory, Place};
+use crate::engine::protocol::bodies::topic_config::PERM_WRITE;
 use crate::engine::protocol::grpc::calls::{
     AckMessageRequest, ChangeInvisibleDurationRequest, EndTransactionRequest,
     ForwardMessageToDeadLetterQueueRequest, QueryAssignmentRequest, QueryRouteRequest,
@@ -20,7 +21,7 @@ pub struct Aim {
     topic: Option<Resource>,
     broker: Option<String>,
     /// All messages of a message group or of a lite topic go to one broker.
-    message_group: Option<String>,
+    order_key: Option<String>,
     /// In a query for routes: the address that the client has used.
     pub endpoints: Option<Endpoints>,
 }
@@ -44,13 +45,8 @@ impl Aim {
             "SendMessage" => {
                 let first = SendMessageRequest::decode(request)?.messages.into_iter().next();
                 let first = first.unwrap_or_default();
-                let group = first
-                    .system_properties
-                    .and_then(|system| system.message_group.or(system.lite_topic));
-                Self {
-                    message_group: group.filter(|group| !group.is_empty()),
-                    ..at(first.topic, None)
-                }
+                let order_key = first.order_key().map(str::to_owned);
+                Self { order_key, ..at(first.topic, None) }
             }
             "ReceiveMessage" => {
                 let queue =
@@ -93,8 +89,14 @@ impl Aim {
         if let Some(topic) = topic_name(directory, self.topic.as_ref()).await
             && let Ok(Some(route)) = directory.route(&topic, attempt > 0).await
         {
-            let key =
-                self.message_group.clone().unwrap_or_else(|| rand::random::<u64>().to_string());
+            // A master that has failed is in the route for a while, and its slave for good.
+            if self.order_key.is_none()
+                && let Some(broker) = directory.liveness.any_master(&route, PERM_WRITE, "")
+                && let Some(place) = directory.named(&broker.broker_name, attempt).await
+            {
+                return Some(place);
+            }
+            let key = self.order_key.clone().unwrap_or_else(|| rand::random::<u64>().to_string());
             let first = route.broker_datas.first().map(|broker| &broker.broker_name);
             if let Some(name) = route.queue_for(&key).map(|(name, _)| name).or(first)
                 && let Some(place) = directory.named(name, attempt).await

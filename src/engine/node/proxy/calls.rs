@@ -29,10 +29,10 @@ use crate::engine::protocol::grpc::shared::{
     Code, Endpoints, MessageQueue, Resource, Role, Settings, Status,
 };
 use crate::engine::remoting::limits;
-use crate::engine::remoting::passing::link::{
-    CLIENT_ID, Link, Links, MAX_LEN, Mirrored, SERVICE, Telemetry,
-};
+use crate::engine::remoting::passing::link::{CLIENT_ID, Link, Links, MAX_LEN, SERVICE};
+use crate::engine::remoting::passing::liveness::NodeAddress;
 use crate::engine::remoting::passing::origin::{Entrance, Origin};
+use crate::engine::remoting::passing::streams::{ClientStream, ClientStreams, Telemetry};
 use crate::engine::remoting::passing::undecoded::Undecoded;
 use crate::engine::util::addresses::Ends;
 use crate::engine::util::generics::{join_all, spawn};
@@ -40,12 +40,34 @@ use crate::engine::util::generics::{join_all, spawn};
 /// Pause after the first failed attempt. It grows with each further one.
 const PAUSE: Duration = Duration::from_millis(10);
 
+/// How long a heartbeat waits for a broker. SDKs wait 3 s, and one frozen broker must not fail it.
+const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// What the proxy remembers about a client.
 struct Session {
     links: Links,
+    streams: Mutex<ClientStreams>,
     /// The topics in its settings.
     topics: Mutex<Vec<Resource>>,
     seen: Mutex<Instant>,
+}
+
+impl Session {
+    fn new() -> Arc<Self> {
+        Arc::new(Self {
+            links: Links::default(),
+            streams: Mutex::default(),
+            topics: Mutex::default(),
+            seen: Mutex::new(Instant::now()),
+        })
+    }
+
+    /// Adds or removes telemetry streams, and lets the links copy the newest one.
+    fn change_streams(&self, change: impl FnOnce(&mut ClientStreams)) {
+        let mut streams = self.streams.lock();
+        change(&mut streams);
+        self.links.mirror(streams.to_mirror());
+    }
 }
 
 /// The gRPC clients of a proxy, by their ids and addresses.
@@ -75,7 +97,10 @@ impl Calls {
 
     /// Forgets the clients that are gone, which closes their connections to the brokers.
     pub fn expire(&self) {
-        self.sessions.lock().retain(|_, session| session.seen.lock().elapsed() < limits::SILENCE);
+        self.sessions.lock().retain(|_, session| {
+            // The stream of a client that has only paused must still belong to its session.
+            session.seen.lock().elapsed() < limits::SILENCE || !session.streams.lock().is_empty()
+        });
     }
 
     /// Answers one call that arrived on a connection with these `ends`.
@@ -121,10 +146,7 @@ impl Calls {
         if sessions.len() >= limits::MAX_SESSIONS && !sessions.contains_key(&identity) {
             return Err(status(Code::TooManyRequests, "too many clients are connected"));
         }
-        let (links, topics, seen) =
-            (Links::default(), Mutex::default(), Mutex::new(Instant::now()));
-        let entry = sessions.entry(identity.clone());
-        let session = entry.or_insert_with(|| Arc::new(Session { links, topics, seen })).clone();
+        let session = sessions.entry(identity.clone()).or_insert_with(Session::new).clone();
         *session.seen.lock() = Instant::now();
         if is_last {
             sessions.remove(&identity);
@@ -171,17 +193,14 @@ impl Call {
         let aim = Aim::of(name, request.clone()).map_err(invalid)?;
         let (mut attempt, mut failing_since) = (0, None);
         loop {
-            let link = match aim.place(&self.brokers.directory, attempt).await {
-                Some(place) => self.link(&place).await,
-                None => Err("the name servers know none".to_owned()),
+            let answer = match aim.place(&self.brokers.directory, attempt).await {
+                Some(place) => self.attempt(&place, name, request.clone()).await,
+                None => Err(tonic::Status::unavailable("the name servers know none")),
             };
-            let problem = match link {
-                Ok(link) => match link.pass(name, self.headers.clone(), request.clone()).await {
-                    Ok(parts) => return Ok(self.leading_here(name, parts, aim.endpoints)),
-                    Err(error) if error.code() == tonic::Code::Unimplemented => return Err(error),
-                    Err(error) => error.message().to_owned(),
-                },
-                Err(problem) => problem,
+            let problem = match answer {
+                Ok(parts) => return Ok(self.leading_here(name, parts, aim.endpoints)),
+                Err(error) if error.code() == tonic::Code::Unimplemented => return Err(error),
+                Err(error) => error.message().to_owned(),
             };
             if failing_since.get_or_insert_with(Instant::now).elapsed() >= PATIENCE {
                 return Ok(unreachable(&problem));
@@ -191,18 +210,40 @@ impl Call {
         }
     }
 
+    async fn attempt(
+        &self,
+        place: &Place,
+        name: &str,
+        request: Bytes,
+    ) -> Result<Vec<Bytes>, tonic::Status> {
+        let passing = async {
+            let link = self.link(place).await.map_err(tonic::Status::unavailable)?;
+            link.pass(name, self.headers.clone(), request).await
+        };
+        let node = NodeAddress::of(&place.address);
+        match self.brokers.directory.liveness.unless_hanging(&node, passing).await {
+            Some(answer) => answer,
+            None => Err(tonic::Status::unavailable(format!("{} does not answer", place.address))),
+        }
+    }
+
     /// Passes a call to all brokers of the client. Returns the best answer.
     async fn pass_to_all(&self, name: &str, request: Bytes) -> Vec<Bytes> {
         let links = match self.link_all().await {
             Ok(links) => links,
             Err(problem) => return unreachable(&problem),
         };
-        let calls = links.iter().map(|link| link.pass(name, self.headers.clone(), request.clone()));
+        let calls = links.iter().map(|link| {
+            tokio::time::timeout(
+                HEARTBEAT_TIMEOUT,
+                link.pass(name, self.headers.clone(), request.clone()),
+            )
+        });
         let is_ok = |parts: &Vec<Bytes>| {
             let answer = parts.first().and_then(|part| StatusResponse::decode(part.clone()).ok());
             answer.and_then(|answer| answer.status).is_some_and(|s| s.code == i32::from(Code::Ok))
         };
-        let best = join_all(calls).await.into_iter().flatten().max_by_key(is_ok);
+        let best = join_all(calls).await.into_iter().flatten().flatten().max_by_key(is_ok);
         best.unwrap_or_else(|| unreachable("none answers"))
     }
 
@@ -212,8 +253,10 @@ impl Call {
         let mut places = Vec::new();
         for topic in &topics {
             let name = topic_name(directory, Some(topic)).await.unwrap_or_default();
-            for place in directory.of_topic(&name, 0).await {
-                if !places.contains(&place) {
+            for Place { broker, .. } in directory.of_topic(&name, 0).await {
+                if let Some(place) = directory.named(&broker, 0).await
+                    && !places.contains(&place)
+                {
                     places.push(place);
                 }
             }
@@ -287,19 +330,20 @@ impl Call {
                 continue;
             };
             *self.session.topics.lock() = topics_in(&settings);
-            let (headers, to_client) = (headers.clone(), commands.clone());
-            links.mirror(Some(Mirrored {
+            let stream = ClientStream {
                 settings,
-                headers,
-                commands: to_client,
+                headers: headers.clone(),
+                commands: commands.clone(),
                 is_answered: false,
-            }));
+                hops: 0,
+            };
+            self.session.change_streams(|streams| streams.add(stream));
             if let Err(problem) = self.link_all().await {
                 let reason = format!("the proxy reaches no broker: {problem}");
                 drop(commands.try_send(Err(tonic::Status::unavailable(reason))));
             }
         }
-        links.end_mirror(&commands);
+        self.session.change_streams(|streams| streams.remove(&commands));
     }
 }
 

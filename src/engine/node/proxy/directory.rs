@@ -15,6 +15,7 @@ use crate::engine::protocol::names::BrokerName;
 use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::remoting::frame::Request;
 use crate::engine::remoting::passing::last_known::{Answer, LastKnown, NoAnswer, decoded};
+use crate::engine::remoting::passing::liveness::Liveness;
 use crate::engine::remoting::passing::routes::Routes;
 
 /// Age from which an answer is fetched again after a failed call.
@@ -40,18 +41,20 @@ pub struct Directory {
     cluster: String,
     brokers: LastKnown<(), ClusterInfo>,
     routes: Routes,
+    pub liveness: Liveness,
     /// Whether the last request to the name servers got an answer.
     is_answered: Arc<AtomicBool>,
 }
 
 impl Directory {
-    pub fn new(name_servers: NameServers, cluster: String) -> Self {
+    pub fn new(name_servers: NameServers, cluster: String, liveness: Liveness) -> Self {
         let (brokers, routes, is_answered) = Default::default();
         Self {
             name_servers: ArcSwap::from_pointee(name_servers),
             cluster,
             brokers,
             routes,
+            liveness,
             is_answered,
         }
     }
@@ -84,20 +87,24 @@ impl Directory {
 
     /// The broker `name`, for the attempt with this number.
     pub async fn named(&self, name: &str, attempt: usize) -> Option<Place> {
-        self.find(name, attempt > 0, attempt).await
+        let info = self.brokers_with(name, attempt > 0).await;
+        let broker = info.broker_addr_table.get(name)?;
+        let address = self.liveness.member_of(broker, attempt)?.to_owned();
+        Some(Place { broker: broker.broker_name.clone(), address })
     }
 
     /// The master of the broker `name`, or a slave while it has none. `is_doubted` after a failure.
     pub async fn master(&self, name: &str, is_doubted: bool) -> Option<Place> {
-        self.find(name, is_doubted, 0).await
+        Place::of(self.brokers_with(name, is_doubted).await.broker_addr_table.get(name)?, 0)
     }
 
-    async fn find(&self, name: &str, is_doubted: bool, attempt: usize) -> Option<Place> {
-        let mut info = self.brokers(is_doubted).await;
-        if !info.broker_addr_table.contains_key(name) {
-            info = self.brokers(true).await;
+    /// All brokers. They are fetched again if `name` is not among them.
+    async fn brokers_with(&self, name: &str, is_doubted: bool) -> Arc<ClusterInfo> {
+        let info = self.brokers(is_doubted).await;
+        if info.broker_addr_table.contains_key(name) {
+            return info;
         }
-        Place::of(info.broker_addr_table.get(name)?, attempt)
+        self.brokers(true).await
     }
 
     /// The brokers of `topic`.
@@ -122,6 +129,7 @@ impl Directory {
 
     /// Forgets the routes that were not used for a while, if they can be fetched again.
     pub fn expire(&self) {
+        self.liveness.expire();
         if self.is_answered.load(Ordering::Relaxed) {
             self.routes.expire();
         }

@@ -37,6 +37,7 @@ use crate::engine::remoting::client::Client;
 use crate::engine::remoting::connection::Router;
 use crate::engine::remoting::exporter::{self, Exporter};
 use crate::engine::remoting::http::{Answering, Arrival, HttpService, boxed};
+use crate::engine::remoting::passing::liveness::Liveness;
 use crate::engine::remoting::server::{Admission, Ending, OnlyHttp, Server};
 use crate::engine::remoting::tls::{ClientTls, ServerTls, TlsError};
 use crate::engine::util::addresses::Ends;
@@ -93,7 +94,8 @@ impl Proxy {
         let client = Client::between_nodes(None, outgoing.clone());
         let name_servers = NameServers::new(name_servers(config)?, client, PATIENCE);
         let cluster = config.rocketmq_cluster_name.clone();
-        let directory = Directory::new(name_servers, cluster.clone());
+        let directory =
+            Directory::new(name_servers, cluster.clone(), Liveness::new(outgoing.clone()));
         let brokers = Arc::new(Brokers::new(config, directory, outgoing, account));
         let calls = Calls::new(brokers.clone());
         let (problem, tls) =

@@ -426,3 +426,12 @@ impl Endpoints {
         Some(Self { scheme: scheme.into(), addresses: vec![address] })
     }
 }
+
+impl Message {
+    /// The message group or lite topic, which keeps this message in one queue with others.
+    pub(crate) fn order_key(&self) -> Option<&str> {
+        let system = self.system_properties.as_ref()?;
+        let keys = [system.message_group.as_deref(), system.lite_topic.as_deref()];
+        keys.into_iter().flatten().find(|key| !key.is_empty())
+    }
+}

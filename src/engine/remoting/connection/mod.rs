@@ -169,6 +169,8 @@ pub struct Connection {
     calls: AtomicUsize,
     /// Requests of the peer, other than polls, that were passed on to another node and have no answer yet.
     pub(super) passed_on: AtomicUsize,
+    /// False while a gRPC client has no telemetry stream.
+    pub(crate) takes_questions: AtomicBool,
     /// Bytes that were taken from the outbox, but are not written to the socket yet.
     unwritten: AtomicUsize,
     written: Notify,
@@ -239,6 +241,7 @@ impl Connection {
             pending: Mutex::default(),
             calls: AtomicUsize::new(0),
             passed_on: AtomicUsize::new(0),
+            takes_questions: AtomicBool::new(true),
             unwritten: AtomicUsize::new(0),
             written: Notify::new(),
         })

@@ -28,9 +28,9 @@ use tonic::metadata::MetadataMap;
 use tonic::{Extensions, Streaming};
 use tonic_prost::ProstCodec;
 
+use super::streams::ClientStream;
 use super::undecoded::Undecoded;
 use crate::engine::protocol::grpc::calls::{Command, TelemetryCommand};
-use crate::engine::protocol::grpc::shared::Settings;
 use crate::engine::remoting::http;
 use crate::engine::remoting::tls::ClientTls;
 use crate::engine::util::generics::{boxed, spawn};
@@ -49,19 +49,6 @@ const MIRROR_PAUSE: Duration = Duration::from_secs(2);
 const MAX_ANSWERS: usize = 16;
 /// Separates the nonce of a question from the name of the broker that has asked it.
 const ASKED_BY: char = '@';
-
-/// The sending end of the telemetry stream to a client.
-pub type Telemetry = mpsc::Sender<Result<TelemetryCommand, tonic::Status>>;
-
-/// The telemetry stream of a client.
-pub struct Mirrored {
-    pub(crate) settings: Settings,
-    /// The headers with which the stream is opened on other brokers.
-    pub headers: HeaderMap,
-    pub(crate) commands: Telemetry,
-    /// Whether the client has got the answer to its settings. Otherwise it gets those of the brokers.
-    pub is_answered: bool,
-}
 
 /// A connection to another broker. It stays open while a clone exists or a call runs.
 #[derive(Clone)]
@@ -82,7 +69,7 @@ struct Kept {
 #[derive(Default)]
 pub struct Links {
     kept: Mutex<HashMap<String, Kept>>,
-    mirrored: watch::Sender<Option<Arc<Mirrored>>>,
+    mirrored: watch::Sender<Option<Arc<ClientStream>>>,
 }
 
 fn usable(kept: &HashMap<String, Kept>, broker: &str, address: &str) -> Option<Link> {
@@ -129,15 +116,13 @@ impl Links {
         kept.values().map(|kept| kept.link.clone()).collect()
     }
 
-    /// Replaces the telemetry stream of the client; `None` if it has ended.
-    pub fn mirror(&self, stream: Option<Mirrored>) {
-        self.mirrored.send_replace(stream.map(Arc::new));
-    }
-
-    /// Ends the telemetry stream `commands`, unless another one has replaced it.
-    pub(crate) fn end_mirror(&self, commands: &Telemetry) {
-        let is_it = |stream: &mut Arc<Mirrored>| stream.commands.same_channel(commands);
-        self.mirrored.send_if_modified(|stream| stream.take_if(is_it).is_some());
+    /// Sets the telemetry stream of which each link carries a copy.
+    pub fn mirror(&self, stream: Option<Arc<ClientStream>>) {
+        self.mirrored.send_if_modified(|mirrored| {
+            let is_other = mirrored.as_ref().map(Arc::as_ptr) != stream.as_ref().map(Arc::as_ptr);
+            *mirrored = stream;
+            is_other
+        });
     }
 
     /// Passes an answer of the client on if another broker has asked. Otherwise returns it.
@@ -176,6 +161,11 @@ impl Link {
         let parts = self.pass(name, headers, request.encode_to_vec().into()).await?;
         let decoded = parts.into_iter().map(A::decode).collect::<Result<_, _>>();
         decoded.map_err(|error| tonic::Status::internal(error.to_string()))
+    }
+
+    /// Makes a call without a client id, which servers answer without doing anything.
+    pub async fn probe(&self) -> Result<(), tonic::Status> {
+        self.pass("Heartbeat", HeaderMap::new(), Bytes::new()).await.map(drop)
     }
 
     /// Like [`Link::call`], with encoded messages.
@@ -220,7 +210,7 @@ impl Link {
     async fn keep_mirror(
         self,
         broker: String,
-        mut mirrored: watch::Receiver<Option<Arc<Mirrored>>>,
+        mut mirrored: watch::Receiver<Option<Arc<ClientStream>>>,
     ) {
         while !self.sender.is_closed() {
             let stream = mirrored.borrow_and_update().clone();
@@ -242,7 +232,11 @@ impl Link {
         }
     }
 
-    async fn pass_questions(&self, broker: &str, client: &Mirrored) -> Result<(), tonic::Status> {
+    async fn pass_questions(
+        &self,
+        broker: &str,
+        client: &ClientStream,
+    ) -> Result<(), tonic::Status> {
         let (answers, mut waiting) = mpsc::channel(MAX_ANSWERS);
         *self.answers.lock() = Some(answers);
         let command = Some(Command::Settings(client.settings.clone()));
@@ -254,9 +248,10 @@ impl Link {
             if let Some(nonce) = nonce_of_question(&mut question) {
                 *nonce = format!("{nonce}{ASKED_BY}{broker}");
             }
-            // Like a local question, one that the client does not read is dropped.
+
             if !client.is_answered || !matches!(question.command, Some(Command::Settings(_))) {
-                drop(client.commands.try_send(Ok(question)));
+                // If the stream of the client has ended, another one replaces it.
+                drop(client.commands.send(Ok(question)).await);
             }
         }
         Ok(())

@@ -6,7 +6,9 @@
 pub mod balancer;
 pub mod last_known;
 pub mod link;
+pub mod liveness;
 pub mod origin;
 pub mod routes;
+pub mod streams;
 pub mod undecoded;
 pub mod upstream;

@@ -18,6 +18,9 @@ const ORIGIN: &str = "x-rmq-origin";
 /// Header with an account and its signature of [`ORIGIN`] and the client id.
 const SIGNATURE: &str = "x-rmq-origin-signature";
 
+/// Most nodes that pass one call on. Brokers can disagree about the master for a moment.
+pub const MAX_HOPS: u8 = 4;
+
 /// Where a call comes from.
 #[derive(Clone, Copy)]
 pub struct Origin {
@@ -25,7 +28,7 @@ pub struct Origin {
     pub ends: Ends,
     /// Number of brokers that have passed it on.
     pub hops: u8,
-    /// Whether one of them has chosen the broker for its messages.
+    /// Whether one of them has chosen this broker name, so that the call goes to no other.
     pub is_placed: bool,
     pub entrance: Entrance,
 }

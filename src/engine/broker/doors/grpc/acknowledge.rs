@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::caller::Call;
 use super::forward;
-use super::forward::Passed;
+use super::forward::{Passed, Target};
 use super::receive::{LONGEST_INVISIBLE, duration, ms};
 use super::routes::names::topic_and_group;
 use super::status::{Answer, not_acknowledged, ok, overall, refused, status};
@@ -77,7 +77,12 @@ async fn acknowledge_series(
     request: &AckMessageRequest,
 ) -> AckMessageResponse {
     let entries = &request.entries;
-    let passed = Passed { name: "AckMessage", request, topic, broker: broker_of(&entries[0]) };
+    let passed = Passed {
+        name: "AckMessage",
+        request,
+        topic,
+        target: Target::Named(broker_of(&entries[0])),
+    };
     let here = || acknowledge_here(call, (topic, group), entries);
     let answer = forward::serve_unary(call, passed, here).await.unwrap_or_else(Answer::refused);
     if answer.entries.len() == entries.len() {
@@ -221,8 +226,12 @@ pub async fn change_invisible(
         let receipt_handle = hidden.to_string();
         Ok(ChangeInvisibleDurationResponse { status: Some(ok()), receipt_handle })
     };
-    forward::serve_unary(&call, Passed { name, request: &request, topic: &topic, broker }, here)
-        .await
+    forward::serve_unary(
+        &call,
+        Passed { name, request: &request, topic: &topic, target: Target::Named(broker) },
+        here,
+    )
+    .await
 }
 
 /// ForwardMessageToDeadLetterQueue.
@@ -247,6 +256,10 @@ pub async fn bury(
         drop(save_in_group(&call, Vec::from_iter(noted)).await);
         Ok(StatusResponse { status: Some(ok()) })
     };
-    forward::serve_unary(&call, Passed { name, request: &request, topic: &topic, broker }, here)
-        .await
+    forward::serve_unary(
+        &call,
+        Passed { name, request: &request, topic: &topic, target: Target::Named(broker) },
+        here,
+    )
+    .await
 }

@@ -37,6 +37,17 @@ pub struct Call {
 }
 
 impl Call {
+    /// This call for a broker that must not choose another one.
+    pub fn placed(&self) -> Self {
+        Self { origin: Origin { is_placed: true, ..self.origin }, ..self.clone() }
+    }
+
+    /// This call with a deadline that is no later than `time` from now.
+    pub fn within(self, time: Duration) -> Self {
+        let limit = Instant::now() + time;
+        Self { deadline: Some(self.deadline.map_or(limit, |deadline| deadline.min(limit))), ..self }
+    }
+
     /// The headers with which this call is passed on to another broker.
     pub fn headers_for_next(&self) -> HeaderMap {
         let mut headers = self.headers.clone();

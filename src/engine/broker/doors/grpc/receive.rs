@@ -2,14 +2,17 @@
 
 use std::time::{Duration, Instant};
 
+use hyper::header::HeaderValue;
 use prost::Message as _;
 
 use super::caller::Call;
-use super::forward::Passed;
+use super::forward;
+use super::forward::{Passed, Target};
+use super::lite::gather::{Question, WAIT_ONLY, gather};
+use super::lite::member::{bound_group, client};
 use super::message::{timestamp, translate};
 use super::routes::names::topic_and_group;
 use super::status::{ok, refused, status};
-use super::{forward, lite};
 use crate::engine::broker::Phase;
 use crate::engine::broker::operations::lite::receive as lite_receive;
 use crate::engine::broker::operations::pop::receive;
@@ -27,6 +30,8 @@ use crate::engine::util::clock::TimestampMs;
 
 /// Time for an answer to reach the client before it gives up.
 const TRANSFER: Duration = Duration::from_millis(200);
+/// How long another broker has for the messages that it has reported as deliverable.
+const TAKE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Longest time that a message is invisible (Apache's limit).
 pub const LONGEST_INVISIBLE: Duration = Duration::from_secs(12 * 60 * 60);
 pub fn duration(given: &prost_types::Duration) -> Duration {
@@ -45,6 +50,8 @@ fn polling_time(call: &Call, request: &ReceiveMessageRequest) -> Result<Duration
     let by_deadline = || Some(left?.saturating_sub(*call.session.request_timeout.lock() / 2));
     let asked = request.long_polling_timeout.as_ref().map(duration).or_else(by_deadline);
     let (shortest, longest) = call.broker.settings().polling_limits();
+    // A broker that gathers messages has applied the limits to the call of the client.
+    let shortest = if call.origin.is_placed { Duration::ZERO } else { shortest };
     let wait = asked.unwrap_or(longest).clamp(shortest, longest);
     match left {
         // A call that was passed on has used a part of its time.
@@ -70,7 +77,8 @@ pub async fn receive(
     let wait = polling_time(&call, &request)?;
     request.long_polling_timeout = wait.try_into().ok();
     let until = Instant::now() + wait;
-    let call = Call { deadline: Some(until + TRANSFER), ..call };
+    let deadline = if call.origin.is_placed { call.deadline } else { Some(until + TRANSFER) };
+    let call = Call { deadline, ..call };
     let queue = request.message_queue.as_ref();
     let topic = queue.and_then(|queue| queue.topic.as_ref());
     let (topic, group) = topic_and_group(&call, topic, request.group.as_ref()).await;
@@ -79,17 +87,85 @@ pub async fn receive(
     let room = call.broker.long_polls.room_for(size);
     let _room = room.ok_or_else(|| status(Code::TooManyRequests, "too many consumers wait"))?;
     let broker = queue.and_then(|queue| queue.broker.as_ref()).map_or("", |broker| &broker.name);
-    let passed = Passed { name: "ReceiveMessage", request: &request, topic: &topic, broker };
+    let passed = Passed {
+        name: "ReceiveMessage",
+        request: &request,
+        topic: &topic,
+        target: Target::Named(broker),
+    };
     let here = || receive_here(&call, &request, (&topic, &group), until);
+    let receiving = async {
+        let is_simple = !request.auto_renew && !call.origin.is_placed;
+        if is_simple
+            && is_lite(&call, &group)
+            && let Some(received) =
+                Box::pin(receive_from_all(&call, &request, &topic, &group, until)).await
+        {
+            return received;
+        }
+        forward::serve(&call, passed, here).await
+    };
     let mut phase = call.broker.phase.subscribe();
     tokio::select! {
         biased;
         // A client that has left would not acknowledge a message, and it stops only when its calls have ended.
-        () = call.session.until_ended() => Ok(in_parts(nothing())),
-        received = forward::serve(&call, passed, here) => received,
+        _ = call.session.until_ended() => Ok(in_parts(nothing())),
+        received = receiving => received,
         // The client asks again at once, and reaches another broker. After an error it would pause.
         _ = phase.wait_for(|phase| *phase == Phase::Closing) => Ok(in_parts(nothing())),
     }
+}
+
+fn is_lite(call: &Call, group: &str) -> bool {
+    call.broker.groups.get(group).is_some_and(|group| group.lite_parent().is_some())
+}
+
+/// Receives from any broker of `topic`. Returns `None` unless the topic is known to have several.
+async fn receive_from_all(
+    call: &Call,
+    request: &ReceiveMessageRequest,
+    topic: &str,
+    group: &str,
+    until: Instant,
+) -> Option<Result<Vec<ReceiveMessageResponse>, Status>> {
+    let route = call.broker.announcer().known_route(topic, None).await.ok()??;
+    if route.broker_datas.len() < 2 {
+        return None;
+    }
+    let gathered = gather(call, &route, until, &|broker, question| {
+        Box::pin(ask(call, request, topic, group, broker, question))
+    })
+    .await;
+    Some(gathered.map(|parts| parts.unwrap_or_else(|| in_parts(nothing()))))
+}
+
+async fn ask(
+    call: &Call,
+    request: &ReceiveMessageRequest,
+    topic: &str,
+    group: &str,
+    broker: &str,
+    question: Question,
+) -> Result<Vec<ReceiveMessageResponse>, Status> {
+    let mut call = call.placed();
+    let now = Instant::now();
+    let until = match question {
+        Question::Wait(until) => {
+            call.headers.insert(WAIT_ONLY, HeaderValue::from_static("true"));
+            until
+        }
+        Question::Take => {
+            call.deadline = Some(now + TAKE_TIMEOUT);
+            now
+        }
+    };
+    let mut request = request.clone();
+    request.long_polling_timeout = until.saturating_duration_since(now).try_into().ok();
+    let queue = request.message_queue.get_or_insert_default();
+    broker.clone_into(&mut queue.broker.get_or_insert_default().name);
+    let passed =
+        Passed { name: "ReceiveMessage", request: &request, topic, target: Target::Named(broker) };
+    forward::serve(&call, passed, || receive_here(&call, &request, (topic, group), until)).await
 }
 
 fn nothing() -> Vec<Received> {
@@ -144,8 +220,7 @@ async fn receive_here(
         deadline,
     };
     // When the client cancels its call, this future is dropped.
-    let is_lite = call.broker.groups.get(group).is_some_and(|own| own.lite_parent().is_some());
-    let received = match is_lite {
+    let received = match is_lite(call, group) {
         true => Box::pin(receive_lite(call, subscription, options)).await,
         false => receive_shared(call, subscription, options).await,
     };
@@ -158,6 +233,7 @@ async fn receive_here(
 }
 
 /// Messages that are handed over, with what their receipt handles have in common.
+#[derive(Default)]
 struct Batch {
     delivery: PopMessageReply,
     messages: Vec<receive::Message>,
@@ -184,12 +260,16 @@ async fn receive_lite(
     subscription: Subscription<'_>,
     options: ReceiveOptions,
 ) -> Result<Option<Batch>, Status> {
-    lite::bound_group(call, subscription.topic, subscription.group)?;
+    bound_group(call, subscription.topic, subscription.group)?;
     if !matches!(subscription.filter, (None, None | Some("" | SUBSCRIBE_ALL))) {
         return Err(status(Code::IllegalFilterExpression, "a lite consumer has no filter"));
     }
-    let received =
-        lite_receive::receive(&call.broker, subscription, options, lite::client(call)).await;
+    if call.headers.contains_key(WAIT_ONLY) {
+        let waiting =
+            lite_receive::until_deliverable(&call.broker, subscription, options, client(call));
+        return Ok(waiting.await.map_err(refused)?.map(|()| Batch::default()));
+    }
+    let received = lite_receive::receive(&call.broker, subscription, options, client(call)).await;
     Ok(received.map_err(refused)?.map(|mut receipt| {
         let (pop_time, invisible_time) = (receipt.popped, receipt.invisible_ms);
         let delivery = PopMessageReply { pop_time, invisible_time, ..PopMessageReply::default() };

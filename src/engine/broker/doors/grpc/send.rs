@@ -1,5 +1,7 @@
 //! Stores messages of producers, and recalls delayed ones.
 
+use std::collections::BTreeMap;
+use std::future::ready;
 use std::io::Read;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -12,12 +14,13 @@ use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 
 use super::caller::Call;
 use super::forward;
-use super::forward::Passed;
 use super::forward::placement::Placement;
+use super::forward::{Passed, Target};
 use super::message::{is_reserved, milliseconds, type_of};
 use super::routes::names::topic_name;
 use super::status::{of_code, ok, overall, refused, status};
 use super::transaction::transaction_id;
+use crate::engine::broker::Broker;
 use crate::engine::broker::acl::Actions;
 use crate::engine::broker::config::keys::BrokerConfig;
 use crate::engine::broker::operations::blocking::blocking;
@@ -28,7 +31,7 @@ use crate::engine::broker::operations::send::{Pace, Sends, Terms};
 use crate::engine::broker::operations::timers::recall;
 use crate::engine::broker::parts::limiters::{LONGEST_HOLD, REFUSAL_PAUSE};
 use crate::engine::broker::parts::timers;
-use crate::engine::protocol::bodies::topic_config::{TopicConfig, TopicType};
+use crate::engine::protocol::bodies::topic_config::{PERM_WRITE, TopicConfig, TopicType};
 use crate::engine::protocol::grpc::calls::{
     RecallMessageRequest, RecallMessageResponse, SendMessageRequest, SendMessageResponse,
     SendResultEntry,
@@ -47,10 +50,10 @@ use crate::engine::protocol::message::record::upper_hex;
 use crate::engine::protocol::message::sys_flag;
 use crate::engine::protocol::names::{QueueId, RETRY_TOPIC_PREFIX};
 use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::passing::origin::Origin;
 use crate::engine::store::Appended;
 use crate::engine::util::clock::TimestampMs;
 
+const SEND: &str = "SendMessage";
 const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 
 /// SendMessage.
@@ -66,24 +69,74 @@ pub async fn send(call: Call, request: SendMessageRequest) -> Result<SendMessage
     call.caller
         .check(topic, if is_retry { Actions::SUB } else { Actions::PUB })
         .map_err(refused)?;
-    let passed = |broker| Passed { name: "SendMessage", request: &request, topic, broker };
+    let is_ordered = request.messages.iter().any(|message| message.order_key().is_some());
+    let target = Placement::first_target(&call, topic, is_ordered).await?;
     let here = || async {
-        let message_group = request
-            .messages
-            .iter()
-            .find_map(|message| placing_key(message.system_properties.as_ref()?));
-        let placement = Placement::of(&call, topic, message_group.is_some()).await?;
-        let Some(other) = placement.other_broker(message_group) else {
-            return store(&call, topic, &placement, &request.messages).await;
-        };
-        let call = Call { origin: Origin { is_placed: true, ..call.origin }, ..call.clone() };
-        let passed = Passed { broker: &other, ..passed("") };
-        Box::pin(forward::serve_unary(&call, passed, || {
-            store(&call, topic, &placement, &request.messages)
-        }))
-        .await
+        if is_ordered {
+            return Box::pin(send_ordered(&call, topic, &request.messages)).await;
+        }
+        let answer = store(&call, topic, &Placement::default(), &request.messages).await;
+        let status = answer.as_ref().ok().and_then(|answer| answer.status.as_ref());
+        let is_stored = status.is_some_and(|status| status.code == i32::from(Code::Ok));
+        if is_stored || call.origin.is_placed || takes_messages(&call.broker, topic) {
+            return answer;
+        }
+        Box::pin(send_to_other_master(&call, topic, &request, answer)).await
     };
-    forward::serve_unary(&call, passed(""), here).await
+    forward::serve_unary(&call, Passed { name: SEND, request: &request, topic, target }, here).await
+}
+
+fn takes_messages(broker: &Broker, topic: &str) -> bool {
+    broker.topics.get(topic).is_some() && broker.store.refusal().is_none()
+}
+
+/// Passes on messages without order. If no other master is available, returns the `refusal` of this one.
+async fn send_to_other_master(
+    call: &Call,
+    topic: &str,
+    request: &SendMessageRequest,
+    refusal: Result<SendMessageResponse, Status>,
+) -> Result<SendMessageResponse, Status> {
+    let passed = Passed { name: SEND, request, topic, target: Target::OtherMaster(PERM_WRITE) };
+    forward::serve_unary(&call.placed(), passed, || ready(refusal.clone())).await
+}
+
+/// Sends each message to the broker of its message group or lite topic, with one call for each broker.
+async fn send_ordered(
+    call: &Call,
+    topic: &str,
+    messages: &[Message],
+) -> Result<SendMessageResponse, Status> {
+    let placement = Placement::of(call, topic).await?;
+    let mut by_broker = BTreeMap::<_, Vec<usize>>::new();
+    let first_key = messages.iter().find_map(Message::order_key).unwrap_or_default();
+    for (number, message) in messages.iter().enumerate() {
+        let other = placement.other_broker(message.order_key().unwrap_or(first_key));
+        by_broker.entry(other).or_default().push(number);
+    }
+    if by_broker.keys().all(Option::is_none) {
+        return store(call, topic, &placement, messages).await;
+    }
+    let call = call.placed();
+    let mut entries = vec![SendResultEntry::default(); messages.len()];
+    for (other, numbers) in by_broker {
+        let messages = numbers.iter().map(|number| messages[*number].clone()).collect();
+        let request = &SendMessageRequest { messages };
+        let target = other.as_deref().map_or(Target::OwnMaster, Target::Named);
+        let here = || store(&call, topic, &placement, &request.messages);
+        let answer =
+            forward::serve_unary(&call, Passed { name: SEND, request, topic, target }, here)
+                .await?;
+        if answer.entries.len() != numbers.len() {
+            // The broker has refused its whole call.
+            return Ok(answer);
+        }
+        for (number, entry) in numbers.into_iter().zip(answer.entries) {
+            entries[number] = entry;
+        }
+    }
+    let status = Some(overall(entries.iter().map(|entry| &entry.status)));
+    Ok(SendMessageResponse { status, entries })
 }
 
 fn message_group(system: &SystemProperties) -> Option<&str> {
@@ -92,11 +145,6 @@ fn message_group(system: &SystemProperties) -> Option<&str> {
 
 fn lite_topic(system: &SystemProperties) -> Option<&str> {
     system.lite_topic.as_deref().filter(|name| !name.is_empty())
-}
-
-/// What keeps a message in one queue with others.
-fn placing_key(system: &SystemProperties) -> Option<&str> {
-    message_group(system).or(lite_topic(system))
 }
 
 /// Receives the result of each message with its number: where the message is stored, or the refusal.
@@ -238,7 +286,7 @@ impl<'m> Prepared<'m> {
         if room.checks_type {
             check_type(topic, kind)?;
         }
-        let group = placing_key(system);
+        let group = message.order_key();
         let queue = group.map_or(-1, |group| placement.queue(group, topic));
         let is_half = kind == MessageType::Transaction;
         if group.is_some() && !is_half {
@@ -472,6 +520,11 @@ pub async fn recall(
             message_id: recalling.await.map_err(refused)?,
         })
     };
-    let passed = Passed { name: "RecallMessage", request: &request, topic: &topic, broker };
+    let passed = Passed {
+        name: "RecallMessage",
+        request: &request,
+        topic: &topic,
+        target: Target::Named(broker),
+    };
     forward::serve_unary(&call, passed, here).await
 }

@@ -5,6 +5,7 @@
 //! lists of online clients it has a connection inside this process, on which the broker asks it questions.
 
 use std::net::SocketAddr;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
@@ -12,6 +13,7 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
 
 use super::forward::paths::Paths;
+use super::lite::state::LiteSession;
 use super::status::ok;
 use crate::engine::broker::Broker;
 use crate::engine::broker::operations::presence;
@@ -23,9 +25,10 @@ use crate::engine::protocol::version::Language;
 use crate::engine::remoting::connection::{Connection, NoRequests};
 use crate::engine::remoting::frame::Frame;
 use crate::engine::remoting::limits;
-use crate::engine::remoting::passing::link::{Links, Telemetry};
+use crate::engine::remoting::passing::link::Links;
+use crate::engine::remoting::passing::streams::{ClientStreams, Telemetry};
 
-/// The same for a client without a telemetry stream: its process has probably ended, and others wait for
+/// Longest silence of a client without a telemetry stream: its process has probably ended, and others wait for
 /// the messages that it has received. Clients make a call every 10 s.
 const SILENCE_ALONE: Duration = Duration::from_secs(30);
 
@@ -51,6 +54,14 @@ pub struct Unclaimed {
     pub request: fn(&Broker, &Session, &Frame),
 }
 
+/// Why a session has ended.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Ending {
+    Goodbye,
+    /// The client, or this broker, may only have paused.
+    Silence,
+}
+
 /// A connected client.
 pub struct Session {
     pub client: ClientId,
@@ -64,9 +75,10 @@ pub struct Session {
     pub paths: Mutex<Paths>,
     /// Connections to the brokers to which its calls are passed on.
     pub links: Links,
-    telemetry: Mutex<Option<Telemetry>>,
+    pub lite: LiteSession,
+    streams: Mutex<ClientStreams>,
     seen: Mutex<Instant>,
-    has_ended: watch::Sender<bool>,
+    ending: watch::Sender<Option<Ending>>,
 }
 
 impl Session {
@@ -88,9 +100,10 @@ impl Session {
                 request_timeout: Mutex::new(REQUEST_TIMEOUT),
                 paths: Mutex::default(),
                 links: Links::default(),
-                telemetry: Mutex::default(),
+                lite: LiteSession::default(),
+                streams: Mutex::default(),
                 seen: Mutex::new(Instant::now()),
-                has_ended: watch::Sender::new(false),
+                ending: watch::Sender::new(None),
             }
         })
     }
@@ -112,26 +125,26 @@ impl Session {
 
     /// Whether the client has made no call for so long at `now` that it must be gone.
     pub fn is_silent(&self, now: Instant) -> bool {
-        let limit = if self.telemetry.lock().is_some() { limits::SILENCE } else { SILENCE_ALONE };
+        let limit = if self.streams.lock().is_empty() { SILENCE_ALONE } else { limits::SILENCE };
         now.saturating_duration_since(*self.seen.lock()) > limit
     }
 
     /// Waits until the client has said goodbye, or has been silent for too long.
-    pub(super) async fn until_ended(&self) {
-        // This cannot fail while the session has the sender.
-        drop(self.has_ended.subscribe().wait_for(|has_ended| *has_ended).await);
+    pub(super) async fn until_ended(&self) -> Ending {
+        let mut ending = self.ending.subscribe();
+        let ending = ending.wait_for(Option::is_some).await.expect("the session has the sender");
+        ending.expect("the session has ended")
     }
 
     /// Removes the client from its groups, and ends its receive calls.
-    pub fn end(&self) {
-        self.has_ended.send_replace(true);
+    pub fn end(&self, ending: Ending) {
+        self.ending.send_replace(Some(ending));
         self.connection.end(&NoRequests);
         if let Some(broker) = self.unclaimed.broker.upgrade() {
             presence::leave(&broker, &self.connection);
         }
         *self.paths.lock() = Paths::default();
-        *self.telemetry.lock() = None;
-        self.links.mirror(None);
+        self.change_streams(|streams| *streams = ClientStreams::default());
     }
 
     /// The client as a member of its groups.
@@ -169,25 +182,18 @@ impl Session {
         self.introduction.version
     }
 
-    /// Uses `telemetry` for commands to the client.
-    pub(crate) fn open_telemetry(&self, telemetry: Telemetry) {
-        *self.telemetry.lock() = Some(telemetry);
-    }
-
-    /// Stops using `telemetry`, because its stream has ended.
-    pub(crate) fn close_telemetry(&self, telemetry: &Telemetry) {
-        let mut open = self.telemetry.lock();
-        if open.as_ref().is_some_and(|open| open.same_channel(telemetry)) {
-            *open = None;
-            self.links.mirror(None);
-        }
+    /// Adds or removes telemetry streams, and lets the links copy the best one.
+    pub fn change_streams(&self, change: impl FnOnce(&mut ClientStreams)) {
+        let mut streams = self.streams.lock();
+        change(&mut streams);
+        self.connection.takes_questions.store(!streams.is_empty(), Ordering::Relaxed);
+        self.links.mirror(streams.to_mirror());
     }
 
     /// Sends a command to the client. Drops it if the client has no telemetry stream or does not read it.
     pub(crate) fn command(&self, command: Command) {
         let command = TelemetryCommand { status: Some(ok()), command: Some(command) };
-        let telemetry = self.telemetry.lock();
-        if telemetry.as_ref().is_none_or(|open| open.try_send(Ok(command)).is_err()) {
+        if !self.streams.lock().send(command) {
             tracing::debug!(client = %self.client, "the client receives no commands");
         }
     }
@@ -207,6 +213,7 @@ mod tests {
     use super::{Introduction, Session, Unclaimed, telemetry};
     use crate::engine::protocol::names::ClientId;
     use crate::engine::protocol::version::Language;
+    use crate::engine::remoting::passing::streams::ClientStream;
 
     #[test]
     fn a_client_without_telemetry_is_gone_earlier() {
@@ -223,9 +230,9 @@ mod tests {
         let (open, _commands) = telemetry();
         let is_silent = |s| session.is_silent(Instant::now() + Duration::from_secs(s));
         assert_eq!([is_silent(25), is_silent(35)], [false, true]);
-        session.open_telemetry(open.clone());
+        session.change_streams(|streams| streams.add(ClientStream::without_settings(&open, 0)));
         assert_eq!([is_silent(35), is_silent(125)], [false, true]);
-        session.close_telemetry(&open);
+        session.change_streams(|streams| streams.remove(&open));
         assert!(is_silent(35));
     }
 }

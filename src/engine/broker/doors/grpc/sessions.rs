@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 
 use super::forward::rule::Rules;
-use super::session::{Session, Unclaimed};
+use super::session::{Ending, Session, Unclaimed};
 use crate::engine::protocol::names::ClientId;
 use crate::engine::remoting::limits;
 
@@ -46,14 +46,18 @@ impl Sessions {
             return None;
         }
         let session = new();
-        sessions.insert(client.clone(), session.clone());
+        let closed = sessions.insert(client.clone(), session.clone());
+        drop(sessions);
+        if let Some(closed) = closed {
+            closed.end(Ending::Silence);
+        }
         Some(session)
     }
 
     /// Ends the session of `client`.
     pub fn forget(&self, client: &Identity) {
         let session = self.known.lock().remove(client);
-        session.inspect(|session| session.end());
+        session.inspect(|session| session.end(Ending::Goodbye));
     }
 
     /// Ends the sessions of clients that were silent for too long at `now`.
@@ -63,7 +67,7 @@ impl Sessions {
             session.is_closed() || session.is_silent(now)
         };
         let gone: Vec<_> = self.known.lock().extract_if(is_gone).collect();
-        gone.iter().for_each(|(_, session)| session.end());
+        gone.iter().for_each(|(_, session)| session.end(Ending::Silence));
     }
 }
 

@@ -6,10 +6,11 @@ use std::sync::Arc;
 use prost_types::Duration;
 
 use super::caller::Call;
+use super::forward;
+use super::lite::member::bound_group;
 use super::receive::{duration, ms};
 use super::routes::names::{full_name, plain_name, topic_and_group, topic_name};
 use super::status::{ok, refused, status};
-use super::{forward, lite};
 use crate::engine::broker::acl::Actions;
 use crate::engine::broker::operations::blocking::blocking;
 use crate::engine::broker::operations::pop::receive::LONGEST_INVISIBLE_MS;
@@ -51,7 +52,7 @@ fn lite_quota(
     let [wanted] = &consumer.subscription_data_set[..] else {
         return Err(status(Code::IllegalTopic, "a lite consumer has one parent topic"));
     };
-    let group = lite::bound_group(call, &wanted.topic, name)?;
+    let group = bound_group(call, &wanted.topic, name)?;
     Ok(Some(group.lite_quota().try_into().unwrap_or(i32::MAX)))
 }
 
@@ -92,7 +93,9 @@ pub async fn accept(call: &Call, mut settings: Settings) -> Result<Settings, Sta
             let group = broker.groups.get(&name).ok_or_else(|| {
                 status(Code::ConsumerGroupNotFound, format!("the group {name} does not exist"))
             })?;
-            subscription.fifo = Some(group.consume_message_orderly);
+            // Otherwise an SDK would consume the messages of one lite topic at the same time.
+            subscription.fifo =
+                Some(group.consume_message_orderly || group.lite_parent().is_some());
             let longest_name = keys.max_lite_topic_size.try_into().unwrap_or(i32::MAX);
             subscription.lite_subscription_quota = quota;
             subscription.max_lite_topic_size = quota.and(Some(longest_name));

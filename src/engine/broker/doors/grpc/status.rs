@@ -111,3 +111,11 @@ pub fn of_code(code: ResponseCode, remark: String) -> Status {
     };
     status(code, remark)
 }
+
+/// Whether a broker was not reached, is busy, or is changing its role.
+pub fn is_temporary(status: &Status) -> bool {
+    matches!(
+        Code::try_from(status.code),
+        Ok(Code::ProxyTimeout | Code::TooManyRequests | Code::InternalServerError)
+    )
+}

@@ -4,10 +4,11 @@
 
 use bytes::Bytes;
 use tokio::sync::mpsc::Receiver;
+use tokio::task::JoinSet;
 
 use super::caller::Call;
 use super::message::translate;
-use super::session::Session;
+use super::session::{Ending, Session};
 use super::settings::accept;
 use super::status::ok;
 use super::{forward, session, transaction};
@@ -27,51 +28,70 @@ use crate::engine::protocol::names::{MessageQueue, QueueId};
 use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::protocol::version::version_name;
 use crate::engine::remoting::frame::{Frame, HeaderForm, Reply};
-use crate::engine::remoting::passing::link::Mirrored;
-use crate::engine::util::generics::spawn;
+use crate::engine::remoting::passing::streams::{ClientStream, Telemetry};
+use crate::engine::util::generics::{boxed, spawn};
 
 /// Telemetry: answers the settings of the client. Returns the stream of commands for the client.
 pub fn open(
     call: Call,
-    mut incoming: tonic::Streaming<TelemetryCommand>,
+    incoming: tonic::Streaming<TelemetryCommand>,
 ) -> Receiver<Result<TelemetryCommand, tonic::Status>> {
     let (telemetry, commands) = session::telemetry();
-    call.session.open_telemetry(telemetry.clone());
     spawn(async move {
-        while let Ok(Some(TelemetryCommand { status, command })) = incoming.message().await {
-            call.session.touch();
-            let settings = match command {
-                Some(Command::Settings(settings)) => settings,
-                command => {
-                    let answer =
-                        call.session.links.pass_answer(TelemetryCommand { status, command });
-                    answer.into_iter().for_each(|answer| take_answer(&call, answer));
-                    continue;
-                }
-            };
-            let answer = match accept(&call, settings.clone()).await {
-                Ok(completed) => {
-                    let (mut headers, commands) = (call.headers_for_next(), telemetry.clone());
-                    headers.remove("grpc-timeout");
-                    let mirrored = Mirrored { settings, headers, commands, is_answered: true };
-                    call.session.links.mirror(Some(mirrored));
-                    let call = call.clone();
-                    spawn(async move { forward::link_to_master(&call).await });
-                    Ok(TelemetryCommand {
-                        status: Some(ok()),
-                        command: Some(Command::Settings(completed)),
-                    })
-                }
-                Err(refusal) => Err(tonic::Status::invalid_argument(refusal.message)),
-            };
-            // Without a reader, the loop ends too.
-            if telemetry.send(answer).await.is_err() {
-                break;
+        tokio::select! {
+            () = read_commands(&call, incoming, &telemetry) => {}
+            // A client that still runs then opens a stream for its next session.
+            Ending::Silence = call.session.until_ended() => {
+                drop(telemetry.try_send(Err(tonic::Status::unavailable("the session has expired"))));
             }
         }
-        call.session.close_telemetry(&telemetry);
+        call.session.change_streams(|streams| streams.remove(&telemetry));
     });
     commands
+}
+
+async fn read_commands(
+    call: &Call,
+    mut incoming: tonic::Streaming<TelemetryCommand>,
+    telemetry: &Telemetry,
+) {
+    let mut following = JoinSet::new();
+    while let Ok(Some(TelemetryCommand { status, command })) = incoming.message().await {
+        call.session.touch();
+        let Some(Command::Settings(settings)) = command else {
+            if let Some(answer) =
+                call.session.links.pass_answer(TelemetryCommand { status, command })
+            {
+                take_answer(call, answer);
+            }
+            continue;
+        };
+        let answer = match accept(call, settings.clone()).await {
+            Ok(completed) => {
+                let mut headers = call.headers_for_next();
+                headers.remove("grpc-timeout");
+                let stream = ClientStream {
+                    settings,
+                    headers,
+                    commands: telemetry.clone(),
+                    is_answered: true,
+                    hops: call.origin.hops,
+                };
+                call.session.change_streams(|streams| streams.add(stream));
+                if following.is_empty() {
+                    following.spawn(boxed(forward::follow_master(call.clone())));
+                }
+                Ok(TelemetryCommand {
+                    status: Some(ok()),
+                    command: Some(Command::Settings(completed)),
+                })
+            }
+            Err(refusal) => Err(tonic::Status::invalid_argument(refusal.message)),
+        };
+        if telemetry.send(answer).await.is_err() {
+            return;
+        }
+    }
 }
 
 /// Passes a question of the broker on to the client.

@@ -4,7 +4,7 @@ use tokio::runtime::Handle;
 
 use super::caller::Call;
 use super::forward;
-use super::forward::Passed;
+use super::forward::{Passed, Target};
 use super::message::translate;
 use super::routes::names::topic_name;
 use super::session::Session;
@@ -60,8 +60,12 @@ pub async fn end(call: Call, request: EndTransactionRequest) -> Result<StatusRes
         deciding.await.map_err(refused)?.ok_or_else(unknown)?;
         Ok(StatusResponse { status: Some(ok()) })
     };
-    forward::serve_unary(&call, Passed { name: "EndTransaction", request, topic, broker }, here)
-        .await
+    forward::serve_unary(
+        &call,
+        Passed { name: "EndTransaction", request, topic, target: Target::Named(broker) },
+        here,
+    )
+    .await
 }
 
 /// The id of a transaction: the id of its message, and where its half message is stored.

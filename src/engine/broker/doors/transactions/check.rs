@@ -14,6 +14,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use tokio::sync::watch;
@@ -394,7 +395,9 @@ fn producer_for(
             acl.check_topic(Asker { access_key, peer, checks }, topic, Actions::PUB).is_ok()
         })
     };
-    producers.next(group, may_publish)
+    // A check that cannot arrive would count towards `transactionCheckMax`.
+    let is_reachable = |member: &Member| member.connection.takes_questions.load(Ordering::Relaxed);
+    producers.next(group, |member| is_reachable(member) && may_publish(member))
 }
 
 /// Sends CHECK_TRANSACTION_STATE (39). The body is the message with its real topic and queue.

@@ -13,6 +13,7 @@ mod filters;
 pub mod losses;
 pub mod marks;
 mod notes;
+pub mod subscriptions;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,8 +30,14 @@ const PERIOD: Duration = Duration::from_secs(1);
 
 /// The losses are first: they count by the progress that the others forget, and a copy must get them
 /// before the progress that passes them. Filters and marks refer to the offsets that the progress sets.
-const JOURNALS: [&dyn Journal; 5] =
-    [&losses::Losses, &cursors::Cursors, &backlogs::Backlogs, &filters::Filters, &marks::Marks];
+const JOURNALS: [&dyn Journal; 6] = [
+    &losses::Losses,
+    &cursors::Cursors,
+    &backlogs::Backlogs,
+    &filters::Filters,
+    &marks::Marks,
+    &subscriptions::Subscriptions,
+];
 
 /// What a journal has to answer. No method has a default, so that no event is forgotten.
 trait Journal {

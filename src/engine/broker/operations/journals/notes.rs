@@ -17,6 +17,7 @@ pub enum NoteQueue {
     Filters = 2,
     Marks = 3,
     Backlogs = 4,
+    Subscriptions = 5,
 }
 
 pub struct StoredNote<T> {

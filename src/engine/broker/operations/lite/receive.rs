@@ -82,6 +82,37 @@ pub async fn receive(
     options: ReceiveOptions,
     client: Client,
 ) -> Result<Option<LiteReceipt>, Reply> {
+    let deadline = options.deadline;
+    let request = admitted(broker, subscription, options, client).await?;
+    look_until(&request, deadline, || request.look()).await
+}
+
+/// Like [`receive`], but takes no messages.
+pub async fn until_deliverable(
+    broker: &Arc<Broker>,
+    subscription: Subscription<'_>,
+    options: ReceiveOptions,
+    client: Client,
+) -> Result<Option<()>, Reply> {
+    let deadline = options.deadline;
+    let request = admitted(broker, subscription, options, client).await?;
+    let look = || async {
+        if !request.may_find(&request.reading()) {
+            return Err(None);
+        }
+        // The client may take from another broker instead.
+        request.signal().notify_one();
+        Ok(())
+    };
+    look_until(&request, deadline, look).await
+}
+
+async fn admitted(
+    broker: &Arc<Broker>,
+    subscription: Subscription<'_>,
+    options: ReceiveOptions,
+    client: Client,
+) -> Result<Arc<Request>, Reply> {
     let (group, _) = admit(broker, subscription).await?;
     let attempt = options.recipient.attempt.filter(|attempt| attempt.len() <= LONGEST_ATTEMPT);
     let request = Arc::new(Request {
@@ -96,7 +127,16 @@ pub async fn receive(
         account: options.account,
     });
     request.repeat_lost_answer();
-    let mut is_ready = broker.pops.is_ready.subscribe();
+    Ok(request)
+}
+
+/// Calls `look` whenever messages may have become deliverable, until it finds some.
+async fn look_until<T, F: Future<Output = Looked<T>>>(
+    request: &Request,
+    deadline: Instant,
+    look: impl Fn() -> F,
+) -> Result<Option<T>, Reply> {
+    let mut is_ready = request.broker.pops.is_ready.subscribe();
     loop {
         if !*is_ready.borrow() {
             return Err(not_serving());
@@ -107,13 +147,12 @@ pub async fn receive(
         let signal = request.signal();
         let mut news = pin!(signal.notified());
         news.as_mut().enable();
-        let pause = match request.look().await {
-            Ok(receipt) => return Ok(Some(receipt)),
-            Err(_) if Instant::now() >= options.deadline => return Ok(None),
+        let pause = match look().await {
+            Ok(found) => return Ok(Some(found)),
+            Err(_) if Instant::now() >= deadline => return Ok(None),
             Err(pause) => pause,
         };
-        let until =
-            pause.map_or(options.deadline, |pause| options.deadline.min(Instant::now() + pause));
+        let until = pause.map_or(deadline, |pause| deadline.min(Instant::now() + pause));
         tokio::select! {
             () = news => {}
             () = tokio::time::sleep_until(until.into()) => {}
@@ -123,7 +162,7 @@ pub async fn receive(
 }
 
 /// The result of one search: messages, or after which pause to search again if nothing is offered.
-type Looked = Result<LiteReceipt, Option<Duration>>;
+type Looked<T = LiteReceipt> = Result<T, Option<Duration>>;
 
 /// A request for messages that has passed all checks.
 struct Request {

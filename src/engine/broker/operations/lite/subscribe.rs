@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use super::find::{Room, find, first_stored_since, read};
 use super::follow::{read_on, reading_of};
 use crate::engine::broker::Broker;
-use crate::engine::broker::operations::journals::backlogs;
+use crate::engine::broker::operations::journals::{backlogs, subscriptions};
 use crate::engine::broker::operations::pop::receive::not_serving;
 use crate::engine::broker::parts::lite::Reading;
 use crate::engine::broker::parts::lite::backlog::Name;
@@ -16,10 +16,10 @@ use crate::engine::protocol::bodies::five::lite_settings::{Rewind, Sharing};
 use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
 use crate::engine::protocol::bodies::survey::LossCause;
 use crate::engine::protocol::light::{Digest, LightName};
-use crate::engine::protocol::names::{QueueOffset, TopicName};
+use crate::engine::protocol::names::{ClientId, QueueOffset, TopicName};
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::remoting::frame::Reply;
-use crate::engine::store::{LightQueue, StoreError};
+use crate::engine::store::{LightQueue, RefusedReason, StoreError};
 use crate::engine::util::clock::TimestampMs;
 
 /// Longest time for which a move waits until the group has looked at all messages of the parent.
@@ -83,15 +83,22 @@ impl Subscriber<'_> {
             (Change::Remove, _) => self.remove(&reading, &names)?,
             (Change::Replace, _) => self.replace(names)?,
         }
+        // The next leader must know the change, but consumers must be able to drain a full disk.
+        if !subscriptions::save(self.broker)
+            && self.broker.group.get().is_some()
+            && self.broker.store.refusal() != Some(RefusedReason::DiskFull)
+        {
+            return Err(not_serving());
+        }
         Ok(())
     }
 
     /// Passes the members of the group to `change`, with the id of this one.
-    fn with_members<T>(&self, change: impl FnOnce(&mut Group, u64) -> T) -> T {
+    fn with_members<T>(&self, change: impl FnOnce(&mut Group, &ClientId) -> T) -> T {
         let mut all = self.broker.lite.members.lock();
         let members = all.of(&self.group.group_name);
         members.join(self.client, self.broker.store.now());
-        change(members, self.client.connection.id())
+        change(members, &self.client.id)
     }
 
     fn own_names(&self) -> Vec<Digest> {
@@ -130,10 +137,7 @@ impl Subscriber<'_> {
         let is_exclusive = self.group.lite_sharing() == Sharing::Exclusive;
         let clients =
             members.subscribers(digest).map(|member| &member.client).filter(|_| is_exclusive);
-        clients
-            .filter(|other| other.connection.id() != self.client.connection.id())
-            .cloned()
-            .collect()
+        clients.filter(|other| other.id != self.client.id).cloned().collect()
     }
 
     fn add(&self, reading: &Reading, names: NameSet, start: Option<Start>) -> Result<(), Reply> {
@@ -152,7 +156,7 @@ impl Subscriber<'_> {
         self.with_members(|members, own| {
             for (digest, name) in names {
                 for rival in self.rivals(members, digest) {
-                    members.unsubscribe(rival.connection.id(), digest);
+                    members.unsubscribe(&rival.id, digest);
                     (rival.evict)(&name);
                 }
                 members.subscribe(own, digest, name);
@@ -179,6 +183,11 @@ impl Subscriber<'_> {
                 members.unsubscribe(own, digest);
             }
             for (digest, name) in names {
+                for rival in self.rivals(members, digest) {
+                    if members.member(&rival.id).is_some_and(|rival| !rival.has_confirmed(digest)) {
+                        members.unsubscribe(&rival.id, digest);
+                    }
+                }
                 match self.rivals(members, digest).is_empty() {
                     true => members.subscribe(own, digest, name),
                     false => (self.client.evict)(&name),

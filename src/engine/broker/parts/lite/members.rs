@@ -1,10 +1,12 @@
 //! The online members of lite groups, and the names to which each has subscribed.
 //!
-//! Subscriptions are in memory only: clients repeat them every 30 s.
+//! Only a master has members. `operations/journals/subscriptions.rs` saves their names for the next one.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::ops::Bound;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use smallvec::SmallVec;
 use tokio::sync::Notify;
@@ -16,6 +18,9 @@ use crate::engine::util::clock::TimestampMs;
 
 /// Answers to a member that are remembered, in case it repeats their requests.
 const MAX_ATTEMPTS: usize = 8;
+
+/// How long a new master keeps the saved names of a client that makes no call.
+const RETURN_WITHIN: Duration = Duration::from_secs(60);
 
 /// Names with their digests.
 pub type NameSet = BTreeMap<Digest, Box<str>>;
@@ -29,6 +34,13 @@ pub struct Client {
     pub evict: Arc<dyn Fn(&str) + Send + Sync>,
 }
 
+/// A name to which a client has subscribed, or no longer subscribes.
+pub struct SubscriptionChange {
+    pub client: ClientId,
+    pub name: Box<str>,
+    pub is_subscribed: bool,
+}
+
 pub struct Member {
     pub client: Client,
     pub names: NameSet,
@@ -38,12 +50,27 @@ pub struct Member {
     pub news: Arc<Notify>,
     /// Those of `names` that may be deliverable.
     offered: BTreeSet<Digest>,
+    /// Those of `names` that only the notes list. Another member may have taken them while this broker was down.
+    unconfirmed: BTreeSet<Digest>,
+    /// Set while the member is known only from the notes.
+    awaited_until: Option<Instant>,
     last_taken: Option<Digest>,
     /// The names in recent answers, by the ids of their requests.
     attempts: VecDeque<(Arc<str>, Vec<Digest>)>,
 }
 
 impl Member {
+    pub fn has_confirmed(&self, digest: Digest) -> bool {
+        !self.unconfirmed.contains(&digest)
+    }
+
+    fn has_left(&self) -> bool {
+        match self.awaited_until {
+            Some(until) => until < Instant::now(),
+            None => self.client.connection.is_closed(),
+        }
+    }
+
     pub fn has_offers(&self) -> bool {
         !self.offered.is_empty()
     }
@@ -78,18 +105,20 @@ impl Member {
     }
 }
 
-/// The members of one group, by the ids of their connections.
+/// The members of one group.
 #[derive(Default)]
 pub struct Group {
-    members: HashMap<u64, Member>,
-    subscribers: HashMap<Digest, SmallVec<[u64; 1]>>,
+    members: HashMap<ClientId, Member>,
+    subscribers: HashMap<Digest, SmallVec<[ClientId; 1]>>,
+    /// The changes since the last save.
+    pub unsaved: Vec<SubscriptionChange>,
     /// In a wildcard group: wakes a request of any member.
     pub news: Arc<Notify>,
 }
 
 impl Group {
-    pub fn member(&mut self, connection: u64) -> Option<&mut Member> {
-        self.members.get_mut(&connection)
+    pub fn member(&mut self, client: &ClientId) -> Option<&mut Member> {
+        self.members.get_mut(client)
     }
 
     pub fn members(&self) -> impl Iterator<Item = &Member> {
@@ -98,18 +127,44 @@ impl Group {
 
     /// The member that `client` is, from now on.
     pub fn join(&mut self, client: &Client, now: TimestampMs) -> &mut Member {
-        let member = self.members.entry(client.connection.id()).or_insert_with(|| Member {
+        if self.members.get(&client.id).is_some_and(Member::has_left) {
+            self.leave(&client.id);
+        }
+        let member = self.members.entry(client.id.clone()).or_insert_with(|| Member {
             client: client.clone(),
             names: NameSet::new(),
             last_access: now,
             last_consume: TimestampMs(0),
             news: Arc::default(),
             offered: BTreeSet::new(),
+            unconfirmed: BTreeSet::new(),
+            awaited_until: None,
             last_taken: None,
             attempts: VecDeque::new(),
         });
+        if member.client.connection.id() != client.connection.id() && !client.connection.is_closed()
+        {
+            member.client = client.clone();
+            member.awaited_until = None;
+        }
         member.last_access = now;
         member
+    }
+
+    /// Adds a member of the previous master.
+    pub fn restore(&mut self, id: &ClientId, names: NameSet, now: TimestampMs) {
+        let nowhere = SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0));
+        let connection = Connection::in_process(nowhere, nowhere, Box::new(drop));
+        // The client hears of an eviction when it next sends all its names.
+        let member =
+            self.join(&Client { id: id.clone(), connection, evict: Arc::new(|_| {}) }, now);
+        member.awaited_until = Some(Instant::now() + RETURN_WITHIN);
+        member.offered = names.keys().copied().collect();
+        member.unconfirmed = member.offered.clone();
+        member.names = names;
+        for digest in member.offered.clone() {
+            self.subscribers.entry(digest).or_default().push(id.clone());
+        }
     }
 
     pub fn subscribers(&self, digest: Digest) -> impl Iterator<Item = &Member> {
@@ -121,45 +176,56 @@ impl Group {
         self.members.values().map(|member| member.names.len()).sum()
     }
 
-    pub fn subscribe(&mut self, connection: u64, digest: Digest, name: Box<str>) {
-        let Some(member) = self.members.get_mut(&connection) else { return };
-        if member.names.insert(digest, name).is_none() {
-            self.subscribers.entry(digest).or_default().push(connection);
+    pub fn subscribe(&mut self, client: &ClientId, digest: Digest, name: Box<str>) {
+        let Some(member) = self.members.get_mut(client) else { return };
+        member.unconfirmed.remove(&digest);
+        if member.names.insert(digest, name.clone()).is_none() {
+            self.unsaved.push(SubscriptionChange {
+                client: client.clone(),
+                name,
+                is_subscribed: true,
+            });
+            self.subscribers.entry(digest).or_default().push(client.clone());
             member.offered.insert(digest);
             member.news.notify_one();
         }
     }
 
     /// Returns whether the member had the name.
-    pub fn unsubscribe(&mut self, connection: u64, digest: Digest) -> bool {
-        let Some(member) = self.members.get_mut(&connection) else { return false };
+    pub fn unsubscribe(&mut self, client: &ClientId, digest: Digest) -> bool {
+        let Some(member) = self.members.get_mut(client) else { return false };
         member.offered.remove(&digest);
+        member.unconfirmed.remove(&digest);
         if let Some(subscribers) = self.subscribers.get_mut(&digest) {
-            subscribers.retain(|own| *own != connection);
+            subscribers.retain(|own| own != client);
             if subscribers.is_empty() {
                 self.subscribers.remove(&digest);
             }
         }
-        member.names.remove(&digest).is_some()
+        let Some(name) = member.names.remove(&digest) else { return false };
+        self.unsaved.push(SubscriptionChange {
+            client: client.clone(),
+            name,
+            is_subscribed: false,
+        });
+        true
     }
 
-    pub fn leave(&mut self, connection: u64) {
-        let names = self
-            .members
-            .get(&connection)
-            .map(|member| Vec::from_iter(member.names.keys().copied()));
+    pub fn leave(&mut self, client: &ClientId) {
+        let names =
+            self.members.get(client).map(|member| Vec::from_iter(member.names.keys().copied()));
         for digest in names.unwrap_or_default() {
-            self.unsubscribe(connection, digest);
+            self.unsubscribe(client, digest);
         }
-        // A request that waits would not hear of the next member with this connection.
-        self.members.remove(&connection).inspect(|member| member.news.notify_waiters());
+        // A request that waits would not hear of the next member with this id.
+        self.members.remove(client).inspect(|member| member.news.notify_waiters());
     }
 
     /// Tells the members that want a name that it may be deliverable.
     pub fn offer(&mut self, digest: Digest) {
         self.news.notify_one();
-        for connection in self.subscribers.get(&digest).into_iter().flatten() {
-            if let Some(member) = self.members.get_mut(connection) {
+        for client in self.subscribers.get(&digest).into_iter().flatten() {
+            if let Some(member) = self.members.get_mut(client) {
                 member.offered.insert(digest);
                 member.news.notify_one();
             }
@@ -200,10 +266,11 @@ impl Members {
     /// Removes the members whose clients have left.
     pub fn expire(&mut self) {
         self.0.retain(|_, group| {
-            let has_left = |member: &&Member| member.client.connection.is_closed();
-            let gone = group.members().filter(has_left).map(|member| member.client.connection.id());
-            Vec::from_iter(gone).into_iter().for_each(|connection| group.leave(connection));
-            !group.members.is_empty()
+            let gone = group.members().filter(|member| member.has_left());
+            for client in Vec::from_iter(gone.map(|member| member.client.id.clone())) {
+                group.leave(&client);
+            }
+            !group.members.is_empty() || !group.unsaved.is_empty()
         });
     }
 }

@@ -3,9 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures_util::FutureExt;
-use hyper::HeaderMap;
 use tokio::time::timeout;
 
 use crate::engine::protocol::bodies::lists::GroupList;
@@ -21,11 +19,13 @@ use crate::engine::remoting::client::Client;
 use crate::engine::remoting::frame::Request;
 use crate::engine::remoting::passing::last_known::{Answer, LastKnown, NoAnswer, decoded};
 use crate::engine::remoting::passing::link::Link;
+use crate::engine::remoting::passing::liveness::Liveness;
 use crate::engine::remoting::tls::ClientTls;
 
 const PATIENCE: Duration = Duration::from_millis(1500);
 
 pub struct Others {
+    pub liveness: Liveness,
     tls: Option<Arc<ClientTls>>,
     topics: LastKnown<(BrokerName, TopicName), TopicConfig>,
     /// By the address in routes.
@@ -34,7 +34,12 @@ pub struct Others {
 
 impl Others {
     pub fn new(tls: Option<Arc<ClientTls>>) -> Self {
-        Self { tls, topics: LastKnown::default(), grpc_addresses: LastKnown::default() }
+        Self {
+            liveness: Liveness::new(tls.clone()),
+            tls,
+            topics: LastKnown::default(),
+            grpc_addresses: LastKnown::default(),
+        }
     }
 
     /// The settings of `topic` on `broker`. `None` if the broker answers, but does not show them to this one.
@@ -116,6 +121,7 @@ impl Others {
     /// Forgets the answers that were not used for a while.
     pub fn expire(&self) {
         self.topics.expire();
+        self.liveness.expire();
         self.grpc_addresses.expire();
     }
 }
@@ -126,14 +132,8 @@ fn host(address: &str) -> &str {
 
 async fn first_with_grpc(addresses: [String; 2], tls: Option<Arc<ClientTls>>) -> Answer<String> {
     for address in addresses {
-        // Servers answer a call without a client id, and do nothing.
-        let call = async {
-            Link::open(&address, tls.clone())
-                .await?
-                .pass("Heartbeat", HeaderMap::new(), Bytes::new())
-                .await
-        };
-        if matches!(timeout(PATIENCE, call).await, Ok(Ok(_))) {
+        let call = async { Link::open(&address, tls.clone()).await?.probe().await };
+        if matches!(timeout(PATIENCE, call).await, Ok(Ok(()))) {
             return Ok(Some(Arc::new(address)));
         }
     }

@@ -66,7 +66,9 @@ pub fn answer(sessions: &Arc<Sessions>, connection: Ends, request: Request<Incom
         "ReceiveMessage" => {
             serve("ReceiveMessage", caller, request, receive::receive, receive::refusal)
         }
-        "SyncLiteSubscription" => unary("SyncLiteSubscription", caller, request, lite::synchronize),
+        "SyncLiteSubscription" => {
+            unary("SyncLiteSubscription", caller, request, lite::subscribe::synchronize)
+        }
         "Telemetry" => Box::pin(exchange_commands(caller, request).map(boxed)),
         _ => {
             let status = tonic::Status::unimplemented(format!("{path} is not implemented"));

@@ -1,4 +1,4 @@
-//! Chooses the broker and the queue of a message group, whose messages must all be in one queue.
+//! Chooses the broker and the queue of a message group or lite topic, whose messages must be in one queue.
 //!
 //! By Apache's rule, a local proxy keeps the broker that the SDK has chosen, and hashes over its own
 //! queues. Every other node hashes over the queues of all brokers, so that all SDKs agree. Topics that
@@ -7,10 +7,11 @@
 use std::sync::Arc;
 
 use super::rule::{self, Rule};
+use super::search::Target;
 use crate::engine::broker::doors::grpc::caller::Call;
 use crate::engine::broker::doors::grpc::status::{refused, status};
 use crate::engine::protocol::bodies::route::TopicRouteData;
-use crate::engine::protocol::bodies::topic_config::TopicConfig;
+use crate::engine::protocol::bodies::topic_config::{PERM_WRITE, TopicConfig};
 use crate::engine::protocol::grpc::shared::{Code, Status};
 use crate::engine::protocol::message::properties::push_property;
 use crate::engine::protocol::names::BrokerName;
@@ -28,21 +29,37 @@ pub struct Placement {
 }
 
 impl Placement {
-    /// Call it on the master.
-    pub async fn of(call: &Call, topic: &str, has_groups: bool) -> Result<Self, Status> {
-        match call.broker.topics.get(topic) {
-            Some(_) if !has_groups => Ok(Self::default()),
-            settings => Box::pin(Self::find(call, topic, settings)).await,
-        }
-    }
-
-    async fn find(
+    /// The master that places the messages of a call. Any can, unless the SDK's choice of the broker counts.
+    pub async fn first_target(
         call: &Call,
         topic: &str,
-        settings: Option<Arc<TopicConfig>>,
-    ) -> Result<Self, Status> {
+        is_ordered: bool,
+    ) -> Result<Target<'static>, Status> {
+        const ANY: Target<'_> = Target::AnyMaster(PERM_WRITE);
+        if !is_ordered {
+            return Ok(ANY);
+        }
+        let settings = call.broker.topics.get(topic);
+        let rule = match &settings {
+            Some(settings) if settings.is_lite() => return Ok(ANY),
+            Some(settings) => {
+                Box::pin(call.sessions.rules.here(&call.broker, settings)).await.map_err(refused)?
+            }
+            None => None,
+        };
+        if call.origin.entrance == Entrance::LocalProxy || rule == Some(Rule::Early) {
+            return Ok(Target::OwnMaster);
+        }
+        Ok(ANY)
+    }
+
+    /// For messages with a message group or lite topic. Call it on the master.
+    pub async fn of(call: &Call, topic: &str) -> Result<Self, Status> {
         let broker = &call.broker;
-        let entrance = call.origin.entrance;
+        let settings = broker.topics.get(topic);
+        // SDKs send the messages of a lite topic to all brokers in turn, so a local proxy must choose too.
+        let is_lite = settings.as_ref().is_some_and(|settings| settings.is_lite());
+        let entrance = if is_lite { Entrance::Broker } else { call.origin.entrance };
         let is_placed = call.origin.is_placed;
         let own = BrokerName::from(broker.settings().broker_name.as_str());
         let route = broker.announcer().certain_route(topic).await;
@@ -93,12 +110,12 @@ impl Placement {
     }
 
     /// The broker that should store the messages; `None` for this one.
-    pub fn other_broker(&self, group: Option<&str>) -> Option<BrokerName> {
+    pub fn other_broker(&self, key: &str) -> Option<BrokerName> {
         let (own, route) = self.among.as_ref().filter(|_| !self.is_placed)?;
-        let key = group.map_or_else(|| rand::random::<u64>().to_string(), str::to_owned);
+
         let chosen = match self.rule {
-            Rule::Apache => route.queue_for(&key)?.0,
-            Rule::Early => route.writable_broker_for(&key)?,
+            Rule::Apache => route.queue_for(key)?.0,
+            Rule::Early => route.writable_broker_for(key)?,
         };
         (chosen != own).then(|| chosen.clone())
     }

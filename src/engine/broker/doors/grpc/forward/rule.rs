@@ -50,7 +50,8 @@ impl Rules {
         broker: &Arc<Broker>,
         topic: &Arc<TopicConfig>,
     ) -> Result<Option<Rule>, Refusal> {
-        if topic.attributes.contains_key(APACHE) {
+        // Version 0.1.0 had no lite topics.
+        if topic.attributes.contains_key(APACHE) || topic.is_lite() {
             return Ok(Some(Rule::Apache));
         }
         if let Some((settings, rule)) = self.0.lock().get(&topic.topic_name)
@@ -85,7 +86,7 @@ fn of_messages(store: &Store, topic: &TopicConfig) -> Result<Option<Rule>, Store
                 record.properties,
                 [property::SHARDING_KEY, MARK, property::TRANSACTION_PREPARED],
             ) {
-                [_, Some(PLACED_BY_TOOL), _] => {}
+                [_, Some(PLACED_BY_TOOL), _] => is_of_apache = true,
                 [Some(_), mark, None] => {
                     newest = newest.max(Some((unit.physical_offset, mark.is_some())));
                     break;

@@ -1,16 +1,18 @@
 //! Tells clients which brokers have the queues of a topic, and which queues they consume.
 
+mod addresses;
 pub mod names;
 
 use std::sync::Arc;
 
+use self::addresses::{Listing, add_next_broker, members};
 use self::names::{topic_and_group, topic_name};
 use super::caller::Call;
 use super::forward::rule::Rule;
 use super::status::{ok, refused, status};
 use crate::engine::broker::acl::Actions;
 use crate::engine::broker::parts::registration::routes::own_route;
-use crate::engine::protocol::bodies::route::{BrokerData, QueueData, TopicRouteData};
+use crate::engine::protocol::bodies::route::{QueueData, TopicRouteData};
 use crate::engine::protocol::bodies::topic_config::{
     PERM_READ, PERM_WRITE, TopicConfig, TopicType,
 };
@@ -18,14 +20,13 @@ use crate::engine::protocol::grpc::calls::{
     QueryAssignmentRequest, QueryAssignmentResponse, QueryRouteRequest, QueryRouteResponse,
 };
 use crate::engine::protocol::grpc::shared::{
-    Address, AddressScheme, Assignment, Broker as BrokerPlace, Code, Endpoints, MessageQueue,
-    MessageType, Permission, Resource, Status,
+    Address, Assignment, Broker as BrokerPlace, Code, Endpoints, MessageQueue, MessageType,
+    Permission, Resource, Status,
 };
 use crate::engine::protocol::headers::messages::pop::ALL_QUEUES;
 use crate::engine::protocol::name_rules::check_topic;
 use crate::engine::protocol::names::retry_topic;
-use crate::engine::protocol::version::Language;
-use crate::engine::util::generics::{SortIndirect, join_all};
+use crate::engine::util::generics::join_all;
 
 /// QueryRoute.
 pub async fn query_route(
@@ -93,19 +94,23 @@ impl Route {
             }
             (Err(_), None) => return Err(status(Code::ProxyTimeout, "no name server answers")),
         };
-        let accepted =
-            accepted_types(settings_of(call, &name, own.as_ref(), &route).await.as_deref());
+        let settings = settings_of(call, &name, own.as_ref(), &route).await;
+        let accepted = accepted_types(settings.as_deref());
+        let is_lite = settings.is_some_and(|settings| settings.is_lite());
         let route = for_local_proxy(call, own.as_ref(), route).await?;
         let (config, is_alone) = (call.broker.settings(), route.broker_datas.len() == 1);
-        // The SDKs that are built on gRPC's C core would send a whole list as `:authority`, which is
-        // invalid there.
-        let takes_lists = call.session.member().language == Language::Java;
-        let group =
-            call.broker.group.get().filter(|_| takes_lists && config.group_address.is_none());
+        let of_sdk = Listing::for_sdk(&call.session);
+        let listing = match of_sdk {
+            _ if config.group_address.is_some() => Listing::One,
+            // Half of the calls would go through a slave that never becomes the master.
+            Listing::Sorted if call.broker.group.get().is_none() => Listing::One,
+            listing => listing,
+        };
+        let group = call.broker.group.get().filter(|_| listing != Listing::One);
         let queues = route.queue_datas.iter().filter_map(|data| {
             let broker = route.broker(&data.broker_name)?;
             let is_own = *broker.broker_name == *config.broker_name;
-            let members = members(broker, group.is_some());
+            let members = members(broker, listing);
             // Clients reach a single broker at the address that they know already, also behind a
             // gateway. Those that know a member of its group, even a dead one, get all live ones.
             let is_member = |known: &Address| {
@@ -120,7 +125,13 @@ impl Route {
                     && !known.addresses.is_empty()
                     && !known.addresses.iter().any(is_member)
             });
-            let endpoints = known.or(members);
+            let mut endpoints = known.or(members);
+            if is_lite
+                && of_sdk != Listing::One
+                && let Some(endpoints) = &mut endpoints
+            {
+                add_next_broker(endpoints, &route, broker);
+            }
             let name = broker.broker_name.to_string();
             Some((data.clone(), BrokerPlace { name, id: 0, endpoints }))
         });
@@ -159,7 +170,8 @@ async fn settings_of(
     }
     let account = call.broker.acl.as_ref().and_then(|acl| acl.own_credentials());
     let others = &call.broker.registration.others;
-    others.topic(route.broker_datas.first()?, topic, account).await.ok()?
+    let broker = others.liveness.any_master(route, PERM_READ, "").or(route.broker_datas.first())?;
+    others.topic(broker, topic, account).await.ok()?
 }
 
 /// On `grpcServerPort`, gives a route the order and the ports that it has at Apache's local proxy. SDKs
@@ -213,19 +225,4 @@ fn accepted_types(topic: Option<&TopicConfig>) -> Vec<i32> {
         Some(TopicType::Priority) => &[MessageType::Priority],
     };
     accepted.iter().map(|kind| (*kind).into()).collect()
-}
-
-/// The address of the master of `broker`, or of another member if it has no master now. With `all`, those
-/// of all members, unless they have host names: clients take only one of these.
-fn members(broker: &BrokerData, all: bool) -> Option<Endpoints> {
-    let mut members = broker.broker_addrs.values().filter_map(|address| Endpoints::parse(address));
-    let mut first = members.next()?;
-    let scheme = first.scheme;
-    if all && scheme != i32::from(AddressScheme::DomainName) {
-        let others = members.filter(|other| other.scheme == scheme);
-        first.addresses.extend(others.flat_map(|other| other.addresses));
-        // Clients treat another order as another broker.
-        first.addresses.order_by(|a, b| (&a.host, a.port).cmp(&(&b.host, b.port)));
-    }
-    Some(first)
 }

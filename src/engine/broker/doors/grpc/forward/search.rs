@@ -1,0 +1,249 @@
+//! Finds the master for a call, attempt by attempt.
+
+use std::future::pending;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures_util::future::BoxFuture;
+use hyper::HeaderMap;
+use rand::seq::IndexedRandom;
+use tokio::sync::watch;
+
+use crate::engine::broker::Broker;
+use crate::engine::broker::doors::grpc::caller::Call;
+use crate::engine::broker::doors::grpc::status::status;
+use crate::engine::broker::parts::failover::{GroupPlace, Master};
+use crate::engine::protocol::bodies::route::{BrokerData, TopicRouteData};
+use crate::engine::protocol::grpc::shared::{Code, Status};
+use crate::engine::remoting::passing::link::Link;
+use crate::engine::remoting::passing::liveness::{Liveness, NodeAddress};
+use crate::engine::remoting::passing::origin::MAX_HOPS;
+
+/// How long a call without a deadline waits for a master.
+pub const PATIENCE: Duration = Duration::from_secs(5);
+/// Shortest and longest pause between two attempts.
+const PAUSE: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(200));
+/// Age from which a route is fetched again if it does not lead to the broker.
+const DOUBTFUL: Duration = Duration::from_millis(500);
+
+/// The master that a call is for. If the topic has no such broker, the master of this broker gets the call.
+#[derive(Clone, Copy)]
+pub enum Target<'a> {
+    Named(&'a str),
+    OwnMaster,
+    /// The master of this broker while it answers, or else another one with this permission for the topic.
+    AnyMaster(i32),
+    /// Another master with this permission for the topic.
+    OtherMaster(i32),
+}
+
+/// The node that gets one attempt.
+struct NextHop {
+    broker: String,
+    node: NodeAddress,
+}
+
+/// Whether `broker` stores messages and delivers them now.
+pub fn is_master(broker: &Broker) -> bool {
+    let serves =
+        |group: &GroupPlace| *broker.pops.is_ready.borrow() && !group.is_leader_changing(false);
+    !broker.settings().is_slave() && broker.group.get().is_none_or(serves)
+}
+
+/// The attempts to reach the master of a broker.
+pub struct Search<'a> {
+    call: &'a Call,
+    topic: &'a str,
+    target: Target<'a>,
+    deadline: Instant,
+    attempts: u32,
+    /// In a group: the master as the last attempt has seen it.
+    master: Option<watch::Receiver<Master>>,
+    /// The node of the last attempt.
+    node: NodeAddress,
+    /// Why the last attempt has failed.
+    pub problem: String,
+}
+
+impl<'a> Search<'a> {
+    pub fn new(call: &'a Call, topic: &'a str, target: Target<'a>) -> Self {
+        let target = match target {
+            Target::Named(name)
+                if name.is_empty() || name == call.broker.settings().broker_name =>
+            {
+                Target::OwnMaster
+            }
+            Target::AnyMaster(_) if call.origin.is_placed => Target::OwnMaster,
+            target => target,
+        };
+        let deadline = call.deadline.unwrap_or_else(|| Instant::now() + PATIENCE);
+        Self {
+            call,
+            topic,
+            target,
+            deadline,
+            attempts: 0,
+            master: None,
+            node: NodeAddress::default(),
+            problem: String::new(),
+        }
+    }
+
+    /// The link for the next attempt; `None` if this broker is the master.
+    pub async fn next(&mut self) -> Result<Option<Link>, Status> {
+        let Call { broker, session, origin, .. } = self.call;
+        loop {
+            self.pause().await?;
+            let target = self.target;
+            let other = match target {
+                Target::Named(name) => Box::pin(self.named(name)).await,
+                Target::OtherMaster(permission) => Box::pin(self.other_master(permission)).await,
+                Target::AnyMaster(permission) if !is_master(broker) && self.needs_substitute() => {
+                    Box::pin(self.substitute(permission)).await
+                }
+                Target::AnyMaster(_) | Target::OwnMaster => None,
+            };
+            if other.is_none() && is_master(broker) {
+                return Ok(None);
+            }
+            if origin.hops >= MAX_HOPS {
+                return Err(status(Code::ProxyTimeout, "the brokers disagree about the master"));
+            }
+            self.master = None;
+            let Some(hop) = other.or_else(|| self.own_master()) else {
+                self.problem = "no master is known".to_owned();
+                continue;
+            };
+
+            self.node = hop.node.clone();
+            let opening = session.links.to(&hop.broker, &hop.node.grpc, broker.registration.tls());
+            match self.unless_replaced(Box::pin(opening)).await {
+                Some(Ok(link)) => return Ok(Some(link)),
+                Some(Err(error)) => self.problem = format!("{}: {error}", hop.node.grpc),
+                None => self.problem = format!("{} does not answer", hop.node.grpc),
+            }
+        }
+    }
+
+    /// Waits before each attempt but the first one. Fails at the deadline.
+    async fn pause(&mut self) -> Result<(), Status> {
+        self.attempts += 1;
+        if self.attempts == 1 {
+            return Ok(());
+        }
+        let pause = (PAUSE.0 * (self.attempts - 1)).min(PAUSE.1);
+        if Instant::now() + pause >= self.deadline {
+            let reason = format!("the master of the broker cannot be reached: {}", self.problem);
+            return Err(status(Code::ProxyTimeout, reason));
+        }
+        match &mut self.master {
+            Some(master) => drop(tokio::time::timeout(pause, master.changed()).await),
+            None => tokio::time::sleep(pause).await,
+        }
+        Ok(())
+    }
+
+    fn liveness(&self) -> &'a Liveness {
+        &self.call.broker.registration.others.liveness
+    }
+
+    async fn route(&self, is_doubted: bool) -> Option<Arc<TopicRouteData>> {
+        let max_age = is_doubted.then_some(DOUBTFUL);
+        self.call.broker.announcer().known_route(self.topic, max_age).await.ok()?
+    }
+
+    /// First the master of the broker `name`, then its slaves in turn.
+    async fn named(&self, name: &str) -> Option<NextHop> {
+        let mut route = self.route(self.attempts > 1).await;
+        if route.as_ref().is_none_or(|route| route.broker(name).is_none()) {
+            route = self.route(true).await;
+        }
+        let route = route?;
+        self.hop_to(&route, route.broker(name)?, self.attempts as usize - 1).await
+    }
+
+    /// Whether this attempt should avoid the master of this broker. After failures, every second one does.
+    fn needs_substitute(&mut self) -> bool {
+        let may_answer =
+            self.own_master().is_some_and(|own| self.liveness().may_answer(&own.node.in_routes));
+        !may_answer || self.attempts.is_multiple_of(2)
+    }
+
+    /// Another master that may answer.
+    async fn substitute(&self, permission: i32) -> Option<NextHop> {
+        let route = self.route(self.attempts > 2).await?;
+        let other = self.liveness().any_master(
+            &route,
+            permission,
+            &self.call.broker.settings().broker_name,
+        )?;
+        self.hop_to(&route, other, 0).await
+    }
+
+    /// Another master. If none answers and this broker is not in the route, a member of any other broker.
+    async fn other_master(&self, permission: i32) -> Option<NextHop> {
+        if let Some(hop) = self.substitute(permission).await {
+            return Some(hop);
+        }
+        let route = self.route(true).await?;
+        if route.broker(&self.call.broker.settings().broker_name).is_some() {
+            return None;
+        }
+        let allowed =
+            Vec::from_iter(route.queue_datas.iter().filter(|queues| queues.perm & permission != 0));
+        let chosen = allowed.choose(&mut rand::rng())?;
+        self.named(&chosen.broker_name).await
+    }
+
+    async fn hop_to(
+        &self,
+        route: &TopicRouteData,
+        broker: &BrokerData,
+        failed: usize,
+    ) -> Option<NextHop> {
+        let member = self.liveness().member_of(broker, failed)?;
+        let port = self.call.broker.announcer().config.in_use().grpc_server_port;
+        let address = self.call.broker.registration.others.grpc_address(route, member, port).await;
+        Some(NextHop {
+            broker: broker.broker_name.to_string(),
+            node: NodeAddress { in_routes: member.to_owned(), grpc: address },
+        })
+    }
+
+    fn own_master(&mut self) -> Option<NextHop> {
+        let broker = &self.call.broker;
+        let node = match broker.group.get() {
+            Some(group) => NodeAddress::of(
+                self.master.insert(group.master.subscribe()).borrow_and_update().address()?,
+            ),
+            None => NodeAddress::of(broker.registration.master().borrow().as_deref()?),
+        };
+        Some(NextHop { broker: broker.settings().broker_name.clone(), node })
+    }
+
+    /// Waits for `work`. Returns `None` at the deadline, if the node hangs, or if the group has replaced a
+    /// leader that does not answer. After a planned change, the former leader still answers.
+    pub async fn unless_replaced<T>(&mut self, work: BoxFuture<'_, T>) -> Option<T> {
+        let (group, master) = (self.call.broker.group.get(), self.master.clone());
+        let replaced = async {
+            let Some((group, mut master)) = group.zip(master) else { return pending().await };
+            while master.changed().await.is_ok() && group.member.transferred_term().is_some() {}
+        };
+        tokio::select! {
+            done = Box::pin(self.liveness().unless_hanging(&self.node, work)) => done,
+            () = replaced => None,
+            () = tokio::time::sleep_until(self.deadline.into()) => None,
+        }
+    }
+
+    /// The headers of the call, with the time that is left.
+    pub fn headers(&self) -> HeaderMap {
+        let mut headers = self.call.headers_for_next();
+        let left = self.deadline.saturating_duration_since(Instant::now()).as_millis();
+        // The header has at most 8 digits.
+        if let Ok(timeout) = format!("{}m", left.min(99_999_999)).parse() {
+            headers.insert("grpc-timeout", timeout);
+        }
+        headers
+    }
+}

@@ -1,0 +1,114 @@
+//! Gets the messages of all brokers for a simple consumer of lite topics, which asks only one of them.
+//!
+//! The call waits on all brokers without taking messages, and then takes from one that has some.
+//! Cancelled receives would instead hide messages that no consumer has got.
+
+use std::time::{Duration, Instant};
+
+use futures_util::StreamExt;
+use futures_util::future::BoxFuture;
+use futures_util::stream::FuturesUnordered;
+use rand::seq::IndexedRandom;
+
+use crate::engine::broker::doors::grpc::caller::Call;
+use crate::engine::broker::doors::grpc::status::{Answer, is_temporary};
+use crate::engine::protocol::bodies::route::TopicRouteData;
+use crate::engine::protocol::bodies::topic_config::PERM_READ;
+use crate::engine::protocol::grpc::calls::{ReceiveMessageResponse, Received};
+use crate::engine::protocol::grpc::shared::{Code, Status};
+use crate::engine::protocol::names::BrokerName;
+
+/// Header of a receive that takes nothing, and answers with `OK` when messages are deliverable.
+pub const WAIT_ONLY: &str = "x-rmq-wait-only";
+/// Pause before a broker is asked again, after a failure or when another member has got its messages.
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// What one broker is asked.
+#[derive(Clone, Copy)]
+pub enum Question {
+    /// Whether messages are deliverable now or until this time.
+    Wait(Instant),
+    /// The messages that are deliverable now.
+    Take,
+}
+
+type Parts = Vec<ReceiveMessageResponse>;
+
+enum Outcome {
+    Messages(Parts),
+    Deliverable,
+    Nothing,
+    Failed(Status),
+}
+
+impl Outcome {
+    fn of(answer: Result<Parts, Status>) -> Self {
+        let parts = match answer {
+            Ok(parts) => parts,
+            Err(failure) => return Self::Failed(failure),
+        };
+        if parts.iter().any(|part| matches!(part.content, Some(Received::Message(_)))) {
+            return Self::Messages(parts);
+        }
+        let status = parts.iter().find_map(Answer::status).cloned().unwrap_or_default();
+        match Code::try_from(status.code) {
+            Ok(Code::Ok) => Self::Deliverable,
+            Ok(Code::MessageNotFound) => Self::Nothing,
+            _ => Self::Failed(status),
+        }
+    }
+}
+
+/// Returns the answer of a broker with messages, or `None` at `until`. Fails only without messages: if a
+/// broker refuses the consumer, or if none answers.
+pub async fn gather<'a>(
+    call: &Call,
+    route: &'a TopicRouteData,
+    until: Instant,
+    ask: &(dyn Fn(&'a BrokerName, Question) -> BoxFuture<'a, Result<Parts, Status>> + Sync),
+) -> Result<Option<Parts>, Status> {
+    let liveness = &call.broker.registration.others.liveness;
+    let preferred = liveness.any_master(route, PERM_READ, "").map(|broker| &broker.broker_name);
+    let wait_on = |broker: &'a BrokerName, pause: Duration| async move {
+        tokio::time::sleep(pause).await;
+        (broker, Outcome::of(ask(broker, Question::Wait(until)).await))
+    };
+    // The nearest broker always answers first, so its backlog would hold up the messages of the others.
+    if let Some(broker) = preferred
+        && let Ok(answer) =
+            tokio::time::timeout(PAUSE, ask(broker, Question::Wait(Instant::now()))).await
+        && let Outcome::Messages(parts) =
+            take_after(Outcome::of(answer), ask(broker, Question::Take)).await
+    {
+        return Ok(Some(parts));
+    }
+    let readable = route.queue_datas.iter().filter(|queues| queues.perm & PERM_READ != 0);
+    let mut waits = FuturesUnordered::new();
+    for queues in readable {
+        waits.push(wait_on(&queues.broker_name, Duration::ZERO));
+    }
+    let asked = waits.len();
+    let mut failures = Vec::new();
+    while let Some((broker, outcome)) = waits.next().await {
+        match take_after(outcome, ask(broker, Question::Take)).await {
+            Outcome::Messages(parts) => return Ok(Some(parts)),
+            Outcome::Failed(refusal) if !is_temporary(&refusal) => failures.insert(0, refusal),
+            _ if Instant::now() + PAUSE < until => waits.push(wait_on(broker, PAUSE)),
+            Outcome::Failed(failure) => failures.push(failure),
+            Outcome::Deliverable | Outcome::Nothing => {}
+        }
+    }
+    let have_all_failed = failures.len() == asked;
+    match failures.into_iter().next() {
+        Some(failure) if have_all_failed || !is_temporary(&failure) => Err(failure),
+        _ => Ok(None),
+    }
+}
+
+/// Runs `take` if the broker has reported deliverable messages.
+async fn take_after(waited: Outcome, take: BoxFuture<'_, Result<Parts, Status>>) -> Outcome {
+    match waited {
+        Outcome::Deliverable => Outcome::of(take.await),
+        other => other,
+    }
+}

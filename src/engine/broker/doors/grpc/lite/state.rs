@@ -1,0 +1,214 @@
+//! What a master remembers about the subscription calls of one client: the starts that it has applied,
+//! and the other brokers that have missed a change. Nothing is saved.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::time::{Duration, Instant};
+
+use hyper::header::HeaderValue;
+use parking_lot::Mutex;
+
+use crate::engine::broker::operations::lite::subscribe::{Change, Start};
+use crate::engine::protocol::names::BrokerName;
+use crate::engine::util::addresses::Ends;
+
+/// Time within which the copies of one call arrive.
+const COPIES_WITHIN: Duration = Duration::from_secs(30);
+/// Most calls with a start that are remembered.
+const MAX_MOVES: usize = 1024;
+/// Most dropped names that are remembered for a broker. The next complete list of the client drops the rest.
+const MAX_DROPPED: usize = 4096;
+
+pub type Names = BTreeSet<String>;
+
+/// Tells the copies of a call from a new call with the same content.
+pub struct MoveCall {
+    /// An SDK sends one copy to each of its endpoints.
+    pub ends: Ends,
+    /// A node that repeats a call keeps its id.
+    pub request_id: Option<HeaderValue>,
+}
+
+struct AppliedMove {
+    names_hash: u64,
+    start: Start,
+    call: MoveCall,
+    at: Instant,
+}
+
+/// The changes that another broker has missed.
+#[derive(Clone, Default)]
+pub struct Missed {
+    /// Names to which the client may no longer subscribe.
+    pub dropped: Names,
+    count: u64,
+}
+
+/// For each other broker, what it has missed.
+type OtherBrokers = BTreeMap<BrokerName, Option<Missed>>;
+
+#[derive(Default)]
+pub struct LiteSession {
+    moves: Mutex<VecDeque<AppliedMove>>,
+    /// By consumer group.
+    others: Mutex<HashMap<String, OtherBrokers>>,
+}
+
+/// A change on its way to another broker. Unless it is confirmed, dropping it notes it as missed.
+pub struct ChangeDelivery<'a> {
+    pub broker: BrokerName,
+    session: &'a LiteSession,
+    group: &'a str,
+    dropped: &'a Names,
+    is_confirmed: bool,
+}
+
+impl ChangeDelivery<'_> {
+    pub fn confirm(mut self) {
+        self.is_confirmed = true;
+    }
+}
+
+impl Drop for ChangeDelivery<'_> {
+    fn drop(&mut self) {
+        if !self.is_confirmed {
+            self.session.with_broker(self.group, &self.broker, |missed| {
+                missed.get_or_insert_default().add(self.dropped)
+            });
+        }
+    }
+}
+
+impl Missed {
+    fn add(&mut self, dropped: &Names) {
+        let room = MAX_DROPPED.saturating_sub(self.dropped.len());
+        self.dropped.extend(dropped.iter().take(room).cloned());
+        self.count += 1;
+    }
+}
+
+impl LiteSession {
+    /// Calls `apply` with `change`, but without its start if another copy of the call has applied that.
+    /// A second move to the end would skip messages. Blocks.
+    pub fn apply_once<E>(
+        &self,
+        call: MoveCall,
+        change: Change,
+        names: &[String],
+        apply: impl FnOnce(Change) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let mut hasher = DefaultHasher::new();
+        names.hash(&mut hasher);
+        let names_hash = hasher.finish();
+        let mut moves = self.moves.lock();
+        moves.retain(|applied| applied.at.elapsed() < COPIES_WITHIN);
+        if change == Change::Remove {
+            moves.retain(|applied| applied.names_hash != names_hash);
+        }
+        let Change::Add(Some(start)) = change else {
+            drop(moves);
+            return apply(change);
+        };
+        let equal = moves
+            .iter()
+            .filter(|applied| applied.names_hash == names_hash && applied.start == start);
+        if call.is_copy_of(&Vec::from_iter(equal.map(|applied| &applied.call))) {
+            apply(Change::Add(None))?;
+        } else {
+            apply(change)?;
+            moves.retain(|applied| applied.names_hash != names_hash);
+        }
+        moves.truncate(MAX_MOVES - 1);
+        moves.push_front(AppliedMove { names_hash, start, call, at: Instant::now() });
+        Ok(())
+    }
+
+    /// Returns whether this is the first change in `group` that this master passes on. The `others` then
+    /// have the earlier changes from another master. A broker that appears later has missed them.
+    pub fn begin_passing(&self, group: &str, others: &BTreeSet<BrokerName>) -> bool {
+        let mut groups = self.others.lock();
+        if groups.contains_key(group) {
+            return false;
+        }
+        groups.insert(group.to_owned(), others.iter().map(|name| (name.clone(), None)).collect());
+        true
+    }
+
+    /// The deliveries of a change to the brokers that have all earlier ones. The other brokers miss it.
+    pub fn deliveries<'a>(&'a self, group: &'a str, dropped: &'a Names) -> Vec<ChangeDelivery<'a>> {
+        let mut deliveries = Vec::new();
+        for (broker, missed) in self.others.lock().get_mut(group).into_iter().flatten() {
+            match missed {
+                Some(missed) => missed.add(dropped),
+                None => deliveries.push(ChangeDelivery {
+                    broker: broker.clone(),
+                    session: self,
+                    group,
+                    dropped,
+                    is_confirmed: false,
+                }),
+            }
+        }
+        deliveries
+    }
+
+    pub fn missed(&self, group: &str, broker: &BrokerName) -> Option<Missed> {
+        self.with_broker(group, broker, |missed| missed.clone())
+    }
+
+    /// Notes that `broker` has got the changes in `sent`. It stays behind if it has missed another one since.
+    pub fn caught_up(&self, group: &str, broker: &BrokerName, sent: &Missed) {
+        self.with_broker(group, broker, |missed| {
+            missed.take_if(|missed| missed.count == sent.count)
+        });
+    }
+
+    fn with_broker<T>(
+        &self,
+        group: &str,
+        broker: &BrokerName,
+        visit: impl FnOnce(&mut Option<Missed>) -> T,
+    ) -> T {
+        let mut groups = self.others.lock();
+        let brokers = groups.entry(group.to_owned()).or_default();
+        visit(brokers.entry(broker.clone()).or_insert_with(|| Some(Missed::default())))
+    }
+}
+
+impl MoveCall {
+    /// `earlier` are the copies of the last call with the same content.
+    fn is_copy_of(&self, earlier: &[&Self]) -> bool {
+        let has_same_ends = |other: &&&Self| {
+            other.ends.peer == self.ends.peer && other.ends.local == self.ends.local
+        };
+        match earlier.iter().find(has_same_ends) {
+            Some(other) => self.request_id.is_some() && other.request_id == self.request_id,
+            None => !earlier.is_empty(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{BrokerName, LiteSession, Names};
+
+    #[test]
+    fn a_broker_stays_behind_if_it_misses_a_change_while_it_catches_up() {
+        let session = LiteSession::default();
+        let other = BrokerName::from("b");
+        assert!(session.begin_passing("g", &[other.clone()].into()));
+        session.deliveries("g", &Names::new()).remove(0).confirm();
+        assert!(session.missed("g", &other).is_none());
+
+        drop(session.deliveries("g", &Names::new()));
+        let first = session.missed("g", &other).unwrap();
+        let dropped = Names::from(["x".to_owned()]);
+        assert!(session.deliveries("g", &dropped).is_empty());
+        session.caught_up("g", &other, &first);
+        let second = session.missed("g", &other).unwrap();
+        assert_eq!(second.dropped, dropped);
+        session.caught_up("g", &other, &second);
+        assert!(session.missed("g", &other).is_none());
+        assert!(session.missed("g", &"new".into()).is_some());
+    }
+}

@@ -1,0 +1,228 @@
+//! Single situations with several entrances, which random histories do not reach or cannot judge.
+
+use std::collections::BTreeSet;
+use std::net::{Shutdown, TcpStream};
+use std::time::Duration;
+
+use nix::sys::signal::Signal;
+use rmq::engine::protocol::grpc::definition::{Code, Message, MessageType, Role};
+use rmq::engine::protocol::grpc::service::{
+    Command, QueryRouteRequest, QueryRouteResponse, StatusResponse, TelemetryCommand,
+};
+use rmq::engine::protocol::request::table::RequestCode;
+use rmq::engine::remoting::frame::Request;
+
+use super::application::{Part, message_with, send, subscription, synchronize};
+use super::cluster::{Cluster, Entrance, LITE_GROUP, PARENT, Shape, TOPIC};
+use crate::support::connection::Peer;
+use crate::support::grpc_client::{Client, code, resource};
+use crate::support::lite_calls::{Action, Start};
+use crate::support::requests::{field, request};
+use crate::support::waiting::{PATIENCE, Wait, until};
+
+const UPDATE_GROUP: i32 = 200;
+const GET_BROKER_LITE_INFO: i32 = 200_074;
+const NAMES: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
+
+/// A producer with a telemetry stream. Dropping it breaks its connection.
+struct OnlineProducer {
+    socket: TcpStream,
+    commands: tonic::Streaming<TelemetryCommand>,
+}
+
+impl OnlineProducer {
+    async fn connect(port: u16) -> Self {
+        let socket = TcpStream::connect(("127.0.0.1", port)).unwrap();
+        socket.set_nonblocking(true).unwrap();
+        let client =
+            Client::over(socket.try_clone().unwrap().try_into().unwrap(), Some("producer")).await;
+        Self { socket, commands: Part::Producer.introduce(&client).await.unwrap() }
+    }
+}
+
+impl Drop for OnlineProducer {
+    fn drop(&mut self) {
+        self.socket.shutdown(Shutdown::Both).unwrap();
+    }
+}
+
+/// One message for each name, with the name and `suffix` as its body.
+fn for_each_name(suffix: &str) -> Vec<Message> {
+    let lite = |name: &str| {
+        message_with(&format!("{name}{suffix}"), |system| system.lite_topic = Some(name.to_owned()))
+    };
+    NAMES.map(lite).to_vec()
+}
+
+fn open_transaction() -> Vec<Message> {
+    vec![message_with("half", |system| system.message_type = MessageType::Transaction.into())]
+}
+
+/// Receives from each broker until so many lite messages have come. Returns them as `BODY@BROKER`.
+async fn take(port: u16, count: usize) -> BTreeSet<String> {
+    let wait = Wait::begin();
+    let mut taken = BTreeSet::new();
+    while taken.len() < count {
+        wait.check(format!("{count} messages, not only {taken:?}"));
+        for broker in ["broker-a", "broker-b"] {
+            let deliveries = Part::LiteConsumer.consume(port, broker).await;
+            taken.extend(deliveries.iter().map(|got| format!("{}@{}", got.body, got.broker)));
+        }
+    }
+    taken
+}
+
+/// The number of names to which the lite consumer has subscribed on a node.
+fn subscriptions(cluster: &Cluster, node: usize) -> u64 {
+    let answer =
+        Peer::local(cluster.nodes[node].port).ask(&Request::bare(GET_BROKER_LITE_INFO.into()));
+    let info: serde_json::Value = serde_json::from_slice(answer.body()).unwrap();
+    info["liteSubscriptionCount"].as_u64().unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_producer_is_asked_through_another_broker_when_its_own_stream_has_ended() {
+    let cluster = Cluster::start(Shape::TwoMasters, Entrance::Broker);
+    let mut streams = Vec::new();
+    for node in &cluster.nodes {
+        streams.push(OnlineProducer::connect(node.port).await);
+    }
+    // Each master passes some of these to the other one.
+    for node in &cluster.nodes {
+        for message in for_each_name("") {
+            send(node.port, vec![message]).await;
+        }
+    }
+    send(cluster.nodes[0].port, open_transaction()).await;
+    for mut producer in streams {
+        let asked = async {
+            while !matches!(
+                producer.commands.message().await.unwrap().unwrap().command,
+                Some(Command::RecoverOrphanedTransaction(_))
+            ) {}
+        };
+        tokio::time::timeout(PATIENCE, asked).await.expect("the producer is asked");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_producer_without_a_stream_uses_up_no_check() {
+    let cluster = Cluster::start(Shape::OneBroker, Entrance::Broker);
+    let port = cluster.nodes[0].port;
+    drop(OnlineProducer::connect(port).await);
+    cluster.rmq("broker config set transactionCheckMax=3 --yes");
+    send(port, open_transaction()).await;
+    // Each round of checks appends the half message again, until it is given up.
+    let end = request(RequestCode::GetMaxOffset, "topic=RMQ_SYS_TRANS_HALF_TOPIC,queueId=0");
+    until("six rounds have passed", || field(&Peer::local(port).ask(&end), "offset") > Some(6));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_message_of_a_batch_goes_to_the_broker_of_its_name() {
+    let cluster = Cluster::start(Shape::TwoMasters, Entrance::GrpcServerPort);
+    let port = cluster.nodes[0].entrance;
+    synchronize(port, subscription(Action::Add, &NAMES, None)).await;
+    for name in NAMES {
+        cluster.rmq(&format!("produce {PARENT} --lite {name} {name}"));
+    }
+    let of_command = take(port, NAMES.len()).await;
+    send(port, for_each_name("")).await;
+    assert_eq!(take(port, NAMES.len()).await, of_command);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_start_that_is_sent_to_every_endpoint_moves_the_group_once() {
+    let cluster = Cluster::start(Shape::TwoMasters, Entrance::Broker);
+    let [first, second] = [0, 1].map(|node| cluster.nodes[node].port);
+    let at_the_end = || subscription(Action::Add, &NAMES, Some(Start::Policy(2)));
+    synchronize(first, at_the_end()).await;
+    send(first, for_each_name("1")).await;
+    synchronize(second, at_the_end()).await;
+    take(first, NAMES.len()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_frozen_master_holds_up_no_call_and_gets_the_subscriptions_later() {
+    let cluster = Cluster::start(Shape::TwoMasters, Entrance::Proxy);
+    let port = cluster.nodes[0].entrance;
+    tokio::spawn(Part::LiteConsumer.stay_online(port));
+    synchronize(port, subscription(Action::Add, &["x", "y"], None)).await;
+    until("the broker has both names", || subscriptions(&cluster, 1) == 2);
+    cluster.signal(1, Signal::SIGSTOP);
+    for _ in 0..20 {
+        send(port, vec![message_with("plain", |_| ())]).await;
+    }
+    synchronize(port, subscription(Action::Replace, &["x"], None)).await;
+    synchronize(port, subscription(Action::Remove, &["x"], None)).await;
+    synchronize(port, subscription(Action::Add, &NAMES, None)).await;
+    cluster.signal(1, Signal::SIGCONT);
+    until("the broker has only the new names", || subscriptions(&cluster, 1) == 6);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_start_is_refused_while_the_master_of_its_name_is_down() {
+    let mut cluster = Cluster::start(Shape::TwoMastersWithSlaves, Entrance::Broker);
+    cluster.kill(1);
+    let client = Part::LiteConsumer.connect(cluster.nodes[0].port).await.unwrap();
+    let request = subscription(Action::Add, &NAMES, Some(Start::Policy(1)));
+    let mut answer: Vec<StatusResponse> = client
+        .call("SyncLiteSubscription", request, Some(Duration::from_millis(500)))
+        .await
+        .unwrap();
+    assert_eq!(code(answer.remove(0).status), Code::ProxyTimeout);
+    assert_eq!(subscriptions(&cluster, 0), 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_master_gets_the_subscriptions_and_stands_in_as_an_endpoint() {
+    let mut cluster = Cluster::start(Shape::OneBroker, Entrance::Broker);
+    let port = cluster.nodes[0].port;
+    tokio::spawn(Part::LiteConsumer.stay_online(port));
+    synchronize(port, subscription(Action::Add, &NAMES, None)).await;
+    cluster.add("broker-b", "");
+    cluster.until_whole();
+    cluster.rmq(&format!("broker join broker-b --topic {PARENT} --yes"));
+
+    let mut java = Part::Producer.connect(port).await.unwrap();
+    java.headers.push(("x-mq-language", "JAVA"));
+    let route: QueryRouteResponse = java
+        .ask("QueryRoute", QueryRouteRequest { topic: resource(PARENT), endpoints: None })
+        .await;
+    let endpoints =
+        route.message_queues.into_iter().map(|queue| queue.broker.unwrap().endpoints.unwrap());
+    until("the new broker has the names", || subscriptions(&cluster, 1) == 6);
+    assert_eq!(Vec::from_iter(endpoints.map(|endpoint| endpoint.addresses.len())), [2; 4]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_members_of_every_lite_group_are_told_to_keep_the_order() {
+    let cluster = Cluster::start(Shape::OneBroker, Entrance::Broker);
+    let port = cluster.nodes[0].port;
+    let settings =
+        serde_json::json!({"groupName": LITE_GROUP, "attributes": {"+lite.bind.topic": PARENT}});
+    assert_eq!(
+        Peer::local(port)
+            .ask(&Request::bare(UPDATE_GROUP.into()).with_body(settings.to_string()))
+            .code,
+        0
+    );
+    let client = Part::LiteConsumer.connect(port).await.unwrap();
+    let answer =
+        Part::LiteConsumer.introduce(&client).await.unwrap().message().await.unwrap().unwrap();
+    let Some(Command::Settings(settings)) = answer.command else { panic!("{answer:?}") };
+    assert!(
+        matches!(settings.pub_sub, Some(Role::Subscription(wanted)) if wanted.fifo == Some(true))
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_go_sdk_gets_each_master_before_its_slave() {
+    let cluster = Cluster::start(Shape::TwoMastersWithSlaves, Entrance::Broker);
+    let mut go = Part::Producer.connect(cluster.nodes[0].port).await.unwrap();
+    go.headers.extend([("x-mq-language", "GO"), ("x-mq-client-version", "5.1.4")]);
+    let mut route: QueryRouteResponse =
+        go.ask("QueryRoute", QueryRouteRequest { topic: resource(TOPIC), endpoints: None }).await;
+    let addresses = route.message_queues.remove(0).broker.unwrap().endpoints.unwrap().addresses;
+    let ports = Vec::from_iter(addresses.iter().map(|address| address.port));
+    assert_eq!(ports, [0, 2].map(|node| i32::from(cluster.nodes[node].port)));
+}
