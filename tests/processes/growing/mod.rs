@@ -7,6 +7,7 @@
 
 mod cluster;
 mod commands;
+mod readers;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};

@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use serde::Serialize;
 
+use super::give_up::GivenUp;
 use super::leaving::Leaving;
 use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
+use crate::commands::cli::error::{CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::values::{duration, or_dash};
 use crate::commands::output::changes::conclude_outcomes;
@@ -20,8 +21,8 @@ use crate::engine::util::text::escaping::quoted;
 ///
 /// Sets brokerPermission=4 on the broker, which lasts through restarts, so that producers use the
 /// other brokers. Then shows what the broker still holds: messages that consumer groups have not
-/// consumed, delayed messages, open transactions, and pending dead letters. Topics without a consumer
-/// group hold nothing. To undo it: `rmq broker config set brokerPermission=6 --broker NAME`.
+/// consumed, delayed messages, open transactions, pending dead letters, and topics that no group
+/// has read. To undo it: `rmq broker config set brokerPermission=6 --broker NAME`.
 /// `rmq broker retire` moves these messages instead of waiting for them.
 #[derive(Debug, clap::Args)]
 pub(crate) struct BrokerDrain {
@@ -36,6 +37,9 @@ pub(crate) struct BrokerDrain {
     /// Longest time for --wait [default: no limit]
     #[arg(long, value_name = "TIME", value_parser = duration, requires = "wait")]
     patience: Option<Duration>,
+    /// Leave up to COUNT unread messages of TOPIC behind; TOPIC@GROUP for a broadcast; can be repeated
+    #[arg(long, value_name = "TOPIC=COUNT", value_parser = GivenUp::parse)]
+    give_up: Vec<GivenUp>,
     /// Show what the broker holds, and change nothing
     #[arg(long)]
     dry_run: bool,
@@ -58,7 +62,7 @@ impl Command for BrokerDrain {
         let name = &self.broker;
         let again = format!("to wait again: `rmq broker drain {} --wait`", quoted(name));
         let drained = cli.with_admin(async |admin| {
-            let mut leaving = Leaving::find(cli, admin, name, self.wait).await?;
+            let mut leaving = Leaving::find(cli, admin, name, self.wait, &self.give_up).await?;
             let only_here = only_on(&leaving).await?;
             if !only_here.is_empty() {
                 let topics = only_here.join(", ");
@@ -74,12 +78,13 @@ impl Command for BrokerDrain {
                 leaving.stop_writes(writable).await?;
             }
             if !self.wait {
-                return report(cli, &leaving, self.dry_run).await;
+                return report(cli, &mut leaving, self.dry_run).await;
             }
             let limit = self.patience.unwrap_or(Duration::MAX);
-            tokio::time::timeout(limit, self.wait(cli, &mut leaving)).await.map_err(|_| {
+            let ended = tokio::time::timeout(limit, self.wait(cli, &mut leaving)).await;
+            ended.map_err(|_| {
                 let headline = format!("broker {name} is not drained after {limit:?}");
-                CommandError::new(Kind::Partial, headline).hint(&again)
+                leaving.unfinished(headline).hint(&again)
             })?
         });
         drained.map_err(|error| match error.kind {
@@ -91,7 +96,7 @@ impl Command for BrokerDrain {
 
 impl BrokerDrain {
     async fn wait(&self, cli: &Cli, leaving: &mut Leaving<'_>) -> CommandResult {
-        let held = leaving.site.holdings(&leaving.name).await?;
+        let held = leaving.needed().await?;
         if cli.out.is_table() && !held.is_empty() {
             print(cli, held)?;
         }
@@ -105,8 +110,8 @@ impl BrokerDrain {
     }
 }
 
-async fn report(cli: &Cli, leaving: &Leaving<'_>, dry_run: bool) -> CommandResult {
-    let held = leaving.site.holdings(&leaving.name).await?;
+async fn report(cli: &Cli, leaving: &mut Leaving<'_>, dry_run: bool) -> CommandResult {
+    let held = leaving.needed().await?;
     let visible = leaving.check_visible().await;
     if held.is_empty() && visible.is_ok() {
         cli.out.note(&format!("Broker {} holds nothing", leaving.name));

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
+use super::give_up::{GivenUp, option_for};
 use crate::commands::administration::cluster::node::members;
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
@@ -36,6 +37,9 @@ pub(super) struct Leaving<'l> {
     quiet_since: Instant,
     /// Whether it has held nothing since then.
     is_empty: bool,
+    given_up: &'l [GivenUp],
+    /// What it held at the last count, including what is given up.
+    last_held: Vec<Holding>,
     /// Shown while the command waits.
     status: Option<Status<'l>>,
 }
@@ -47,6 +51,7 @@ impl<'l> Leaving<'l> {
         admin: Admin,
         name: &str,
         waits: bool,
+        given_up: &'l [GivenUp],
     ) -> CommandResult<Self> {
         let nodes = admin.view().await?.named(name).or_slaves().present();
         if nodes.is_empty() {
@@ -68,6 +73,8 @@ impl<'l> Leaving<'l> {
             log_end: None,
             quiet_since: Instant::now(),
             is_empty: false,
+            given_up,
+            last_held: Vec::new(),
             status: None,
         })
     }
@@ -103,14 +110,14 @@ impl<'l> Leaving<'l> {
     }
 
     /// Returns what the broker holds. Returns `None` once it holds nothing, and has stored no message for
-    /// the time `idle`.
+    /// the time `idle`. Fails if only messages are left then that no consumer is reading.
     pub(super) async fn look(&mut self, idle: Duration) -> CommandResult<Option<Vec<Holding>>> {
         self.note_log_end().await?;
         let is_quiet = |leaving: &Self| leaving.quiet_since.elapsed() >= idle;
         // Counting is expensive, so an empty broker is counted again only at the end.
         let held = match self.is_empty && !is_quiet(self) {
             true => Vec::new(),
-            false => self.site.holdings(&self.name).await?,
+            false => self.needed().await?,
         };
         self.is_empty = held.is_empty();
         self.note_log_end().await?;
@@ -118,12 +125,46 @@ impl<'l> Leaving<'l> {
             self.status = None;
             return Ok(None);
         }
+        if is_quiet(self) && held.iter().all(|holding| holding.reason == Reason::Unread) {
+            self.status = None;
+            let headline =
+                format!("broker {} has messages that nobody is known to have read", self.name);
+            return Err(self
+                .unfinished(headline)
+                .hint("start their consumers, and run the command again"));
+        }
         let text = match held.is_empty() {
             true => format!("Waiting for {idle:?} without a new message"),
             false => format!("Broker {} still holds {}", self.name, totals(&held)),
         };
         self.status.get_or_insert_with(|| Status::new(&self.cli.out)).set(text);
         Ok(Some(held))
+    }
+
+    /// Returns what the broker holds, without the messages that are given up.
+    pub(super) async fn needed(&mut self) -> CommandResult<Vec<Holding>> {
+        self.last_held = self.site.holdings(&self.name).await?;
+        Ok(self.last_held.iter().filter(|holding| !self.is_given_up(holding)).cloned().collect())
+    }
+
+    pub(super) fn is_given_up(&self, holding: &Holding) -> bool {
+        self.given_up.iter().any(|given_up| given_up.covers(holding))
+    }
+
+    /// The error for a broker that is not empty. It names what is left.
+    pub(super) fn unfinished(&self, headline: String) -> CommandError {
+        let needed = self.last_held.iter().filter(|holding| !self.is_given_up(holding));
+        let needed = Vec::from_iter(needed.map(described));
+        let options = Vec::from_iter(self.last_held.iter().filter_map(option_for));
+        let mut error = CommandError::new(Kind::Partial, headline);
+        if !needed.is_empty() {
+            error = error.because(abridged(needed));
+        }
+        if !options.is_empty() {
+            error =
+                error.hint(format!("to leave unread messages behind, add `{}`", options.join(" ")));
+        }
+        error
     }
 
     pub(super) async fn pause(&self) {
@@ -203,9 +244,24 @@ impl<'l> Leaving<'l> {
                 .hint("run `rmq cluster align`, and then this command again"));
         }
         conclude_outcomes(&site.admin.mark_retired(name).await?)?;
+        for holding in &self.last_held {
+            self.cli.out.warn(&format!("gave up {}", described(holding)));
+        }
         self.cli.out.note(&format!("Broker {name} holds nothing and can be removed"));
         Ok(())
     }
+}
+
+/// `12 unconsumed messages of billing in Orders`.
+fn described(holding: &Holding) -> String {
+    format!("{} {}", holding.messages, subject(holding))
+}
+
+/// `unconsumed messages of billing in Orders`.
+pub(super) fn subject(Holding { reason, group, topic, .. }: &Holding) -> String {
+    let group = group.as_ref().map(|group| format!(" of {group}")).unwrap_or_default();
+    let topic = topic.as_ref().map(|topic| format!(" in {topic}")).unwrap_or_default();
+    format!("{}{group}{topic}", reason.words())
 }
 
 /// `12 unconsumed messages, 3 dead letters`.

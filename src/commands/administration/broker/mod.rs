@@ -15,6 +15,7 @@ pub mod status;
 pub mod write_perm;
 
 pub(crate) mod entries;
+mod give_up;
 mod leaving;
 mod setting_view;
 

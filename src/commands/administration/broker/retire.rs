@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use super::leaving::Leaving;
+use super::give_up::GivenUp;
+use super::leaving::{Leaving, subject};
 use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
@@ -32,8 +33,9 @@ use crate::engine::util::text::escaping::quoted;
 ///
 /// Makes the broker read-only, as `rmq broker drain` does. Unread messages then move into the retry topics
 /// of exactly the groups that have not read them. Delayed messages keep their times, and dead letters stay
-/// dead letters. Ordered groups and open transactions are waited for. Consumed messages are not moved, so
-/// they cannot be replayed afterwards. After an interruption, run the command again.
+/// dead letters. Ordered groups, broadcasts and open transactions are waited for. Messages that nobody
+/// has read stay behind only with --give-up. Consumed messages are not moved, so they
+/// cannot be replayed afterwards. After an interruption, run the command again.
 #[derive(Debug, clap::Args)]
 pub(crate) struct BrokerRetire {
     /// Name of the broker
@@ -41,6 +43,9 @@ pub(crate) struct BrokerRetire {
     /// Also move the messages of this group, which the preview waits for in doubt; can be repeated
     #[arg(long = "move", value_name = "GROUP")]
     forced: Vec<String>,
+    /// Leave up to COUNT unread messages of TOPIC behind; TOPIC@GROUP for a broadcast; can be repeated
+    #[arg(long, value_name = "TOPIC=COUNT", value_parser = GivenUp::parse)]
+    give_up: Vec<GivenUp>,
     /// Time without a new message before the broker can go; clients ask for routes every 30 s
     #[arg(long, value_name = "TIME", default_value = "35s", value_parser = duration)]
     idle: Duration,
@@ -68,7 +73,8 @@ impl Command for BrokerRetire {
     fn run(self, cli: &Cli) -> CommandResult {
         let again = format!("to continue: `rmq broker retire {}`", quoted(&self.broker));
         let retired = cli.with_admin(async |admin| {
-            let mut leaving = Leaving::find(cli, admin, &self.broker, !self.dry_run).await?;
+            let mut leaving =
+                Leaving::find(cli, admin, &self.broker, !self.dry_run, &self.give_up).await?;
             let forced = self.forced.iter().map(|group| GroupName::from(&**group)).collect();
             let terms = Terms { grace: self.idle, forced };
             let mut retirement =
@@ -80,9 +86,10 @@ impl Command for BrokerRetire {
             cli.confirm(&format!("Retire broker {}?", leaving.name))?;
             let limit = self.patience.unwrap_or(Duration::MAX);
             let work = Box::pin(self.retire(cli, &mut leaving, &mut retirement, &handover));
-            tokio::time::timeout(limit, work).await.map_err(|_| {
+            let ended = tokio::time::timeout(limit, work).await;
+            ended.map_err(|_| {
                 let headline = format!("broker {} is not empty after {limit:?}", self.broker);
-                CommandError::new(Kind::Partial, headline).hint(&again)
+                leaving.unfinished(headline).hint(&again)
             })?
         });
         retired.map_err(|error| match error.kind {
@@ -105,7 +112,12 @@ impl BrokerRetire {
         self.check(&leaving.site.admin, masters, master).await?;
         let mut rows = Vec::new();
         for holding in leaving.site.holdings(&leaving.name).await? {
-            rows.push(RetireRow::of(&holding, retirement.obstacle(&holding).await?));
+            let mut row = RetireRow::of(&holding, retirement.obstacle(&holding).await?);
+            if leaving.is_given_up(&holding) {
+                row.action = "give up";
+                row.cause = None;
+            }
+            rows.push(row);
         }
         for (topic, messages) in &master.stored {
             if *messages > 0 && master.topic(topic).is_some() {
@@ -224,14 +236,7 @@ async fn move_out(
             retirement.warnings.drain(..).for_each(|warning| cli.out.warn(&warning));
             continue;
         };
-        let owner = holding.group.as_ref().zip(holding.topic.as_ref());
-        let owner = owner.map(|(group, topic)| format!(" of {group} in {topic}"));
-        let line = format!(
-            "Waiting for the {}{}: {}",
-            holding.reason.words(),
-            owner.unwrap_or_default(),
-            explained(obstacle)
-        );
+        let line = format!("Waiting for the {}: {}", subject(holding), explained(obstacle));
         if reported.insert(line.clone()) {
             cli.out.note(&line);
         }
@@ -240,7 +245,11 @@ async fn move_out(
 }
 
 fn explained(obstacle: Obstacle) -> String {
-    let advice = if obstacle.is_doubt() { " (see --move)" } else { "" };
+    let advice = match obstacle {
+        Obstacle::Broadcast | Obstacle::OfflineBroadcast | Obstacle::NoReader => " (see --give-up)",
+        _ if obstacle.is_doubt() => " (see --move)",
+        _ => "",
+    };
     format!("{}{advice}", obstacle.words())
 }
 
@@ -261,7 +270,7 @@ struct RetireRow {
     group: Option<GroupName>,
     /// Their topic; null for delayed messages and transactions.
     topic: Option<TopicName>,
-    /// `move`, `wait`, or `no replay` for the messages that go with the broker.
+    /// `move`, `wait`, `give up`, or `no replay` for the messages that go with the broker.
     action: &'static str,
     /// Why they are waited for.
     cause: Option<String>,

@@ -126,7 +126,13 @@ impl Admin {
                     .statistic(&address, TOPIC_PUT_NUMS, &topic)
                     .await?
                     .map_or(0.0, |puts| puts.stats_minute.tps);
-                Ok(Some(TopicOnBroker { topic, queues, messages, in_tps, is_locked: false }))
+                Ok(Some(TopicOnBroker {
+                    topic,
+                    queues,
+                    messages,
+                    in_tps,
+                    ..TopicOnBroker::default()
+                }))
             }
         });
         topics.await.into_iter().filter_map(Result::transpose).collect()

@@ -6,14 +6,17 @@ use super::caller::Refusal;
 use crate::engine::broker::Broker;
 use crate::engine::broker::filter::filters::Filters;
 use crate::engine::broker::parts::catalog::SYS_FLAG_UNIT_SUB;
+use crate::engine::broker::parts::catalog::reading_modes::{ReadingMode, SeenMode};
 use crate::engine::broker::parts::catalog::system_topics::{PERM_READ_WRITE, plain_topic};
 use crate::engine::broker::parts::online::consumers::Consumers;
 use crate::engine::broker::parts::online::members::Member;
 use crate::engine::broker::parts::waiting::busy::{OVERLOAD, busy};
 use crate::engine::protocol::bodies::groups::connections::ConsumerConnection;
-use crate::engine::protocol::bodies::groups::heartbeat::{ConsumerData, ProducerData};
+use crate::engine::protocol::bodies::groups::heartbeat::{
+    ConsumerData, MessageModel, ProducerData,
+};
 use crate::engine::protocol::bodies::topic_config::TopicConfig;
-use crate::engine::protocol::names::{GroupName, retry_topic};
+use crate::engine::protocol::names::{GroupName, TopicName, retry_topic};
 use crate::engine::remoting::connection::Connection;
 use crate::engine::util::clock::TimestampMs;
 
@@ -55,6 +58,10 @@ pub fn join(
         if let Some(place) = broker.group.get() {
             place.cut_off.heard(&group.group_name, &member.client_id, Instant::now());
         }
+        if group.message_model == MessageModel::Broadcasting {
+            let topics = group.subscription_data_set.iter().map(|wanted| &wanted.topic);
+            note_mode(broker, &group.group_name, topics, ReadingMode::Broadcast);
+        }
         broker.consumers.register(member.clone(), group, room, notify);
     }
     for group in producers {
@@ -66,6 +73,22 @@ pub fn join(
         disconnected(broker, &member.connection);
     }
     Ok(())
+}
+
+/// Remembers how `group` reads those of `topics` that this broker has.
+pub fn note_mode<'t>(
+    broker: &Broker,
+    group: &GroupName,
+    topics: impl Iterator<Item = &'t TopicName>,
+    mode: ReadingMode,
+) {
+    if broker.groups.get(group).is_none() {
+        return;
+    }
+    let known = topics.filter(|topic| broker.topics.get(topic).is_some());
+    broker.offsets.note_modes(
+        known.map(|topic| SeenMode { topic: topic.clone(), mode, group: group.clone() }).collect(),
+    );
 }
 
 /// Removes a closed connection from all groups. The remaining members are notified if

@@ -11,6 +11,7 @@ use crate::engine::broker::operations::progress::waiting_offsets;
 use crate::engine::broker::operations::timers::recall::add_recall_note;
 use crate::engine::broker::parts::appends::NotPut;
 use crate::engine::broker::parts::appends::hidden_messages::INDEXING;
+use crate::engine::broker::parts::catalog::reading_modes::ReadingMode;
 use crate::engine::broker::parts::pop::cursor::Cursor;
 use crate::engine::broker::parts::timers::records::entry_of_record;
 use crate::engine::protocol::bodies::growing::{QueueEnd, Reader, StoredAt, UnreadQueue};
@@ -35,6 +36,7 @@ pub fn reader(broker: &Broker, group: &GroupName, topic: &TopicName) -> Reader {
         is_online: broker.consumers.is_online(group),
         reads_retries: reads_retries(broker, group),
         has_lock: ids.iter().any(is_locked),
+        had_lock: broker.offsets.modes.groups(topic, ReadingMode::InOrder).contains(group),
         has_left: broker.consumers.has_left(group, topic),
         queues: ids.iter().map(|id| unread_queue(broker, group, topic, *id)).collect(),
     }
@@ -81,6 +83,7 @@ pub fn unread(
         if broker.offsets.get(group, topic, id) >= Some(end) {
             continue;
         }
+        broker.offsets.guards.note_release(place, end);
         if has_members {
             // A member that pulls would go on at its own offset, and commit that.
             broker.offsets.resets.note(place, end);

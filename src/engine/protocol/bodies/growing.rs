@@ -49,6 +49,8 @@ pub struct Reader {
     pub reads_retries: Option<bool>,
     /// Whether a member has locked a queue, to consume it in order.
     pub has_lock: bool,
+    /// Whether a member has done so at any time.
+    pub had_lock: bool,
     /// Whether the members broadcast, or subscribe to other topics only.
     pub has_left: bool,
     pub queues: Vec<UnreadQueue>,

@@ -240,9 +240,12 @@ pub struct TopicOnBroker {
     pub queues: usize,
     pub messages: i64,
     pub in_tps: f64,
-    /// Whether a consumer has locked a queue, to consume it in order.
+    /// Whether a consumer has ever locked a queue, to consume it in order.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_locked: bool,
+    /// The groups that have read the topic in broadcast mode.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub broadcast_to: Vec<GroupName>,
 }
 
 /// What has become of a message in a group.

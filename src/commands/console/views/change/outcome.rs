@@ -92,7 +92,7 @@ fn messages(s: &Scene, rows: Vec<&MessageView>) -> Markup {
 
 fn held(s: &Scene, rows: Vec<&Holding>) -> Markup {
     let reason = |row: &Holding| match row.reason {
-        Reason::Lag | Reason::Unacknowledged => s.say("Lag"),
+        Reason::Lag | Reason::Unacknowledged | Reason::Broadcast | Reason::Unread => s.say("Lag"),
         Reason::Delay => s.say("Delayed messages"),
         Reason::Transaction => s.say("In open transactions"),
         Reason::DeadLetter => s.say("Dead letters"),

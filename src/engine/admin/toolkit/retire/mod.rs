@@ -71,6 +71,11 @@ impl Retirement {
         let heirs = heirs(&self.masters, &self.name);
         Ok(match holding {
             Holding { reason: Reason::Transaction, .. } => Some(Obstacle::Transaction),
+            Holding { reason: Reason::Broadcast, .. } => Some(Obstacle::Broadcast),
+            Holding { reason: Reason::Unread, group: Some(_), .. } => {
+                Some(Obstacle::OfflineBroadcast)
+            }
+            Holding { reason: Reason::Unread, group: None, .. } => Some(Obstacle::NoReader),
             _ if !leaving.can_release_messages || heirs.is_empty() => Some(Obstacle::OtherBroker),
             Holding { reason: Reason::Unacknowledged, .. } => Some(Obstacle::OtherBroker),
             Holding { reason: Reason::Delay, .. } => {
@@ -139,11 +144,15 @@ impl Retirement {
         let reader = self.reader(&self.name, group, topic).await?;
         let heirs = heirs(&self.masters, &self.name);
         let mut reads_retries = reader.reads_retries;
+        let mut was_in_order = reader.had_lock;
         for heir in &heirs {
-            if reads_retries.is_none() {
-                reads_retries = self.reader(heir.name(), group, topic).await?.reads_retries;
-            }
+            let there = self.reader(heir.name(), group, topic).await?;
+            reads_retries = reads_retries.or(there.reads_retries);
+            was_in_order |= there.had_lock;
         }
+        let lacks_retry_queue = heirs
+            .iter()
+            .all(|heir| heir.group(group).is_some_and(|settings| settings.retry_queue_nums <= 0));
         let settings =
             leaving.group(group).or_else(|| heirs.iter().find_map(|own| own.group(group)));
         let is_closed = leaving.topic(topic).is_some_and(|topic| topic.perm & PERM_READ == 0);
@@ -158,6 +167,8 @@ impl Retirement {
                 _ if is_group_topic(topic) && topic.ends_with(&**group) => Some(true),
                 _ => reads_retries,
             },
+            was_in_order,
+            lacks_retry_queue,
             has_left: reader.has_left,
             is_topic_ordered: leaving.topic(topic).is_some()
                 && self.masters.has_ordered_messages(topic),

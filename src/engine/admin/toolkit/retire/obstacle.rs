@@ -10,6 +10,11 @@ pub(crate) enum Obstacle {
     InOrder,
     Forbidden,
     NoRetries,
+    NoRetryQueue,
+    Broadcast,
+    OfflineBroadcast,
+    NoReader,
+    WasInOrder,
     OrderedTopic,
     HasLeft,
     RetriesUnknown,
@@ -24,6 +29,11 @@ impl Obstacle {
             Self::InOrder => "the group consumes in order",
             Self::Forbidden => "the group may not read the topic",
             Self::NoRetries => "the group does not read its retry topic",
+            Self::NoRetryQueue => "no other master has a retry queue for the group",
+            Self::Broadcast => "each member must consume them here",
+            Self::OfflineBroadcast => "the group broadcasts, and is offline",
+            Self::NoReader => "no consumer group has read the topic",
+            Self::WasInOrder => "the group has consumed in order",
             Self::OrderedTopic => "the topic is ordered",
             Self::HasLeft => "the members no longer share this topic",
             Self::RetriesUnknown => "the group is not known to read its retry topic",
@@ -32,7 +42,7 @@ impl Obstacle {
 
     /// Whether an operator can overrule it.
     pub(crate) fn is_doubt(self) -> bool {
-        matches!(self, Self::OrderedTopic | Self::HasLeft | Self::RetriesUnknown)
+        matches!(self, Self::WasInOrder | Self::OrderedTopic | Self::HasLeft | Self::RetriesUnknown)
     }
 }
 
@@ -40,7 +50,10 @@ impl Obstacle {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Reading {
     pub(super) is_in_order: bool,
+    pub(super) was_in_order: bool,
     pub(super) is_forbidden: bool,
+    /// Whether all other masters have the group, and none with a retry queue.
+    pub(super) lacks_retry_queue: bool,
     /// `None` if that is unknown.
     pub(super) reads_retries: Option<bool>,
     pub(super) has_left: bool,
@@ -58,9 +71,11 @@ impl Reading {
             Self { is_forbidden: true, .. } => Some(Obstacle::Forbidden),
             // The group would never get the messages.
             Self { reads_retries: Some(false), .. } => Some(Obstacle::NoRetries),
+            Self { lacks_retry_queue: true, .. } => Some(Obstacle::NoRetryQueue),
             // The remaining cases are doubts, which the operator has settled.
             Self { is_forced: true, .. } => None,
-            // A group that is offline does not show whether it consumes in order.
+            Self { was_in_order: true, .. } => Some(Obstacle::WasInOrder),
+            // The group may not have read from this broker yet.
             Self { is_topic_ordered: true, .. } => Some(Obstacle::OrderedTopic),
             // The listeners would get messages of a topic that they no longer expect.
             Self { has_left: true, .. } => Some(Obstacle::HasLeft),
@@ -76,7 +91,9 @@ mod tests {
 
     const PLAIN: Reading = Reading {
         is_in_order: false,
+        was_in_order: false,
         is_forbidden: false,
+        lacks_retry_queue: false,
         reads_retries: Some(true),
         has_left: false,
         is_topic_ordered: false,
@@ -91,6 +108,8 @@ mod tests {
             (Reading { is_forbidden: true, ..PLAIN }, Obstacle::Forbidden),
             (Reading { reads_retries: Some(false), ..PLAIN }, Obstacle::NoRetries),
             (Reading { is_topic_ordered: true, ..PLAIN }, Obstacle::OrderedTopic),
+            (Reading { was_in_order: true, ..PLAIN }, Obstacle::WasInOrder),
+            (Reading { lacks_retry_queue: true, ..PLAIN }, Obstacle::NoRetryQueue),
             (Reading { has_left: true, ..PLAIN }, Obstacle::HasLeft),
             (Reading { reads_retries: None, ..PLAIN }, Obstacle::RetriesUnknown),
         ] {

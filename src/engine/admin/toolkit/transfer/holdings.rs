@@ -7,6 +7,8 @@ use serde::Serialize;
 
 use super::site::Site;
 use super::tables::queues_of;
+use super::uncommitted::{Consumers, ReaderKind};
+use crate::engine::admin::topics::kind::TopicKind;
 use crate::engine::admin::topics::reports::group_stats_request;
 use crate::engine::client::error::Result;
 use crate::engine::protocol::bodies::five::reports::{GroupStats, QueueProgress};
@@ -32,6 +34,10 @@ pub(crate) enum Reason {
     DeadLetter,
     /// Apache 5 has delivered them, and waits for their acknowledgement.
     Unacknowledged,
+    /// An online member of a group that broadcasts has not consumed them.
+    Broadcast,
+    /// No consumer group has read their topic, or the group that broadcasts it is offline.
+    Unread,
 }
 
 impl Reason {
@@ -42,6 +48,8 @@ impl Reason {
             Self::Transaction => "open transactions",
             Self::DeadLetter => "dead letters",
             Self::Unacknowledged => "unacknowledged messages",
+            Self::Broadcast => "broadcast messages",
+            Self::Unread => "unread messages",
         }
     }
 }
@@ -53,10 +61,19 @@ pub(crate) struct Holding {
     pub(crate) reason: Reason,
     /// Number of messages.
     pub(crate) messages: i64,
-    /// The consumer group that needs them; null for delayed messages and transactions.
+    /// The consumer group that needs them; null if they are not for one group.
     pub(crate) group: Option<GroupName>,
     /// Their topic; null for delayed messages and transactions.
     pub(crate) topic: Option<TopicName>,
+}
+
+/// A topic on the broker whose holdings are counted.
+struct StoredTopic<'c> {
+    name: TopicName,
+    kind: TopicKind,
+    queues: Vec<MessageQueue>,
+    /// The groups that have offsets on any master, or a mark, with their offsets on this one.
+    groups: BTreeMap<GroupName, Option<&'c BTreeMap<QueueId, QueueOffset>>>,
 }
 
 impl Site {
@@ -160,32 +177,72 @@ impl Site {
                 owner.filter(|own| is_group(own.0)).map(|own| (name.clone(), own.0.into())),
             );
         }
+        let reserved =
+            self.patiently(broker, |at| async move { self.admin.system_topics(&at).await }).await?;
+        let mut consumers = Consumers::of(self, broker).await?;
         for (name, topic) in topics {
-            let queues: Vec<MessageQueue> = queues_of(broker, &topic).collect();
-            let ends = self.all_ends(queues.clone()).await?;
-            let of = |reason, messages, group| Holding {
-                reason,
-                messages,
-                group: Some(group),
-                topic: Some(name.clone()),
+            let of_topic = pairs
+                .range((name.clone(), GroupName::default())..)
+                .take_while(|pair| pair.0 == name);
+            let stored = StoredTopic {
+                kind: TopicKind::given(&name, reserved.contains(&name)),
+                queues: queues_of(broker, &topic).collect(),
+                groups: of_topic.map(|pair| (pair.1.clone(), committed.get(pair))).collect(),
+                name,
             };
-            if let Some(group) = name.strip_prefix(DEAD_LETTER_TOPIC_PREFIX) {
-                let mut pending = 0;
-                for (queue, ends) in queues.iter().zip(&ends) {
-                    pending += self.admin.pending_letters(queue, *ends).await?;
-                }
-                held.push(of(Reason::DeadLetter, pending, group.into()));
-            }
-            for pair in
-                pairs.range((name.clone(), GroupName::default())..).take_while(|own| own.0 == name)
-            {
-                let lags =
-                    self.lags(&pair.1, &queues, &ends, committed.get(pair)).await?.into_iter();
-                held.push(of(Reason::Lag, lags.fold(0, i64::saturating_add), pair.1.clone()));
-            }
+            held.extend(self.holdings_in(&stored, &mut consumers).await?);
         }
         held.retain(|holding| holding.messages > 0);
         held.order_by_key(|holding| holding.reason);
+        Ok(held)
+    }
+
+    async fn holdings_in(
+        &self,
+        topic: &StoredTopic<'_>,
+        consumers: &mut Consumers<'_>,
+    ) -> Result<Vec<Holding>> {
+        let StoredTopic { name, kind, queues, groups } = topic;
+        let ends = self.all_ends(queues.clone()).await?;
+        let stored = ends.iter().map(|(min, max)| max.since(*min)).fold(0, i64::saturating_add);
+        let of = |reason, messages, group| Holding {
+            reason,
+            messages,
+            group,
+            topic: Some(name.clone()),
+        };
+        let mut held = Vec::new();
+        if let Some(group) = name.strip_prefix(DEAD_LETTER_TOPIC_PREFIX) {
+            let mut pending = 0;
+            for (queue, ends) in queues.iter().zip(&ends) {
+                pending += self.admin.pending_letters(queue, *ends).await?;
+            }
+            held.push(of(Reason::DeadLetter, pending, Some(group.into())));
+        }
+        let mut readers =
+            BTreeMap::from_iter(groups.keys().map(|group| (group.clone(), ReaderKind::Sharing)));
+        if *kind == TopicKind::User && stored > 0 {
+            readers.extend(consumers.readers_of(name).await?);
+            if readers.is_empty() {
+                held.push(of(Reason::Unread, stored, None));
+            }
+        }
+        for (group, reader) in readers {
+            held.push(match reader {
+                ReaderKind::Sharing => {
+                    let lags = self
+                        .lags(&group, queues, &ends, groups.get(&group).copied().flatten())
+                        .await?;
+                    of(Reason::Lag, lags.into_iter().fold(0, i64::saturating_add), Some(group))
+                }
+                ReaderKind::Broadcasting(members) => {
+                    let count =
+                        consumers.unconsumed_broadcast(&group, &members, queues, &ends).await?;
+                    of(Reason::Broadcast, count, Some(group))
+                }
+                ReaderKind::OfflineBroadcast => of(Reason::Unread, stored, Some(group)),
+            });
+        }
         Ok(held)
     }
 }

@@ -9,5 +9,6 @@ mod purged;
 pub(crate) mod reading;
 pub(crate) mod site;
 pub(crate) mod tables;
+mod uncommitted;
 mod unsettled;
 pub(crate) mod waiting;

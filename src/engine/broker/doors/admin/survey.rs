@@ -15,6 +15,7 @@ use crate::engine::broker::operations::progress::observer::{
 use crate::engine::broker::operations::progress::{
     consumed_topics, first_selected, oldest_unfinished,
 };
+use crate::engine::broker::parts::catalog::reading_modes::ReadingMode;
 use crate::engine::broker::stats::Stats;
 use crate::engine::broker::stats::paces::{Front, Stage};
 use crate::engine::protocol::bodies::Body;
@@ -248,7 +249,11 @@ pub fn topics(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<R
             broker.store.messages_in(&topic),
         );
         let in_tps = rate_into(&broker.stats, &topic);
-        Ok(TopicOnBroker { queues, messages, in_tps, is_locked: locked.contains(&topic), topic })
+        let modes = &broker.offsets.modes;
+        let is_locked =
+            locked.contains(&topic) || !modes.groups(&topic, ReadingMode::InOrder).is_empty();
+        let broadcast_to = modes.groups(&topic, ReadingMode::Broadcast);
+        Ok(TopicOnBroker { topic, queues, messages, in_tps, is_locked, broadcast_to })
     })
 }
 

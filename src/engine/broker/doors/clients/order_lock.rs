@@ -8,6 +8,8 @@ use std::time::Instant;
 use crate::engine::broker::Broker;
 use crate::engine::broker::config::keys::BrokerConfig;
 use crate::engine::broker::operations::blocking::run_blocking;
+use crate::engine::broker::operations::presence::note_mode;
+use crate::engine::broker::parts::catalog::reading_modes::ReadingMode;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::groups::lock_batch::{LockBatchBody, LockBatchReply};
 use crate::engine::protocol::request::kinds::RequestKind;
@@ -44,6 +46,12 @@ pub fn lock(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Rep
     check_leader(&broker.settings())?;
     let held = locks.count_held(&consumer_group, &client_id, &mq_set);
     let locked = locks.lock(&consumer_group, &client_id, mq_set, Instant::now());
+    note_mode(
+        broker,
+        &consumer_group,
+        locked.iter().map(|queue| &queue.topic),
+        ReadingMode::InOrder,
+    );
     if let Some(group) = group.filter(|_| locked.len() > held) {
         group.changes.note_progress(|changed| changed.locks.insert(consumer_group));
         group.changes.confirm()?;

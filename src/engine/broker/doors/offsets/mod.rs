@@ -161,12 +161,15 @@ pub fn update(
         return Ok(Reply::success().and_fields(FieldList::default()));
     }
     let place = (&*consumer_group, &*topic, queue_id);
-    if broker.offsets.resets.is_pending(place) {
+    if broker.offsets.resets.is_pending(place)
+        || !broker.offsets.guards.admits(place, commit_offset)
+    {
         // A commit that another broker passes on has no member, but operators wait for an answer.
         if request.is_oneway() || is_member(&broker.consumers, &consumer_group, connection) {
             return Ok(Reply::success().and_fields(FieldList::default()));
         }
         broker.offsets.resets.take(place);
+        broker.offsets.guards.remove(place);
     }
     if is_move(&broker.consumers, &consumer_group, connection, request) {
         broker.bookkeeper().before_move(place, commit_offset);

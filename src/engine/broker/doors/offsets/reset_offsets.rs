@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use tokio::task::JoinSet;
 
@@ -96,6 +96,9 @@ fn move_group(
             false => drop(broker.offsets.resets.take(place)),
         }
         lifecycle::move_group(broker, place, *offset);
+        if broker.consumers.is_online(group) {
+            broker.offsets.guards.note_reset(place, *offset, Instant::now());
+        }
     }
     lifecycle::confirm_moves(broker, group, std::slice::from_ref(topic))
 }

@@ -137,7 +137,7 @@ fn run(
     broker.long_polls.check_open()?;
     let config = broker.settings();
     let (topic_config, group, filter) = check(broker, &config, &header, connection.peer())?;
-    let (topic, queue, group_name) = (&*header.topic, header.queue_id, &*header.consumer_group);
+    let (topic, queue) = (&*header.topic, header.queue_id);
     if is_light_queue(topic) {
         let pull = LightPull { broker, connection, frame, header: &header, attempt, thread };
         return pull.run(&config, &topic_config, &group, filter);
@@ -146,8 +146,8 @@ fn run(
     let filters = Filters::of(broker, connection.id(), &header, filter);
     let is_first = attempt == Attempt::First;
     let commit = || {
-        if is_first && !config.is_slave() && header.sys_flag & sys_flag::PULL_COMMIT_OFFSET != 0 {
-            broker.offsets.advance(group_name, topic, queue, header.commit_offset);
+        if is_first && !config.is_slave() {
+            commit_along(broker, &header);
         }
     };
     let began = Instant::now();
@@ -299,16 +299,29 @@ fn count(broker: &Broker, header: &PullMessageHeader<'_>, read: &ReadResult, beg
 /// Remembers who has pulled the queue, how far, and with which tag expression.
 fn note_pull(broker: &Broker, header: &PullMessageHeader<'_>, pull: LastPull, tags: Option<&str>) {
     let PullMessageHeader { consumer_group, topic, queue_id, queue_offset, .. } = header;
+    broker.offsets.guards.note_pull((consumer_group, topic, *queue_id), *queue_offset..pull.next);
     broker.stats.by_topic.update_reads(consumer_group, topic, *queue_id, |reads| {
         reads.last_pull = Some(pull);
         reads.note(*queue_offset..pull.next, tags);
     });
 }
 
+/// Commits the offset that a pull carries, if it has one.
+fn commit_along(broker: &Broker, header: &PullMessageHeader<'_>) {
+    let PullMessageHeader { consumer_group, topic, queue_id, commit_offset, .. } = header;
+    if header.sys_flag & sys_flag::PULL_COMMIT_OFFSET != 0
+        && broker.offsets.guards.admits((consumer_group, topic, *queue_id), *commit_offset)
+    {
+        broker.offsets.advance(consumer_group, topic, *queue_id, *commit_offset);
+    }
+}
+
 /// Redirects the first pull after the broker has moved the group.
 fn check_not_moved(broker: &Broker, header: &PullMessageHeader<'_>) -> Result<(), Reply> {
-    match broker.offsets.resets.take((&header.consumer_group, &header.topic, header.queue_id)) {
+    let place = (&*header.consumer_group, &*header.topic, header.queue_id);
+    match broker.offsets.resets.take(place) {
         Some(moved) if moved != header.queue_offset => {
+            broker.offsets.guards.note_reset(place, moved, Instant::now());
             Err(redirect(broker, header, ResponseCode::PullOffsetMoved, moved))
         }
         _ => Ok(()),

@@ -69,6 +69,7 @@ fn limit_offsets_to_log(broker: &Broker) {
 
 /// Makes a group receive every message of a queue from `offset` on. [`confirm_moves`] saves that.
 pub fn move_group(broker: &Broker, place: GroupQueue<'_>, offset: QueueOffset) {
+    broker.offsets.guards.remove(place);
     broker.bookkeeper().before_move(place, offset);
     broker.pops.move_group(&broker.offsets, place, offset);
 }
@@ -134,7 +135,7 @@ pub fn forget_topic(broker: &Broker, topic: &str) {
     broker.offsets.note_move("", topic);
     journals::forget_topic(broker, topic);
     broker.offsets.starts.retain(|own, _| own != topic);
-    broker.offsets.resets.retain(|_, own| own != topic);
+    broker.offsets.retain_readers(&|_, own| own != topic);
     broker.offsets.remove_topic(topic);
     save_moves(broker);
 }
@@ -143,7 +144,7 @@ pub fn forget_topic(broker: &Broker, topic: &str) {
 pub fn forget_group(broker: &Broker, group: &str) {
     broker.offsets.note_move(group, "");
     journals::forget_group(broker, group);
-    broker.offsets.resets.retain(|own, _| own != group);
+    broker.offsets.retain_readers(&|own, _| own != group);
     broker.offsets.remove_group(group);
     broker.offsets.starts.retain(|_, own| own != group);
     save_moves(broker);

@@ -2,6 +2,7 @@
 //!
 //! The table is persisted in `config/topics.json` (`versioned_table.rs`).
 
+pub mod commit_guards;
 mod found_files;
 pub mod groups;
 mod joining;
@@ -9,6 +10,7 @@ pub mod light_offsets;
 pub mod losses;
 pub mod new_topics;
 pub mod offsets;
+pub mod reading_modes;
 mod recent_changes;
 pub mod resets;
 pub mod seal;

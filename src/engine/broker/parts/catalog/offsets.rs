@@ -14,7 +14,9 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use parking_lot::{Mutex, RwLock};
 use serde::{Deserialize, Serialize};
 
+use super::commit_guards::CommitGuards;
 use super::light_offsets::{LightOffsets, LightPart, LightTable};
+use super::reading_modes::{ReadingModes, SeenMode};
 use super::resets::{ResetList, Resets};
 use super::slave_progress::{Consumed, MasterVersions, SlaveProgress};
 use super::table_file::{TableFile, TableFolder};
@@ -59,6 +61,8 @@ pub(in crate::engine::broker) struct MarkedTable {
     pub agrees_with_cursors: bool,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub resets: ResetList,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub reading_modes: Vec<SeenMode>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub losses: LossList,
     /// See [`VersionedLosses::version`].
@@ -107,6 +111,8 @@ pub struct Offsets {
     pub(in crate::engine::broker) file: TableFile,
     /// Moves of groups that their pulling members have not followed yet.
     pub(in crate::engine::broker) resets: Resets,
+    pub(in crate::engine::broker) guards: CommitGuards,
+    pub(in crate::engine::broker) modes: ReadingModes,
     pub(in crate::engine::broker) losses: Losses,
     pub(in crate::engine::broker) starts: Starts,
     pub(in crate::engine::broker) light: LightOffsets,
@@ -140,6 +146,8 @@ impl Offsets {
         let offsets = Self {
             file,
             resets: Resets::default(),
+            guards: CommitGuards::default(),
+            modes: ReadingModes::default(),
             losses: Losses::default(),
             starts: Starts::default(),
             light,
@@ -154,6 +162,7 @@ impl Offsets {
         };
         let dropped = offsets.adopt(ConsumerOffsetTable { offset_table });
         offsets.resets.extend(resets);
+        offsets.modes.extend(saved.reading_modes);
         let version = saved.losses_version.unwrap_or(0);
         offsets.losses.replace(VersionedLosses { version, losses: saved.losses });
         let is_slave = config.is_slave() && !config.enable_dleger_commit_log;
@@ -275,6 +284,18 @@ impl Offsets {
     pub(in crate::engine::broker) fn adopt_losses(&self, losses: LossList, version: Option<u64>) {
         let losses = VersionedLosses { version: version.unwrap_or(0), losses };
         self.changed.fetch_or(self.losses.replace(losses), Ordering::AcqRel);
+    }
+
+    pub(in crate::engine::broker) fn note_modes(&self, modes: Vec<SeenMode>) {
+        self.changed.fetch_or(self.modes.extend(modes), Ordering::AcqRel);
+    }
+
+    /// Keeps only the resets, guards and modes whose group and topic `is_kept` accepts.
+    pub(in crate::engine::broker) fn retain_readers(&self, is_kept: &dyn Fn(&str, &str) -> bool) {
+        self.resets.retain(is_kept);
+        self.guards.retain(is_kept);
+        let has_removed = self.modes.retain(|seen| is_kept(&seen.group, &seen.topic));
+        self.changed.fetch_or(has_removed, Ordering::AcqRel);
     }
 
     /// Lets the next save write the table, whose resets or losses have changed.
@@ -535,6 +556,7 @@ impl Offsets {
             offset_table,
             agrees_with_cursors,
             resets: self.resets.to_list(),
+            reading_modes: self.modes.to_list(),
             losses,
             losses_version: (version > 0).then_some(version),
             lmq_offset_table: light.offsets,

@@ -89,6 +89,7 @@ impl Table for Offsets {
         if let Some(progress) = entry.progress() {
             let mut table = MarkedTable::decode(&progress.offsets)?;
             self.light.adopt(table.take_light());
+            self.note_modes(mem::take(&mut table.reading_modes));
             let MarkedTable { offset_table, resets, .. } = table;
             adopt_from_entry(self, follower.changes, ConsumerOffsetTable { offset_table }, resets);
         }
@@ -139,6 +140,10 @@ fn decode_copy(answers: &[Bytes]) -> Result<MasterCopy, BodyError> {
 /// those that it did not list in its previous table: the group consumes on this broker only.
 fn adopt_copy(Tables { topics, groups, offsets, .. }: Tables<'_>, mut table: MarkedTable) {
     offsets.light.adopt(table.take_light());
+    offsets
+        .modes
+        .retain(|seen| topics.get(&seen.topic).is_some() && groups.get(&seen.group).is_some());
+    offsets.note_modes(mem::take(&mut table.reading_modes));
     let MarkedTable { offset_table, agrees_with_cursors, resets, losses, losses_version, .. } =
         table;
     offsets.adopt_losses(losses, losses_version);

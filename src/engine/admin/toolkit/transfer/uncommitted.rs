@@ -1,0 +1,139 @@
+//! Finds the readers of a topic that no committed offset shows: groups that broadcast, and groups that
+//! are online and have not committed yet.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::site::Site;
+use crate::engine::admin::servers::BrokerAt;
+use crate::engine::client::error::{ClientError, Result};
+use crate::engine::protocol::bodies::groups::connections::ConsumerConnection;
+use crate::engine::protocol::bodies::groups::heartbeat::MessageModel;
+use crate::engine::protocol::bodies::groups::offsets::ConsumerStatusBody;
+use crate::engine::protocol::bodies::lists::GroupList;
+use crate::engine::protocol::bodies::route::MASTER_ID;
+use crate::engine::protocol::bodies::survey::TopicOnBroker;
+use crate::engine::protocol::headers::clients::ConsumerStatusHeader;
+use crate::engine::protocol::headers::topics::TopicHeader;
+use crate::engine::protocol::names::{BrokerName, GroupName, MessageQueue, QueueOffset, TopicName};
+use crate::engine::protocol::request::kinds::RequestKind;
+use crate::engine::protocol::request::responses::ResponseCode;
+use crate::engine::remoting::frame::Request;
+
+/// The broker waits 5 s for the offsets of a member.
+const MEMBERS_TIMEOUT: Duration = Duration::from_secs(8);
+
+/// How a group reads a topic.
+pub(super) enum ReaderKind {
+    /// The broker has its offsets, or will get them.
+    Sharing,
+    Broadcasting(ConsumerConnection),
+    /// It has broadcast, and no member is online to tell its offsets.
+    OfflineBroadcast,
+}
+
+/// The consumers of one broker at one time.
+pub(super) struct Consumers<'s> {
+    site: &'s Site,
+    broker: &'s BrokerName,
+    /// The groups that have broadcast each topic. Apache remembers none.
+    broadcasts: BTreeMap<TopicName, Vec<GroupName>>,
+    /// The groups that were asked for so far.
+    online: BTreeMap<GroupName, Option<ConsumerConnection>>,
+}
+
+impl<'s> Consumers<'s> {
+    pub(super) async fn of(site: &'s Site, broker: &'s BrokerName) -> Result<Self> {
+        let survey = |address| async move {
+            let at = BrokerAt {
+                cluster: Default::default(),
+                name: broker.clone(),
+                id: MASTER_ID,
+                address,
+            };
+            site.admin.survey_of::<TopicOnBroker>(&at, Request::of(RequestKind::SurveyTopics)).await
+        };
+        let topics = site.patiently(broker, survey).await?.into_iter().flatten();
+        let broadcasts = topics.map(|known| (known.topic, known.broadcast_to)).collect();
+        Ok(Self { site, broker, broadcasts, online: BTreeMap::new() })
+    }
+
+    /// The groups that subscribe to `topic` now, or have broadcast it.
+    pub(super) async fn readers_of(
+        &mut self,
+        topic: &TopicName,
+    ) -> Result<BTreeMap<GroupName, ReaderKind>> {
+        let mut readers = BTreeMap::new();
+        for group in self.broadcasts.get(topic).into_iter().flatten() {
+            readers.insert(group.clone(), ReaderKind::OfflineBroadcast);
+        }
+        let request = Request::with_header(
+            RequestKind::QueryTopicConsumeByWho,
+            &TopicHeader { topic: topic.clone() },
+        );
+        let listed: GroupList = self.site.body(self.broker, &request).await?;
+        for group in listed.group_list {
+            let members = self.members(&group).await?;
+            let Some(members) =
+                members.filter(|members| members.subscription_table.contains_key(topic))
+            else {
+                continue;
+            };
+            if members.message_model == MessageModel::Broadcasting {
+                readers.insert(group, ReaderKind::Broadcasting(members));
+            } else {
+                readers.insert(group, ReaderKind::Sharing);
+            }
+        }
+        Ok(readers)
+    }
+
+    async fn members(&mut self, group: &GroupName) -> Result<Option<ConsumerConnection>> {
+        if !self.online.contains_key(group) {
+            let admin = &self.site.admin;
+            let ask =
+                |address: String| async move { admin.group_connections_at(group, &address).await };
+            self.online.insert(group.clone(), self.site.patiently(self.broker, ask).await?);
+        }
+        Ok(self.online[group].clone())
+    }
+
+    /// Counts the messages in `queues` that some member has not consumed. A member that does not tell its
+    /// offset needs them all.
+    pub(super) async fn unconsumed_broadcast(
+        &self,
+        group: &GroupName,
+        members: &ConsumerConnection,
+        queues: &[MessageQueue],
+        ends: &[(QueueOffset, QueueOffset)],
+    ) -> Result<i64> {
+        let Some(first) = queues.first() else { return Ok(0) };
+        let header = ConsumerStatusHeader {
+            topic: first.topic.clone(),
+            group: group.clone(),
+            client_addr: None,
+        };
+        let request = &Request::with_header(RequestKind::InvokeBrokerToGetConsumerStatus, &header);
+        let timeout = MEMBERS_TIMEOUT * members.connection_set.len().clamp(1, 10) as u32;
+        let ask = |address: String| async move {
+            self.site.admin.body_of(&address, Some(self.broker), request, timeout).await
+        };
+        let told: ConsumerStatusBody = match self.site.patiently(self.broker, ask).await {
+            // The members have left meanwhile, or are too old for the request.
+            Err(ClientError::Broker { code: ResponseCode::SystemError, .. }) => {
+                ConsumerStatusBody::default()
+            }
+            answer => answer?,
+        };
+        let mut count = 0_i64;
+        for (queue, (min, max)) in queues.iter().zip(ends) {
+            let offsets = members.connection_set.iter().map(|member| {
+                let offsets = told.consumer_table.get(&member.client_id);
+                offsets.and_then(|offsets| offsets.get(queue)).unwrap_or(min)
+            });
+            let slowest = offsets.min().unwrap_or(min).max(min);
+            count = count.saturating_add(max.since(*slowest).max(0));
+        }
+        Ok(count)
+    }
+}

@@ -1,0 +1,123 @@
+//! Retiring and joining under consumers that start later, broadcast, stop, or commit late.
+
+use rmq::engine::protocol::request::table::RequestCode;
+use rmq::engine::remoting::frame::Request;
+use serde_json::json;
+
+use super::cluster::Cluster;
+use crate::support::connection::Peer;
+use crate::support::node_process::NodeProcess;
+use crate::support::requests::{commit, committed, field, pull, request};
+use crate::support::waiting::until;
+
+const QUEUE: (&str, i32) = ("T", 0);
+const RETIRE: &str = "broker retire a --idle 1ms --patience 60s";
+
+/// Two masters with the group `g`, and three messages on `a`.
+fn with_messages() -> Cluster {
+    let cluster = Cluster::start(&["a", "b"], "notifyConsumerIdsChangedEnable=false");
+    cluster.all_ok(&["topic create T --queues 1", "group create g"]);
+    for label in ["1", "2", "3"] {
+        cluster.send("a", QUEUE, label, "");
+    }
+    cluster
+}
+
+/// A push consumer of `g` on `a`.
+fn member(cluster: &Cluster, model: &str) -> Peer {
+    let topics = ["T", "%RETRY%g"].map(|topic| json!({"topic": topic, "subString": "*"}));
+    let group = json!({"groupName": "g", "consumeType": "CONSUME_PASSIVELY",
+        "messageModel": model, "subscriptionDataSet": topics});
+    let heartbeat = json!({"clientID": "member", "consumerDataSet": [group]});
+    let mut peer = cluster.peer("a");
+    assert_eq!(
+        peer.ask(&Request::bare(RequestCode::HeartBeat).with_body(heartbeat.to_string())).code,
+        0
+    );
+    peer
+}
+
+fn offset(cluster: &Cluster) -> Option<i64> {
+    field(&cluster.ok("a", &committed("g", QUEUE)), "offset")
+}
+
+#[test]
+fn an_unread_topic_stays_behind_only_by_name_and_count() {
+    let cluster = with_messages();
+    for command in [RETIRE, "broker drain a --wait --idle 1ms"] {
+        for option in ["", "--give-up T=2", "--give-up U=3 --give-up T@g=3"] {
+            let refusal = cluster.expect(4, &format!("{command} {option}")).err;
+            assert!(refusal.contains("`--give-up T=3`"), "{refusal}");
+        }
+    }
+    let ending = cluster.expect(0, &format!("{RETIRE} --give-up T=3"));
+    assert!(ending.err.contains("gave up 3 unread messages in T"), "{ending:?}");
+}
+
+#[test]
+fn a_broadcast_is_remembered_after_a_restart_and_forgotten_with_its_group() {
+    let mut cluster = with_messages();
+    cluster.expect(0, "group create finished");
+    cluster.ok("a", &commit("finished", QUEUE, 3));
+    drop(member(&cluster, "BROADCASTING"));
+    cluster.stop("a");
+    cluster.resume("a");
+    assert!(cluster.expect(4, RETIRE).err.contains("`--give-up T@g=3`"));
+    cluster.all_ok(&["group delete g", RETIRE]);
+}
+
+#[test]
+fn a_broadcast_holds_the_messages_until_every_member_tells_that_it_has_them() {
+    let cluster = with_messages();
+    let _consumer =
+        NodeProcess::spawn(&mut cluster.command("consume T --group g --broadcast --from first"));
+    until("the consumer has all messages", || cluster.rows("broker drain a --dry-run").is_empty());
+    let _silent = member(&cluster, "BROADCASTING");
+    let held = json!({"reason": "broadcast", "messages": 3, "group": "g", "topic": "T"});
+    assert_eq!(cluster.rows("broker drain a --dry-run"), [held]);
+}
+
+#[test]
+fn a_stopped_group_that_has_locked_queues_keeps_its_order() {
+    let mut cluster = with_messages();
+    cluster.ok("a", &commit("g", QUEUE, 0));
+    cluster.pull("a", "g", "T", 1);
+    let queue = json!({"topic": "T", "brokerName": "a", "queueId": 0});
+    let lock = json!({"clientId": "member", "consumerGroup": "g", "mqSet": [queue]});
+    cluster.ok("a", &Request::bare(RequestCode::LockBatchMq).with_body(lock.to_string()));
+    cluster.stop("a");
+    cluster.resume("a");
+    assert_eq!(
+        cluster.rows("broker retire a --dry-run")[0]["cause"],
+        "the group has consumed in order (see --move)"
+    );
+    cluster.add("c", "");
+    cluster.expect(0, "broker join c");
+    assert_eq!(cluster.queues("c", "T"), 0);
+}
+
+#[test]
+fn a_late_commit_undoes_no_release() {
+    let cluster = with_messages();
+    let mut slow = member(&cluster, "CLUSTERING");
+    slow.ask(&commit("g", QUEUE, 0));
+    cluster.expect(0, RETIRE);
+    slow.ask(&pull("g", QUEUE, 2));
+    slow.ask(&commit("g", QUEUE, 1));
+    assert_eq!(offset(&cluster), Some(3));
+}
+
+#[test]
+fn a_late_commit_undoes_no_reset() {
+    let cluster = with_messages();
+    let mut slow = member(&cluster, "CLUSTERING");
+    slow.ask(&commit("g", QUEUE, 3));
+    let fields = "topic=T,group=g,timestamp=0,isForce=true,queueId=0,offset=1";
+    cluster.ok("a", &request(RequestCode::InvokeBrokerToResetOffset, fields));
+    slow.ask(&pull("g", QUEUE, 3));
+    slow.ask(&commit("g", QUEUE, 3));
+    assert_eq!(offset(&cluster), Some(1));
+    slow.ask(&pull("g", QUEUE, 1));
+    slow.ask(&commit("g", QUEUE, 3));
+    assert_eq!(offset(&cluster), Some(3));
+}
