@@ -1,0 +1,46 @@
+"""Prints the findings and the tables of the matrix."""
+from dataclasses import dataclass
+
+from .sdks import CONSUMERS
+
+
+@dataclass
+class Row:
+    """One condition of one cluster, with a verdict for each SDK."""
+    name: str
+    verdicts: list
+
+
+def print_findings(row):
+    lines = [f"{row.name} {verdict.load.sdk.name}: {kind}: {text}\n" for verdict in row.verdicts for kind, text in verdict.findings.items()]
+    print("".join(lines), end="")
+
+
+def print_table(title, lines):
+    print(f"\n{title}")
+    widths = [max(map(len, column)) for column in zip(*lines)]
+    for line in lines:
+        print("  ".join(cell.ljust(width) for cell, width in zip(line, widths)).rstrip())
+
+
+def print_cells(rows, sdks):
+    lines = [["", *(sdk.name for sdk in sdks), "acknowledged", "repeats"]]
+    for row in rows:
+        cells = [str(len(verdict.findings) or "ok") for verdict in row.verdicts]
+        acknowledged = sum(verdict.acknowledged for verdict in row.verdicts)
+        repeats = sum(verdict.repeats for verdict in row.verdicts)
+        lines.append([row.name, *cells, str(acknowledged), str(repeats)])
+    print_table("Findings in each cell", lines)
+
+
+def print_pauses(rows):
+    lines = []
+    for row in rows:
+        for verdict in row.verdicts:
+            if not verdict.period.changes_leader:
+                continue
+            sdk = verdict.load.sdk
+            pauses = [f"{verdict.pause(consumer):.1f}" if consumer in sdk.consumers else "-" for consumer in CONSUMERS]
+            lines.append([row.name, sdk.name, f"{verdict.send_recovery():.1f}", *pauses])
+    if lines:
+        print_table("Longest pauses in seconds (inf: a message never arrived)", [["", "", "sends", *CONSUMERS], *lines])
