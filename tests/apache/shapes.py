@@ -1,10 +1,11 @@
 """Runs the gRPC SDKs, with all their features at once, on each shape and entrance of a cluster, and through faults."""
 import argparse
+import os
 import sys
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
+from contextlib import ExitStack, nullcontext
 
 import nodes
 from shaped import report
@@ -19,7 +20,7 @@ from shaped.verdict import Verdict
 LEAD_IN = 4
 # Seconds after the load. With the length of a fault, this exceeds the 60 s for which an interrupted delivery can stay invisible.
 DELIVERY_TIMEOUT = 50
-# Applications start one at a time, so that they do not take the CPU from those that are being timed.
+# JVMs start one at a time, so that they do not take the CPU from applications that are being timed.
 STARTING = threading.Lock()
 
 
@@ -27,8 +28,8 @@ def start_applications(cluster, commands, cleanup):
     applications = []
     ready = 0
     for sdk in sorted(commands, key=lambda sdk: -sdk.subscription_delay):
-        with STARTING:
-            cluster.create_resources(sdk)
+        cluster.create_resources(sdk)
+        with STARTING if sdk.java_class else nullcontext():
             application = Application(sdk, commands[sdk], cluster.endpoints(sdk), cluster.folder / sdk.name)
             cleanup.callback(application.stop)
             application.start_clients()
@@ -56,12 +57,13 @@ def run_condition(cluster, applications, condition):
     finally:
         for load in loads:
             load.stopping.set()
+    load_average = os.getloadavg()[0]
     for load in loads:
         load.join()
     nodes.until(DELIVERY_TIMEOUT, lambda: all(load.has_arrived() for load in loads), pause=0.5)
     cluster.require_running()
     verdicts = [Verdict(load, period, cluster.stored_messages(load.sdk)) for load in loads]
-    return report.Row(f"{cluster.shape} {cluster.entrance} {condition}", verdicts)
+    return report.Row(f"{cluster.shape} {cluster.entrance} {condition}", verdicts, load_average)
 
 
 def run_cluster(cluster, conditions, commands):

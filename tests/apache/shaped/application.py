@@ -48,7 +48,10 @@ class Application:
         threading.Thread(target=self.read_output, daemon=True).start()
 
     def start_clients(self):
-        self.require("producer", *map(self.sdk.resource, self.sdk.topic_types))
+        producer = ["producer", *map(self.sdk.resource, self.sdk.topic_types)]
+        # A new JVM can spend the whole timeout of its first request on loading classes.
+        if self.call(*producer).error:
+            self.require(*producer)
         for consumer in self.sdk.consumers:
             topics = map(self.sdk.resource, CONSUMERS[consumer])
             self.require(consumer.removeprefix("fifo-"), self.sdk.resource(consumer), *topics)

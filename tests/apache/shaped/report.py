@@ -9,6 +9,8 @@ class Row:
     """One condition of one cluster, with a verdict for each SDK."""
     name: str
     verdicts: list
+    # Far above the number of cores, slow calls say nothing about rmq.
+    load_average: float
 
 
 def print_findings(row):
@@ -24,12 +26,12 @@ def print_table(title, lines):
 
 
 def print_cells(rows, sdks):
-    lines = [["", *(sdk.name for sdk in sdks), "acknowledged", "repeats"]]
+    lines = [["", *(sdk.name for sdk in sdks), "acknowledged", "repeats", "load average"]]
     for row in rows:
         cells = [str(len(verdict.findings) or "ok") for verdict in row.verdicts]
         acknowledged = sum(verdict.acknowledged for verdict in row.verdicts)
         repeats = sum(verdict.repeats for verdict in row.verdicts)
-        lines.append([row.name, *cells, str(acknowledged), str(repeats)])
+        lines.append([row.name, *cells, str(acknowledged), str(repeats), f"{row.load_average:.0f}"])
     print_table("Findings in each cell", lines)
 
 

@@ -11,6 +11,7 @@ LATE_DELIVERY = 20
 PAUSE_TOLERANCE = 5
 # When the load has ended, simple consumers wait at empty brokers. So the messages of the last seconds do not count for pauses.
 TAIL = 5
+COMPARED_WITH = {"lite-push": ["push", "fifo-push"], "lite-simple": ["push", "fifo-push", "simple"]}
 
 
 def counted(labels):
@@ -103,18 +104,19 @@ class Verdict:
             self.add(f"{action}-{outcome}", f"{labels} of {len(calls)}; the last at {last.began - self.period.start:.0f} s: {reason[:200]}")
 
     def check_waits(self):
-        late = [delivery for delivery in self.deliveries
-                if self.is_calm(delivery.message.call) and delivery.arrivals and delivery.wait > LATE_DELIVERY]
+        # A simple consumer waits at one broker at a time, and that of Python chooses the broker at random.
+        timed = [delivery for delivery in self.deliveries if delivery.consumer != "simple" and self.is_calm(delivery.message.call)]
+        late = [delivery for delivery in timed if delivery.arrivals and delivery.wait > LATE_DELIVERY]
         if late:
             self.add("late", f"{described(late)}; up to {max(delivery.wait for delivery in late):.0f} s")
 
     def check_pauses(self):
-        sdk = self.load.sdk
-        others = max(self.pause(consumer) for consumer in sdk.consumers if consumer not in sdk.lite_consumers)
-        longer = [f"{consumer} {self.pause(consumer):.0f} s" for consumer in sdk.lite_consumers
-                  if self.pause(consumer) > others + PAUSE_TOLERANCE]
-        if longer:
-            self.add("lite-pause", f"{', '.join(longer)}, other consumers {others:.0f} s")
+        longer = []
+        for consumer in self.load.sdk.lite_consumers:
+            others = max(map(self.pause, COMPARED_WITH[consumer]))
+            if self.pause(consumer) > others + PAUSE_TOLERANCE:
+                longer.append(f"{consumer} {self.pause(consumer):.0f} s, other consumers {others:.0f} s")
+        self.add("lite-pause", "; ".join(longer))
 
     def pause(self, consumer):
         """Returns the longest time that a message has waited for the consumer, without timers, transactions and new lite topics."""
