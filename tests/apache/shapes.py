@@ -111,7 +111,7 @@ def main():
     rows = [row for run in runs for row in run.result()]
     report.print_cells(rows, commands)
     report.print_pauses(rows)
-    passed = sum(not verdict.findings for row in rows for verdict in row.verdicts)
+    passed = sum(not row.failures(verdict) for row in rows for verdict in row.verdicts)
     print(f"\n{passed} of {cells} cells passed in {time.monotonic() - began:.0f} s")
     sys.exit(0 if cells and passed == cells else 1)
 

@@ -1,6 +1,7 @@
 """Prints the findings and the tables of the matrix."""
 from dataclasses import dataclass
 
+from . import limits
 from .sdks import CONSUMERS
 
 
@@ -12,9 +13,22 @@ class Row:
     # Far above the number of cores, slow calls say nothing about rmq.
     load_average: float
 
+    def label(self, verdict, kind):
+        return f"{self.name} {verdict.load.sdk.name}: {kind}"
+
+    def failures(self, verdict):
+        return sum(not limits.reason(self.label(verdict, kind)) for kind in verdict.findings)
+
 
 def print_findings(row):
-    lines = [f"{row.name} {verdict.load.sdk.name}: {kind}: {text}\n" for verdict in row.verdicts for kind, text in verdict.findings.items()]
+    lines = []
+    for verdict in row.verdicts:
+        for kind, text in verdict.findings.items():
+            label = row.label(verdict, kind)
+            reason = limits.reason(label)
+            note = f" (expected: {reason})" if reason else ""
+            lines.append(f"{label}: {text}{note}\n")
+    # One write keeps the lines of two clusters apart.
     print("".join(lines), end="")
 
 
@@ -28,7 +42,7 @@ def print_table(title, lines):
 def print_cells(rows, sdks):
     lines = [["", *(sdk.name for sdk in sdks), "acknowledged", "repeats", "load average"]]
     for row in rows:
-        cells = [str(len(verdict.findings) or "ok") for verdict in row.verdicts]
+        cells = [str(row.failures(verdict) or "ok") for verdict in row.verdicts]
         acknowledged = sum(verdict.acknowledged for verdict in row.verdicts)
         repeats = sum(verdict.repeats for verdict in row.verdicts)
         lines.append([row.name, *cells, str(acknowledged), str(repeats), f"{row.load_average:.0f}"])
