@@ -1,5 +1,5 @@
 // Apache's Go SDK against the gRPC address ENDPOINTS. Prints one "ok" or "not ok" line for each assertion.
-// Topics and groups are created with remoting requests to the broker that the name server at NAMESRV_ADDR knows.
+// Topics and groups are created with remoting requests to the brokers in MASTERS.
 package main
 
 import (
@@ -13,7 +13,6 @@ import (
 	"net"
 	"os"
 	"reflect"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -31,10 +30,10 @@ const patience = 90 * time.Second
 const sdkLog = "/tmp/rocketmq-logger.log"
 
 var (
-	ctx    = context.Background()
-	run    = fmt.Sprintf("%x", time.Now().UnixMilli()&0xffffff)
-	broker string
-	failed atomic.Bool
+	ctx     = context.Background()
+	run     = fmt.Sprintf("%x", time.Now().UnixMilli()&0xffffff)
+	masters = strings.Fields(os.Getenv("MASTERS"))
+	failed  atomic.Bool
 )
 
 // check runs an assertion, which fails by a panic.
@@ -98,13 +97,20 @@ func remoting(address string, code int, fields map[string]any, body []byte) []by
 // create makes a topic and a consumer group of the same name.
 func create(stem, kind string) string {
 	name := "SDK_GO_" + stem + "_" + run
-	remoting(broker, 17, map[string]any{"topic": name, "defaultTopic": "TBW102", "readQueueNums": 4, "writeQueueNums": 4, "perm": 6,
-		"topicFilterType": "SINGLE_TAG", "topicSysFlag": 0, "order": false, "attributes": "+message.type=" + kind}, nil)
+	queues := 4
+	if len(masters) > 1 {
+		// A simple consumer waits once for each queue of an empty broker before it asks the next broker.
+		queues = 1
+	}
 	group, err := json.Marshal(map[string]any{"groupName": name, "consumeEnable": true, "consumeFromMinEnable": true,
 		"consumeBroadcastEnable": true, "consumeMessageOrderly": kind == "FIFO", "retryQueueNums": 1, "retryMaxTimes": 16, "brokerId": 0,
 		"whichBrokerWhenConsumeSlowly": 1, "notifyConsumerIdsChangedEnable": true})
 	must(err)
-	remoting(broker, 200, nil, group)
+	for _, broker := range masters {
+		remoting(broker, 17, map[string]any{"topic": name, "defaultTopic": "TBW102", "readQueueNums": queues, "writeQueueNums": queues, "perm": 6,
+			"topicFilterType": "SINGLE_TAG", "topicSysFlag": 0, "order": false, "attributes": "+message.type=" + kind}, nil)
+		remoting(broker, 200, nil, group)
+	}
 	return name
 }
 
@@ -332,8 +338,6 @@ func unknown() {
 
 func main() {
 	_, noLog := os.Stat(sdkLog)
-	cluster := remoting(os.Getenv("NAMESRV_ADDR"), 106, nil, nil)
-	broker = string(regexp.MustCompile(`"?0"?:"([^"]+)"`).FindSubmatch(cluster)[1]) // Apache writes the keys of this map without quotes
 	// First, because this setting is one for the whole process. By default the SDK uses TLS.
 	rocketmq.EnableSsl = false
 	check("plain text: a message is sent and received", plain)

@@ -1,13 +1,13 @@
 'use strict';
 // Apache's Node.js SDK against the gRPC address ENDPOINTS. Prints one "ok" or "not ok" line for each assertion.
-// Topics and groups are created with remoting requests to the broker that the name server at NAMESRV_ADDR knows.
+// Topics and groups are created with remoting requests to the brokers in MASTERS.
 const assert = require('assert');
 const net = require('net');
 const { Producer, SimpleConsumer, PushConsumer, FilterExpression, ConsumeResult } = require('rocketmq-client-nodejs');
 const { FilterType, TransactionResolution } = require('rocketmq-client-nodejs/proto/apache/rocketmq/v2/definition_pb');
 const { PATIENCE_MILLIS, check, sleep, until, exitCode } = require('./check');
 
-const { NAMESRV_ADDR, ENDPOINTS } = process.env;
+const { MASTERS, ENDPOINTS } = process.env;
 const run = (Date.now() & 0xffffff).toString(36);
 const logger = { info() {}, warn() {}, debug() {}, error: (...args) => console.error(...args) };
 const client = { endpoints: ENDPOINTS, namespace: '', logger };
@@ -40,11 +40,17 @@ function remoting(address, code, extFields, body = '') {
   });
 }
 
-let broker;
+const masters = MASTERS.split(' ');
+// For assertions that time a receive, which asks only one broker, or that ask the broker directly.
+const lastMaster = masters.at(-1);
+// A simple consumer waits once for each queue of an empty broker before it asks the next broker.
+const QUEUES = masters.length === 1 ? 4 : 1;
 
-async function topic(stem, type = 'NORMAL', queues = 4) {
+const askAll = (brokers, ...request) => Promise.all(brokers.map(broker => remoting(broker, ...request)));
+
+async function topic(stem, type = 'NORMAL', queues = QUEUES, brokers = masters) {
   const name = `SDK_NODE_${stem}_${run}`;
-  await remoting(broker, 17, {
+  await askAll(brokers, 17, {
     topic: name, defaultTopic: 'TBW102', readQueueNums: queues, writeQueueNums: queues, perm: 6, topicFilterType: 'SINGLE_TAG',
     topicSysFlag: 0, order: false, attributes: `+message.type=${type}`,
   });
@@ -53,7 +59,7 @@ async function topic(stem, type = 'NORMAL', queues = 4) {
 
 async function group(stem, settings = {}) {
   const groupName = `SDK_NODE_${stem}_${run}`;
-  await remoting(broker, 200, {}, JSON.stringify({
+  await askAll(masters, 200, {}, JSON.stringify({
     groupName, consumeEnable: true, consumeFromMinEnable: true, consumeBroadcastEnable: true, consumeMessageOrderly: false,
     retryQueueNums: 1, retryMaxTimes: 16, brokerId: 0, whichBrokerWhenConsumeSlowly: 1, notifyConsumerIdsChangedEnable: true, ...settings,
   }));
@@ -133,7 +139,7 @@ async function sending() {
 }
 
 async function waiting() {
-  const name = await topic('waiting');
+  const name = await topic('waiting', 'NORMAL', 4, [lastMaster]);
   const consumer = await simple(await group('waiting'), name, '*', 15000);
   await check('simple consumer: a waiting request is answered when a message arrives', async () => {
     const answer = consumer.receive(1, 10000);
@@ -178,7 +184,7 @@ async function types() {
 }
 
 async function redelivery() {
-  const name = await topic('again');
+  const name = await topic('again', 'NORMAL', 4, [lastMaster]);
   const consumer = await simple(await group('again'), name);
   for (const body of ['acked', 'expiring', 'shortened', 'extended']) await send(name, body);
   const first = {}, again = {}, bodies = [];
@@ -256,7 +262,7 @@ async function fifo() {
 }
 
 async function fifoLock() {
-  const name = await topic('lock', 'FIFO', 1);
+  const name = await topic('lock', 'FIFO', 1, [lastMaster]);
   const consumer = await simple(await group('lock', { consumeMessageOrderly: true }), name);
   await check('FIFO: the next message of a group waits for the acknowledgement', async () => {
     for (const body of ['first', 'second']) await send(name, body, { messageGroup: 'g' });
@@ -270,7 +276,7 @@ async function fifoLock() {
 }
 
 async function delay() {
-  const name = await topic('delay', 'DELAY');
+  const name = await topic('delay', 'DELAY', 4, [lastMaster]);
   const consumer = await simple(await group('delay'), name);
   await check('delay: no message arrives before its time', async () => {
     const due = {};
@@ -358,7 +364,7 @@ async function pushing() {
 }
 
 async function deadLetter() {
-  const name = await topic('dead');
+  const name = await topic('dead', 'NORMAL', 4, [lastMaster]);
   const groupName = await group('dead', { retryMaxTimes: 1 });
   const attempts = [];
   await push(groupName, name, async message => {
@@ -368,7 +374,7 @@ async function deadLetter() {
   await check('push consumer: a message that always fails goes to the dead-letter topic', async () => {
     await send(name, 'x');
     await until('a message in the dead-letter topic', async () => {
-      const answer = await remoting(broker, 30, { topic: `%DLQ%${groupName}`, queueId: 0 }).catch(() => null);
+      const answer = await remoting(lastMaster, 30, { topic: `%DLQ%${groupName}`, queueId: 0 }).catch(() => null);
       return answer && answer.fields.offset === '1';
     });
     assert.deepStrictEqual(attempts, [1, 2]);
@@ -393,8 +399,6 @@ async function pushFifo() {
 }
 
 async function main() {
-  const cluster = await remoting(NAMESRV_ADDR, 106, {});
-  broker = cluster.body.match(/"?0"?:"([^"]+)"/)[1]; // Apache writes the keys of this map without quotes
   producer = new Producer({ ...client, checker: { check: async () => TransactionResolution.ROLLBACK } });
   await producer.startup();
   const areas = [

@@ -1,11 +1,10 @@
 """Apache's Python SDK against the gRPC address ENDPOINTS. Prints one "ok" or "not ok" line for each assertion.
 
-Topics and groups are created with remoting requests to the broker that the name server at NAMESRV_ADDR knows.
+Topics and groups are created with remoting requests to the brokers in MASTERS.
 """
 import json
 import os
 import random
-import re
 import socket
 import struct
 import sys
@@ -23,7 +22,11 @@ RUN = f"{int(time.time() * 1000) & 0xFFFFFF:x}"
 PATIENCE = 90
 failed = False
 producer = None
-broker = None
+MASTERS = os.environ["MASTERS"].split()
+# For assertions that time a receive, which asks only one broker, or that ask the broker directly.
+LAST_MASTER = MASTERS[-1]
+# A simple consumer waits once for each queue of an empty broker before it asks the next broker.
+QUEUES = 4 if len(MASTERS) == 1 else 1
 
 
 def check(title, body):
@@ -78,20 +81,22 @@ def remoting(address, code, fields, body=b""):
         return answer.get("extFields") or {}, reader.read(length - 4 - header_length)
 
 
-def topic(stem, kind="NORMAL", queues=4):
+def topic(stem, kind="NORMAL", queues=QUEUES, brokers=MASTERS):
     name = f"SDK_PYTHON_{stem}_{RUN}"
-    remoting(broker, 17, {
-        "topic": name, "defaultTopic": "TBW102", "readQueueNums": queues, "writeQueueNums": queues, "perm": 6,
-        "topicFilterType": "SINGLE_TAG", "topicSysFlag": 0, "order": False, "attributes": f"+message.type={kind}"})
+    for broker in brokers:
+        remoting(broker, 17, {
+            "topic": name, "defaultTopic": "TBW102", "readQueueNums": queues, "writeQueueNums": queues, "perm": 6,
+            "topicFilterType": "SINGLE_TAG", "topicSysFlag": 0, "order": False, "attributes": f"+message.type={kind}"})
     return name
 
 
 def group(stem, **settings):
     name = f"SDK_PYTHON_{stem}_{RUN}"
-    remoting(broker, 200, {}, json.dumps({
-        "groupName": name, "consumeEnable": True, "consumeFromMinEnable": True, "consumeBroadcastEnable": True,
-        "consumeMessageOrderly": False, "retryQueueNums": 1, "retryMaxTimes": 16, "brokerId": 0, "whichBrokerWhenConsumeSlowly": 1,
-        "notifyConsumerIdsChangedEnable": True, **settings}).encode())
+    for broker in MASTERS:
+        remoting(broker, 200, {}, json.dumps({
+            "groupName": name, "consumeEnable": True, "consumeFromMinEnable": True, "consumeBroadcastEnable": True,
+            "consumeMessageOrderly": False, "retryQueueNums": 1, "retryMaxTimes": 16, "brokerId": 0, "whichBrokerWhenConsumeSlowly": 1,
+            "notifyConsumerIdsChangedEnable": True, **settings}).encode())
     return name
 
 
@@ -198,7 +203,7 @@ def compressed():
 
     def body():
         long = "消息 0123456789 " * 500
-        remoting(broker, 10, {
+        remoting(LAST_MASTER, 10, {
             "producerGroup": "SDK_PYTHON", "topic": name, "defaultTopic": "TBW102", "defaultTopicQueueNums": 4, "queueId": 0,
             "sysFlag": 1, "bornTimestamp": int(time.time() * 1000), "flag": 0, "reconsumeTimes": 0, "unitMode": False, "batch": False,
             "properties": f"UNIQ_KEY\x01{random.getrandbits(128):032X}\x02TAGS\x01T\x02"}, zlib.compress(long.encode()))
@@ -208,7 +213,7 @@ def compressed():
 
 
 def waiting():
-    name = topic("waiting")
+    name = topic("waiting", brokers=[LAST_MASTER])
     consumer = simple(group("waiting"), name, await_duration=15)
 
     def wakes():
@@ -253,7 +258,7 @@ def refusals():
 
 
 def redelivery():
-    name = topic("again")
+    name = topic("again", brokers=[LAST_MASTER])
     consumer = simple(group("again"), name)
     for body in ["acked", "expiring", "shortened", "extended"]:
         send(name, body)
@@ -338,7 +343,7 @@ def fifo():
 
 
 def fifo_lock():
-    name = topic("lock", "FIFO", 1)
+    name = topic("lock", "FIFO", 1, brokers=[LAST_MASTER])
     consumer = simple(group("lock", consumeMessageOrderly=True), name)
 
     def locked():
@@ -353,7 +358,7 @@ def fifo_lock():
 
 
 def delay():
-    name = topic("delay", "DELAY")
+    name = topic("delay", "DELAY", brokers=[LAST_MASTER])
     consumer = simple(group("delay"), name)
 
     def never_early():
@@ -438,7 +443,7 @@ def pushing():
 
 
 def dead_letter():
-    name = topic("dead")
+    name = topic("dead", brokers=[LAST_MASTER])
     group_name = group("dead", retryMaxTimes=1)
     attempts = []
 
@@ -449,7 +454,7 @@ def dead_letter():
 
     def dead():
         try:
-            return remoting(broker, 30, {"topic": f"%DLQ%{group_name}", "queueId": 0})[0]["offset"] == "1"
+            return remoting(LAST_MASTER, 30, {"topic": f"%DLQ%{group_name}", "queueId": 0})[0]["offset"] == "1"
         except AssertionError:  # the topic does not exist yet
             return False
 
@@ -493,9 +498,7 @@ def area(run):
 
 
 def main():
-    global broker, producer
-    _, cluster = remoting(os.environ["NAMESRV_ADDR"], 106, {})
-    broker = re.search(r'"?0"?:"([^"]+)"', cluster.decode())[1]  # Apache writes the keys of this map without quotes
+    global producer
     producer = Producer(client())
     producer.startup()
     areas = [sending, compressed, waiting, empty, refusals, redelivery, filters, fifo, fifo_lock, delay, recall, transactions, pushing,

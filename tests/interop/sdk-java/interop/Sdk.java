@@ -31,15 +31,34 @@ final class Sdk {
     private final String endpoints = System.getenv("ENDPOINTS");
     private final List<Closeable> clients = Collections.synchronizedList(new ArrayList<>());
 
-    Sdk() throws Exception { }
+    /** The addresses of the masters, in the order of their names. */
+    private final List<String> masters;
 
-    /** Creates a topic with four queues and a message type: NORMAL, FIFO, DELAY or TRANSACTION. */
+    Sdk() throws Exception {
+        masters = env.admin.examineBrokerClusterInfo().getBrokerAddrTable().values().stream().sorted()
+            .map(broker -> broker.getBrokerAddrs().get(0L)).toList();
+    }
+
+    /** Creates a topic on all masters, with a message type: NORMAL, FIFO, DELAY or TRANSACTION. */
     String topic(String stem, String type) throws Exception {
+        return topic(stem, type, masters);
+    }
+
+    /** For assertions about a single receive, which asks only one broker. The last master is not the endpoint, if there are several. */
+    String topicOnLastMaster(String stem, String type) throws Exception {
+        return topic(stem, type, List.of(masters.get(masters.size() - 1)));
+    }
+
+    private String topic(String stem, String type, List<String> brokers) throws Exception {
         String topic = env.name(stem);
-        RemotingCommand answer = env.raw(env.address, 17, Map.of("topic", topic, "defaultTopic", "TBW102", "readQueueNums", "4", "writeQueueNums", "4",
-            "perm", "6", "topicFilterType", "SINGLE_TAG", "topicSysFlag", "0", "order", "false", "attributes", "+message.type=" + type));
-        require(answer.getCode() == 0, "topic " + topic + ": " + answer.getCode() + " " + answer.getRemark());
-        until("a route to " + topic, () -> env.routed(topic));
+        // A SimpleConsumer waits once for each queue of an empty broker before it asks the next broker.
+        String queues = brokers.size() == 1 ? "4" : "1";
+        for (String broker : brokers) {
+            RemotingCommand answer = env.raw(broker, 17, Map.of("topic", topic, "defaultTopic", "TBW102", "readQueueNums", queues, "writeQueueNums", queues,
+                "perm", "6", "topicFilterType", "SINGLE_TAG", "topicSysFlag", "0", "order", "false", "attributes", "+message.type=" + type));
+            require(answer.getCode() == 0, "topic " + topic + ": " + answer.getCode() + " " + answer.getRemark());
+        }
+        until("a route to " + topic, () -> env.routed(topic) && env.admin.examineTopicRouteInfo(topic).getQueueDatas().size() == brokers.size());
         return topic;
     }
 
@@ -52,8 +71,10 @@ final class Sdk {
         String config = "{\"groupName\":\"" + group + "\",\"consumeEnable\":true,\"consumeFromMinEnable\":true,\"consumeBroadcastEnable\":true,"
             + "\"consumeMessageOrderly\":" + orderly + ",\"retryQueueNums\":1,\"retryMaxTimes\":" + retryMaxTimes + ",\"brokerId\":0,"
             + "\"whichBrokerWhenConsumeSlowly\":1,\"notifyConsumerIdsChangedEnable\":true}";
-        RemotingCommand answer = env.raw(env.address, 200, Map.of(), Env.bytes(config));
-        require(answer.getCode() == 0, "group " + group + ": " + answer.getCode() + " " + answer.getRemark());
+        for (String master : masters) {
+            RemotingCommand answer = env.raw(master, 200, Map.of(), Env.bytes(config));
+            require(answer.getCode() == 0, "group " + group + ": " + answer.getCode() + " " + answer.getRemark());
+        }
         return group;
     }
 

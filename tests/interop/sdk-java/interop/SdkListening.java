@@ -123,7 +123,7 @@ final class SdkListening {
         String topic = "%DLQ%" + group;
         until("a dead letter of " + group, () -> {
             try {
-                return sdk.env.admin.maxOffset(sdk.env.queue(topic, 0)) == 1;
+                return sdk.env.admin.examineTopicStats(topic).getOffsetTable().values().stream().mapToLong(queue -> queue.getMaxOffset()).sum() == 1;
             } catch (Exception noRoute) {
                 return false;
             }

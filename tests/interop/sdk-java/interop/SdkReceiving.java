@@ -110,7 +110,7 @@ final class SdkReceiving {
     }
 
     static void polling(Sdk sdk) throws Exception {
-        String topic = sdk.topic("polling", "NORMAL");
+        String topic = sdk.topicOnLastMaster("polling", "NORMAL");
         Producer producer = sdk.producer(topic);
         SimpleConsumer consumer = sdk.simple(sdk.group("polling"), topic);
         check("polling: an empty topic gives an empty list after the await duration", () -> {

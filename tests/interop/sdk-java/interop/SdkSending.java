@@ -96,7 +96,7 @@ final class SdkSending {
             }
         });
         check("fifo: a message without an acknowledgement comes again, as attempt 2, before the next one of its group", () -> {
-            String held = sdk.topic("fifo-held", "FIFO");
+            String held = sdk.topicOnLastMaster("fifo-held", "FIFO");
             for (String text : List.of("first", "second")) producer.send(Sdk.fifo(held, "g", text));
             SimpleConsumer consumer = sdk.simple(sdk.group("fifo-held", true, 16), held);
             MessageView first = consumer.receive(1, Sdk.HIDDEN).get(0);
@@ -168,6 +168,9 @@ final class SdkSending {
                 default -> TransactionResolution.ROLLBACK;
             };
         }, topic);
+        // With several masters, brokers forward some of these messages for the producer. It must get its checks all the same.
+        String fifo = sdk.topic("before-transaction", "FIFO");
+        for (int i = 0; i < 20; i++) producer.send(Sdk.fifo(fifo, "group-" + i, "ordered"));
         Map<String, String> ids = new HashMap<>();
         for (String text : List.of("committed", "rolled back", "found", "found later", "given up")) {
             Transaction transaction = producer.beginTransaction();
