@@ -94,11 +94,15 @@ func remoting(address string, code int, fields map[string]any, body []byte) []by
 	return answer[lengths.Header:]
 }
 
-// create makes a topic and a consumer group of the same name.
+// create makes a topic and a consumer group of the same name on all masters.
 func create(stem, kind string) string {
+	return createOn(masters, stem, kind)
+}
+
+func createOn(brokers []string, stem, kind string) string {
 	name := "SDK_GO_" + stem + "_" + run
 	queues := 4
-	if len(masters) > 1 {
+	if len(brokers) > 1 {
 		// A simple consumer waits once for each queue of an empty broker before it asks the next broker.
 		queues = 1
 	}
@@ -106,9 +110,11 @@ func create(stem, kind string) string {
 		"consumeBroadcastEnable": true, "consumeMessageOrderly": kind == "FIFO", "retryQueueNums": 1, "retryMaxTimes": 16, "brokerId": 0,
 		"whichBrokerWhenConsumeSlowly": 1, "notifyConsumerIdsChangedEnable": true})
 	must(err)
-	for _, broker := range masters {
+	for _, broker := range brokers {
 		remoting(broker, 17, map[string]any{"topic": name, "defaultTopic": "TBW102", "readQueueNums": queues, "writeQueueNums": queues, "perm": 6,
 			"topicFilterType": "SINGLE_TAG", "topicSysFlag": 0, "order": false, "attributes": "+message.type=" + kind}, nil)
+	}
+	for _, broker := range masters {
 		remoting(broker, 200, nil, group)
 	}
 	return name
@@ -220,7 +226,8 @@ func content() {
 }
 
 func redelivery() {
-	topic := create("again", "NORMAL")
+	// A receive asks only one broker.
+	topic := createOn(masters[len(masters)-1:], "again", "NORMAL")
 	p, c := producer(topic), simple(topic, rocketmq.SUB_ALL)
 	send(p, message(topic, "expiring"))
 	begin := time.Now()
