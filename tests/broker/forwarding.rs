@@ -141,6 +141,10 @@ async fn a_receipt_handle_acts_on_the_broker_that_it_names() {
         .await;
     assert_eq!(answer.remark.as_deref(), Some("the receipt handle is of another broker"));
 
+    let of_absent = with("", |system| {
+        system.receipt_handle = Some(handle_of(&of_a).replace("broker-a", "broker-c"))
+    });
+    assert_eq!(acknowledge(a, &[&of_absent]).await, Code::ProxyTimeout);
     assert_eq!(acknowledge(a, &[&of_b]).await, Code::Ok);
     assert_eq!([pair.committed(0), pair.committed(1)], [Some(0), Some(1)]);
     assert_eq!(acknowledge(b, &[&of_b, &of_a]).await, Code::Ok);
@@ -168,6 +172,12 @@ async fn recalls_and_commits_reach_the_broker_that_has_the_message() {
         resolution: TransactionResolution::Commit.into(),
         ..EndTransactionRequest::default()
     };
+    let transaction_id = request.transaction_id.replace("broker-b", "broker-c");
+    let of_absent = EndTransactionRequest { transaction_id, ..request.clone() };
+    assert_eq!(
+        code(b.ask::<_, StatusResponse>("EndTransaction", of_absent).await.status),
+        Code::ProxyTimeout
+    );
     assert_eq!(code(a.ask::<_, StatusResponse>("EndTransaction", request).await.status), Code::Ok);
     assert_eq!(pair.brokers[1].stored("T", 0)[0].body, "half");
 }

@@ -226,3 +226,11 @@ async fn the_go_sdk_gets_each_master_before_its_slave() {
     let ports = Vec::from_iter(addresses.iter().map(|address| address.port));
     assert_eq!(ports, [0, 2].map(|node| i32::from(cluster.nodes[node].port)));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_local_proxy_reaches_a_topic_that_only_another_broker_on_its_machine_has() {
+    let cluster = Cluster::start(Shape::TwoMasters, Entrance::GrpcServerPort);
+    cluster.rmq("topic create Placed --broker broker-b");
+    let message = Message { topic: resource("Placed"), ..message_with("placed", |_| ()) };
+    send(cluster.nodes[0].entrance, vec![message]).await;
+}

@@ -87,9 +87,13 @@ pub fn refused(refusal: impl Into<Refusal>) -> Status {
 
 /// The status for a receipt handle that had no effect.
 pub fn not_acknowledged(error: NotAcknowledged) -> Status {
-    let is_invalid = !matches!(error, NotAcknowledged::NotServing);
-    let status = refused(Reply::from(error));
-    if is_invalid { Status { code: Code::InvalidReceiptHandle.into(), ..status } } else { status }
+    let code = match error {
+        NotAcknowledged::NotServing => return refused(Reply::from(error)),
+        // Its broker is not in the route. The SDK must repeat the call, or the message would stay open.
+        NotAcknowledged::Foreign => Code::ProxyTimeout,
+        _ => Code::InvalidReceiptHandle,
+    };
+    Status { code: code.into(), ..refused(Reply::from(error)) }
 }
 
 /// The status for a response code.

@@ -47,6 +47,12 @@ pub async fn end(call: Call, request: EndTransactionRequest) -> Result<StatusRes
     // Earlier releases only understand the id without the broker.
     let request = &EndTransactionRequest { transaction_id: id.to_owned(), ..request.clone() };
     let here = || async {
+        if !broker.is_empty() && broker != call.broker.settings().broker_name {
+            return Err(status(
+                Code::ProxyTimeout,
+                format!("{broker} is not in the route of {topic}"),
+            ));
+        }
         let (caller, topic, id) = (call.caller.clone(), topic.clone(), id.to_owned());
         // The blocking thread also waits for the result, because the client may cancel its call.
         let deciding = blocking(&call.broker, move |broker| {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use tokio::time::timeout;
 
+use crate::engine::broker::config::keys::BrokerConfig;
 use crate::engine::protocol::bodies::lists::GroupList;
 use crate::engine::protocol::bodies::route::{BrokerData, TopicRouteData};
 use crate::engine::protocol::bodies::stats::ConsumeStats;
@@ -98,13 +99,21 @@ impl Others {
     }
 
     /// Where the broker at `address` in `route` speaks gRPC. Apache does so only on the port of its local
-    /// proxy, which is the same on all machines. `port` is the `grpcServerPort` of this broker, or 0.
-    pub async fn grpc_address(&self, route: &TopicRouteData, address: &str, port: u16) -> String {
+    /// proxy, which is the same on all machines. `own` is the configuration of this broker.
+    pub async fn grpc_address(
+        &self,
+        route: &TopicRouteData,
+        address: &str,
+        own: &BrokerConfig,
+    ) -> String {
+        let port = own.grpc_server_port;
+        let own_address = own.broker_address();
+        let is_beside_this = address != own_address && host(address) == host(&own_address);
         let is_there = |broker: &&BrokerData| {
             broker.broker_addrs.values().any(|other| host(other) == host(address))
         };
         // On a shared host, the port may belong to another broker.
-        if port == 0 || route.broker_datas.iter().filter(is_there).count() > 1 {
+        if port == 0 || is_beside_this || route.broker_datas.iter().filter(is_there).count() > 1 {
             return address.to_owned();
         }
         let fetch = || {

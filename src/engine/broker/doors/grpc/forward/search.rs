@@ -202,8 +202,8 @@ impl<'a> Search<'a> {
         failed: usize,
     ) -> Option<NextHop> {
         let member = self.liveness().member_of(broker, failed)?;
-        let port = self.call.broker.announcer().config.in_use().grpc_server_port;
-        let address = self.call.broker.registration.others.grpc_address(route, member, port).await;
+        let own = Arc::clone(&self.call.broker.settings());
+        let address = self.call.broker.registration.others.grpc_address(route, member, &own).await;
         Some(NextHop {
             broker: broker.broker_name.to_string(),
             node: NodeAddress { in_routes: member.to_owned(), grpc: address },

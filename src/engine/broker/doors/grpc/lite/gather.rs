@@ -8,7 +8,6 @@ use std::time::{Duration, Instant};
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
-use rand::seq::IndexedRandom;
 
 use crate::engine::broker::doors::grpc::caller::Call;
 use crate::engine::broker::doors::grpc::status::{Answer, is_temporary};

@@ -195,13 +195,14 @@ async fn for_local_proxy(
     }
     if call.origin.ends.local.port() == port && broker.group.get().is_none() {
         let (route, others) = (&*route, &broker.registration.others);
+        let config = &Arc::clone(&broker.settings());
         let masters = changed
             .broker_datas
             .iter_mut()
             .filter_map(|data| data.broker_addrs.values_mut().next());
         let masters: Vec<_> = masters
             .map(|address| async move {
-                *address = others.grpc_address(route, address, port).await;
+                *address = others.grpc_address(route, address, config).await;
             })
             .collect();
         join_all(masters).await;
