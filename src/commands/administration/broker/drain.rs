@@ -84,7 +84,7 @@ impl Command for BrokerDrain {
             let ended = tokio::time::timeout(limit, self.wait(cli, &mut leaving)).await;
             ended.map_err(|_| {
                 let headline = format!("broker {name} is not drained after {limit:?}");
-                leaving.unfinished(headline).hint(&again)
+                leaving.unfinished(headline, &again)
             })?
         });
         drained.map_err(|error| match error.kind {

@@ -129,9 +129,9 @@ impl<'l> Leaving<'l> {
             self.status = None;
             let headline =
                 format!("broker {} has messages that nobody is known to have read", self.name);
-            return Err(self
-                .unfinished(headline)
-                .hint("start their consumers, and run the command again"));
+            return Err(
+                self.unfinished(headline, "start their consumers, and run the command again")
+            );
         }
         let text = match held.is_empty() {
             true => format!("Waiting for {idle:?} without a new message"),
@@ -152,7 +152,7 @@ impl<'l> Leaving<'l> {
     }
 
     /// The error for a broker that is not empty. It names what is left.
-    pub(super) fn unfinished(&self, headline: String) -> CommandError {
+    pub(super) fn unfinished(&self, headline: String, hint: &str) -> CommandError {
         let needed = self.last_held.iter().filter(|holding| !self.is_given_up(holding));
         let needed = Vec::from_iter(needed.map(described));
         let options = Vec::from_iter(self.last_held.iter().filter_map(option_for));
@@ -160,11 +160,10 @@ impl<'l> Leaving<'l> {
         if !needed.is_empty() {
             error = error.because(abridged(needed));
         }
-        if !options.is_empty() {
-            error =
-                error.hint(format!("to leave unread messages behind, add `{}`", options.join(" ")));
+        if options.is_empty() {
+            return error.hint(hint);
         }
-        error
+        error.hint(format!("{hint}; to leave unread messages behind, add `{}`", options.join(" ")))
     }
 
     pub(super) async fn pause(&self) {

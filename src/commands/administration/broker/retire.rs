@@ -89,7 +89,7 @@ impl Command for BrokerRetire {
             let ended = tokio::time::timeout(limit, work).await;
             ended.map_err(|_| {
                 let headline = format!("broker {} is not empty after {limit:?}", self.broker);
-                leaving.unfinished(headline).hint(&again)
+                leaving.unfinished(headline, &again)
             })?
         });
         retired.map_err(|error| match error.kind {
