@@ -182,6 +182,7 @@ fn scripts_take_what_apaches_take() {
         ("sh bin/mqshutdown", 2, "mqshutdown broker | namesrv"),
         ("sh bin/tools.sh", 2, "the name of a class is missing"),
         ("sh bin/dledger/fast-try.sh", 2, "start | stop | status"),
+        ("sh bin/controller/fast-try.sh stop", 3, "ControllerCluster"),
         ("sh bin/dledger/fast-try.sh stop", 3, "RaftCluster"),
         (
             "sh bin/tools.sh org.apache.rocketmq.example.quickstart.Comsumer",

@@ -196,6 +196,8 @@ impl State {
             Err(reason) => return Answering::Now(failed(reason)),
         };
         bulletin.witness = self.witnesses.of(&name);
+        bulletin.controllers =
+            self.settings.peers.iter().map(|(_, address)| address.clone()).collect();
         let Some(group) = group.filter(|_| bulletin.witness.is_none()) else {
             return Answering::Now(Reply::with_body(pair::encode(&bulletin)));
         };

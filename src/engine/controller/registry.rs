@@ -96,7 +96,7 @@ impl BrokerRegistry {
         let address = own.address.clone();
         name.brokers
             .insert(address, AnnouncedBroker { announcement: own, connection, at: Instant::now() });
-        Ok(AnnouncementReply { others, witness: None, wish })
+        Ok(AnnouncementReply { others, witness: None, wish, controllers: Vec::new() })
     }
 
     /// Passes `wish` on to the leader, if it announces itself before `end`.

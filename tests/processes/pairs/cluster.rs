@@ -74,9 +74,16 @@ impl Cluster {
     }
 
     pub fn start_controller(&mut self, number: usize) {
+        self.start_controller_with(number, &[]);
+    }
+
+    pub fn start_controller_with(&mut self, number: usize, settings: &[String]) {
         let port = self.controller_ports[number];
         let store = self.controller_store(number);
         let mut command = node_process::controller(self.home.path(), port, &store);
+        for setting in settings {
+            command.args(["--set", setting]);
+        }
         self.controllers.insert(number, NodeProcess::spawn(&mut command).listening(port));
     }
 

@@ -4,13 +4,15 @@ mod cluster;
 
 use std::fs;
 use std::io::{Read, Write};
-use std::net::TcpStream;
+use std::net::{SocketAddr, TcpStream};
 
 use rmq::engine::protocol::request::table::RequestCode;
 use rmq::engine::remoting::frame::Request;
 
 use self::cluster::{Cluster, QUEUE};
 use crate::support::damage::Files;
+use crate::support::link::Link;
+use crate::support::ports::free_port;
 use crate::support::requests::{create_topic, send};
 use crate::support::waiting::{until, until_ok};
 
@@ -254,4 +256,26 @@ fn the_store_with_the_latest_epoch_of_apache_wins_over_a_longer_one() {
     cluster.kill(1);
     cluster.until_prints(&forget, 0, "success");
     cluster.until_prints(&format!("mqadmin getControllerMetaData -a {controller}"), 0, &controller);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn brokers_that_a_balancer_connects_to_different_controllers_form_a_pair() {
+    let mut cluster = Cluster::new();
+    cluster.controllers.clear();
+    let peers =
+        format!("controllerDLegerPeers=n0-{};n1-{}", cluster.controller(0), cluster.controller(1));
+    let mut balancers = Vec::new();
+    for number in 0..2 {
+        cluster.start_controller_with(
+            number,
+            &[peers.clone(), format!("controllerDLegerSelfId=n{number}")],
+        );
+        let front = SocketAddr::from(([127, 0, 0, 1], free_port()));
+        balancers.push(Link::new(front, cluster.controller(number).parse().unwrap()).await);
+        cluster.start(number, &format!("controllerAddr={front}"));
+    }
+    cluster.until_whole(2);
+    cluster.confirmed(0, &create_topic(QUEUE.0));
+    cluster.kill(0);
+    cluster.send(1, "after the failover");
 }

@@ -46,6 +46,9 @@ const fn class_script(path: &'static str) -> Script {
     Script { path, about: "a Java class by its name", program: None }
 }
 
+/// Another script has the same file name, so this one is called by its path.
+const CONTROLLER_FAST_TRY: &str = "controller/fast-try.sh";
+
 /// All scripts.
 #[rustfmt::skip]
 pub static SCRIPTS: &[Script] = &[
@@ -63,10 +66,12 @@ pub static SCRIPTS: &[Script] = &[
     script("benchmark/tproducer.sh", "a load of transactions", Client(benchmark::transaction_producer)),
     script("benchmark/consumer.sh", "consumes a load", Client(benchmark::consumer)),
     script("dledger/fast-try.sh", "starts a local group of three brokers", Client(servers::fast_try)),
+    script(CONTROLLER_FAST_TRY, "starts a local pair with a controller", Client(servers::controller_fast_try)),
 ];
 
 const NAMESRV_CLASS: &str = "org.apache.rocketmq.namesrv.NamesrvStartup";
 const BROKER_CLASS: &str = "org.apache.rocketmq.broker.BrokerStartup";
+const CONTROLLER_CLASS: &str = "org.apache.rocketmq.controller.ControllerStartup";
 const PROXY_CLASS: &str = "org.apache.rocketmq.proxy.ProxyStartup";
 
 /// The known Java classes.
@@ -82,11 +87,15 @@ const CLASSES: &[(&str, Program)] = &[
     (NAMESRV_CLASS, Server(servers::namesrv)),
     (BROKER_CLASS, Server(servers::broker)),
     (PROXY_CLASS, Server(servers::proxy)),
+    (CONTROLLER_CLASS, Server(servers::controller)),
 ];
 
 impl Script {
-    /// Returns the file name of the script, under which it is called.
+    /// Returns the name under which the script is called.
     pub fn name(&self) -> &'static str {
+        if self.path == CONTROLLER_FAST_TRY {
+            return self.path;
+        }
         self.path.rsplit('/').next().unwrap_or(self.path)
     }
 
@@ -97,6 +106,7 @@ impl Script {
             "mqnamesrv" => format!("runserver.sh {NAMESRV_CLASS}"),
             "mqbroker" => format!("runbroker.sh {BROKER_CLASS}"),
             "mqproxy" => format!("runserver.sh {PROXY_CLASS}"),
+            "mqcontroller" => format!("runserver.sh {CONTROLLER_CLASS}"),
             name => name.to_owned(),
         }
     }

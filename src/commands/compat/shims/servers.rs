@@ -150,10 +150,20 @@ pub fn shutdown(cli: &Cli, words: &[String]) -> CommandResult {
 
 /// Runs `dledger/fast-try.sh start|stop|status` with a local cluster.
 pub fn fast_try(cli: &Cli, words: &[String]) -> CommandResult {
+    control_cluster(cli, words, FAST_TRY, Up::fast_try())
+}
+
+/// Runs `controller/fast-try.sh` likewise.
+pub fn controller_fast_try(cli: &Cli, words: &[String]) -> CommandResult {
+    const NAME: &str = "ControllerCluster";
+    control_cluster(cli, words, NAME, Up::fast_try_pair(NAME))
+}
+
+fn control_cluster(cli: &Cli, words: &[String], name: &str, start: Up) -> CommandResult {
     match words.first().map(String::as_str) {
-        Some("start") => Up::fast_try().run(cli),
-        Some("stop") => Down::of(FAST_TRY).run(cli),
-        Some("status") => Ps::of(FAST_TRY).run(cli),
+        Some("start") => start.run(cli),
+        Some("stop") => Down::of(name).run(cli),
+        Some("status") => Ps::of(name).run(cli),
         _ => {
             cli.out.text("Usage: sh fast-try.sh start | stop | status")?;
             Err(CommandError::told(Kind::Usage))

@@ -56,6 +56,10 @@ impl LayoutArgs {
         Self { topology: Some(topology), ..Self::default() }
     }
 
+    pub(super) fn of_pair() -> Self {
+        Self { masters: Some(1), copies: Some(2), failover: true, ..Self::default() }
+    }
+
     /// Returns the options for the cluster at `place`.
     pub(crate) fn at(&self, place: Place) -> CommandResult<UpOptions> {
         let mut request = UpRequest {

@@ -157,6 +157,11 @@ impl Up {
         Ok(place)
     }
 
+    /// The cluster that Apache's `controller/fast-try.sh` starts.
+    pub(crate) fn fast_try_pair(name: &str) -> Self {
+        Self { name: Some(name.to_owned()), layout: LayoutArgs::of_pair(), ..Self::fast_try() }
+    }
+
     /// The cluster that Apache's `dledger/fast-try.sh` starts.
     pub fn fast_try() -> Self {
         Self {

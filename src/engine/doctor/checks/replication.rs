@@ -113,7 +113,9 @@ pub(in crate::engine::doctor) fn alone(facts: &ClusterFacts) -> Vec<Hit> {
             Alone::Serves => "the master acknowledges messages that no other broker has",
             Alone::RefusesSends => "the master refuses sends until the other copy has caught up",
         };
-        Some((Severity::Error, found.to_owned()))
+        let risk =
+            pair.witness.map(|witness| format!(", and stops if the controller at {witness} fails"));
+        Some((Severity::Error, format!("{found}{}", risk.unwrap_or_default())))
     })
 }
 
@@ -124,6 +126,13 @@ pub(in crate::engine::doctor) fn no_witness(facts: &ClusterFacts) -> Vec<Hit> {
             None => "no controller has become the witness".to_owned(),
         };
         pair.lacks_witness.then_some((Severity::Warning, found))
+    })
+}
+
+pub(in crate::engine::doctor) fn shared_machine(facts: &ClusterFacts) -> Vec<Hit> {
+    of_pairs(facts, |pair| {
+        let found = format!("the pair stops if the machine {} fails", pair.shared_machine?);
+        Some((Severity::Warning, found))
     })
 }
 

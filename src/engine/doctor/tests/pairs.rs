@@ -7,6 +7,7 @@ fn a_pair_that_lacks_something() {
     for (key, value, code, severity) in [
         ("pairAlone", "serves", "pair-alone", Error),
         ("pairWitnessMissing", "true", "pair-no-witness", Warning),
+        ("pairSharedMachine", "10.0.0.1", "pair-shares-machine", Warning),
         ("pairOtherControllers", "d:9878", "pair-controllers-differ", Warning),
     ] {
         let mut facts = healthy();

@@ -26,6 +26,7 @@ const GROUP_ABSTAINS: &str = "groupAbstains";
 const PAIR_WITNESS: &str = "pairWitness";
 const PAIR_WITNESS_MISSING: &str = "pairWitnessMissing";
 const PAIR_COPIES_IN_SYNC: &str = "pairCopiesInSync";
+const PAIR_SHARED_MACHINE: &str = "pairSharedMachine";
 const PAIR_ALONE: &str = "pairAlone";
 const PAIR_OTHER_CONTROLLERS: &str = "pairOtherControllers";
 
@@ -68,11 +69,13 @@ pub(crate) struct PairHealth {
     pub witness: Option<String>,
     /// The `controllerAddr` of another member that has no controller in common with this one.
     pub other_controllers: Option<String>,
-    /// The brokers that have each acknowledged message. Only the leader knows this and the next two.
+    /// The brokers that have each acknowledged message. Only the leader knows this and the rest.
     pub copies_in_sync: Option<usize>,
     pub alone: Option<Alone>,
     /// Whether the group would stop if one of its two brokers failed.
     pub lacks_witness: bool,
+    /// The IP address of a machine that has the witness and one of the two brokers.
+    pub shared_machine: Option<String>,
 }
 
 /// What a leader does while no other copy keeps up.
@@ -102,6 +105,7 @@ impl PairHealth {
             other_controllers: figures.get(PAIR_OTHER_CONTROLLERS).cloned(),
             copies_in_sync: parse(figures, PAIR_COPIES_IN_SYNC)?,
             alone: figures.get(PAIR_ALONE).map(alone),
+            shared_machine: figures.get(PAIR_SHARED_MACHINE).cloned(),
             lacks_witness: figures.contains_key(PAIR_WITNESS_MISSING),
         }))
     }
@@ -151,6 +155,7 @@ impl HealthReport {
             put(PAIR_WITNESS, Some(pair.witness.clone().unwrap_or_default()));
             put(PAIR_OTHER_CONTROLLERS, pair.other_controllers.clone());
             put(PAIR_COPIES_IN_SYNC, pair.copies_in_sync.map(|count| count.to_string()));
+            put(PAIR_SHARED_MACHINE, pair.shared_machine.clone());
             put(PAIR_ALONE, pair.alone.map(|alone| alone.name().to_owned()));
             put(PAIR_WITNESS_MISSING, pair.lacks_witness.then(|| "true".to_owned()));
         }
@@ -250,6 +255,7 @@ mod tests {
             copies_in_sync: Some(1),
             alone: Some(Alone::RefusesSends),
             lacks_witness: true,
+            shared_machine: Some("10.0.0.1".to_owned()),
         };
         for (pair, keys) in [(PairHealth::default(), 1), (degraded, 5)] {
             let report = HealthReport { pair: Some(pair), ..HealthReport::default() };

@@ -99,6 +99,9 @@ pub struct AnnouncementReply {
     pub witness: Option<WitnessOf>,
     /// Only for the leader.
     pub wish: Option<OperatorRequest>,
+    /// The addresses of all controllers, if the configuration of this one lists them.
+    #[serde(default)]
+    pub controllers: Vec<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -33,6 +33,11 @@ impl MemberAddresses {
         self.resolved.lock().values().any(|known| known.contains(&ip))
     }
 
+    /// Whether some members have the address `ip`, and others have not.
+    pub fn is_of_some(&self, ip: IpAddr) -> bool {
+        self.has(ip) && self.resolved.lock().values().any(|known| !known.contains(&ip))
+    }
+
     /// Whether `caller` is a member. If not, the names are resolved again for its next request: a member
     /// may have moved.
     pub fn contains(&self, caller: IpAddr) -> bool {

@@ -19,12 +19,16 @@ use crate::engine::util::generics::join_all;
 
 /// Timeout for a controller, and for the lookup of its name.
 const TIMEOUT: Duration = Duration::from_millis(700);
+/// Most controllers behind one address.
+const MOST_BEHIND: usize = 9;
 
 pub struct Controllers {
     /// Signs nothing, because controllers know no accounts.
     client: Arc<Client>,
     /// Why each controller has failed to answer the last announcement.
     failures: Mutex<BTreeMap<String, String>>,
+    /// The controllers behind the only configured address, if that is a load balancer.
+    behind: Mutex<Vec<String>>,
 }
 
 /// The answer of one controller.
@@ -36,13 +40,18 @@ pub struct Answer {
 
 impl Controllers {
     pub fn new(tls: Option<Arc<ClientTls>>) -> Self {
-        Self { client: Client::between_nodes(None, tls), failures: Mutex::default() }
+        Self {
+            client: Client::between_nodes(None, tls),
+            failures: Mutex::default(),
+            behind: Mutex::default(),
+        }
     }
 
     /// Returns the answers that came in time. Logs each new kind of failure once.
     pub async fn announce(&self, keys: &BrokerConfig, own: &Announcement) -> Vec<Answer> {
         let request = Request::of(RequestKind::Other(ANNOUNCE)).with_body(pair::encode(own));
-        let controllers = addresses(keys).await;
+        let configured = addresses(keys).await;
+        let controllers = self.to_ask(&configured);
         let results = join_all(controllers.iter().map(|address| self.ask(address, &request))).await;
         let mut failures = self.failures.lock();
         let earlier = std::mem::take(&mut *failures);
@@ -58,7 +67,26 @@ impl Controllers {
                 }
             }
         }
+        if let [only] = &configured[..]
+            && let Some(answer) = answers.first()
+        {
+            let all = &answer.bulletin.controllers;
+            let is_balancer = (2..=MOST_BEHIND).contains(&all.len()) && !all.contains(only);
+            *self.behind.lock() = if is_balancer { all.clone() } else { Vec::new() };
+        }
         answers
+    }
+
+    /// Through a load balancer, two brokers would reach different controllers, and neither its witness.
+    /// So its address counts only while no controller answers directly.
+    fn to_ask(&self, configured: &[String]) -> Vec<String> {
+        let mut controllers =
+            if configured.len() == 1 { self.behind.lock().clone() } else { Vec::new() };
+        let failures = self.failures.lock();
+        if controllers.iter().all(|address| failures.contains_key(address)) {
+            controllers.extend_from_slice(configured);
+        }
+        controllers
     }
 
     async fn ask(&self, controller: &str, request: &Request) -> Result<Answer, String> {

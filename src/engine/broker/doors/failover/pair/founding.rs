@@ -98,7 +98,7 @@ mod tests {
     }
 
     fn answer(others: Vec<Announcement>, witness: Option<WitnessOf>) -> [Answer; 1] {
-        let bulletin = AnnouncementReply { others, witness, wish: None };
+        let bulletin = AnnouncementReply { others, witness, wish: None, controllers: Vec::new() };
         [Answer { controller: "c".into(), ip: [127, 0, 0, 1].into(), bulletin }]
     }
 

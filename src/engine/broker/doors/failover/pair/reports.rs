@@ -28,6 +28,18 @@ pub fn health(broker: &Broker) -> Option<PairHealth> {
     let voters = place.member.voters().len();
     health.copies_in_sync = Some(known.in_sync.len() + 1);
     health.lacks_witness = voters == 2 && known.witness != Contact::Answers;
+    if voters == 2
+        && let Some(witness) = place.member.witness()
+    {
+        let offers = place.pair.as_ref()?.offers.lock();
+        let ip = offers
+            .iter()
+            .find(|offer| offer.witness.member == witness.member)
+            .map(|offer| offer.ip);
+        // A pair on one machine is not meant to survive its loss.
+        health.shared_machine =
+            ip.filter(|ip| place.addresses.is_of_some(*ip)).map(|ip| ip.to_string());
+    }
     if known.in_sync.is_empty() {
         health.alone = match broker.settings().needs_two_copies() {
             true => Some(Alone::RefusesSends),
