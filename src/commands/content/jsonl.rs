@@ -34,6 +34,8 @@ pub(crate) struct Incoming {
     pub(crate) record: Record,
     pub(crate) broker: Option<BrokerName>,
     pub(crate) queue: Option<QueueId>,
+    /// Whether the input describes a stored message. `queue` is then not a choice of the user.
+    pub(crate) is_exported: bool,
     /// Whether the body was given as hexadecimal digits, and is not encoded again.
     pub(crate) is_binary: bool,
 }
@@ -161,7 +163,8 @@ fn parse(text: &[u8]) -> Result<Incoming, String> {
     let fields: serde_json::Map<String, Value> = serde_json::from_slice(text)
         .map_err(|error| format!("the line is no JSON object (column {})", error.column()))?;
     let has_json_body = fields.get("body").is_some_and(|body| !body.is_string() && !body.is_null());
-    let mut message = Incoming::default();
+    let is_exported = fields.contains_key("queueOffset");
+    let mut message = Incoming { is_exported, ..Incoming::default() };
     for (key, value) in fields {
         if !message.set(&key, value)? && !OF_THE_ORIGINAL.contains(&key.as_str()) {
             return Err(format!("a message has no key `{key}`; {AS_BODY}"));

@@ -108,7 +108,9 @@ impl Sheet {
                     message.set(key, value.map_err(|_| format!("`{name}` is no valid JSON"))?)?;
                 }
                 Some(key) => drop(message.set(key, cell.into())?),
-                None if is_of_rmq && OF_THE_ORIGINAL.contains(&name.as_str()) => {}
+                None if is_of_rmq && OF_THE_ORIGINAL.contains(&name.as_str()) => {
+                    message.is_exported |= name == "queueOffset";
+                }
                 None if cell.trim().is_empty() => {}
                 None => message.record.properties.push((name.clone(), cell)),
             }

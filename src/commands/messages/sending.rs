@@ -18,12 +18,13 @@ use crate::commands::output::progress::Bar;
 use crate::commands::output::stream::Stream;
 use crate::engine::client::produce::outgoing::{MAX_BODY_LEN, Message};
 use crate::engine::client::produce::pipeline::Pipeline;
+use crate::engine::client::produce::placement::{Placed, place};
 use crate::engine::client::produce::producer::{Producer, QueueChoice, SendResult, choose};
 use crate::engine::client::produce::transaction::{LocalState, TransactionProducer};
 use crate::engine::client::session::route::TopicRoute;
-use crate::engine::protocol::message::properties::{PLACED_BY_TOOL, property};
+use crate::engine::protocol::message::properties::property;
 use crate::engine::protocol::message::received::ReceivedMessage;
-use crate::engine::protocol::names::{BrokerName, MessageQueue, QueueId, TopicName};
+use crate::engine::protocol::names::{BrokerName, MessageQueue, QueueId};
 
 /// On a terminal, results of more messages than this are summarized.
 const SHOWN_ON_TERMINAL: u64 = 20;
@@ -32,7 +33,6 @@ const SHOWN_ON_TERMINAL: u64 = 20;
 pub struct Sending<'c> {
     cli: &'c Cli,
     template: Template,
-    /// Only [`Sending::pipelined`] supports it.
     pub(super) sequence: Option<Sequence>,
     pub(super) unchecked: UncheckedIds,
     input: Input,
@@ -68,6 +68,8 @@ struct Numbered {
     /// Counted from 1.
     number: u64,
     origin: Option<Origin>,
+    /// See [`Incoming::is_exported`].
+    is_exported: bool,
 }
 
 /// Results of finished sends, which are shown in the order of the messages.
@@ -76,19 +78,6 @@ struct Ended {
     early: BTreeMap<u64, SendResult>,
     shown: u64,
     failure: Option<CommandError>,
-}
-
-/// The queue that Apache's proxy gives a message group or a lite topic.
-fn queue_of_group(route: &TopicRoute, topic: &TopicName, group: &str) -> QueueChoice {
-    // Without a writable queue, any choice fails.
-    route.data.queue_for(group).map_or(QueueChoice::Any, |(broker, id)| {
-        let broker_name = broker.clone();
-        QueueChoice::Queue(MessageQueue {
-            topic: topic.clone(),
-            broker_name,
-            queue_id: QueueId(id),
-        })
-    })
 }
 
 impl<'c> Sending<'c> {
@@ -139,17 +128,40 @@ impl<'c> Sending<'c> {
 
     fn numbered(&mut self, incoming: Incoming) -> CommandResult<Numbered> {
         self.taken += 1;
-        let message = self.template.message(incoming.record, self.taken)?;
+        let mut message = self.template.message(incoming.record, self.taken)?;
+        if let Some(sequence) = &self.sequence {
+            let (property, name) = match sequence {
+                Sequence::MessageGroup(name) => (property::SHARDING_KEY, name),
+                Sequence::LiteTopic(name) => (property::LITE_TOPIC, name),
+            };
+            message = message.with_property(property, &numbered(name, self.taken))?;
+        }
+        message.check()?;
         let origin = incoming.queue.map(|id| (incoming.broker, id));
-        Ok(Numbered { message, number: self.taken, origin })
+        Ok(Numbered { message, number: self.taken, origin, is_exported: incoming.is_exported })
     }
 
-    /// Returns the queue that the options or the input choose for a message.
-    async fn choice(&self, producer: &Producer, next: &Numbered) -> CommandResult<QueueChoice> {
-        let choice = self.template.choice(next.number);
-        let (QueueChoice::Any, Some(origin)) = (&choice, &next.origin) else { return Ok(choice) };
+    /// Chooses the queue of a message. The first of these decides: an option, a queue that the user has
+    /// written into the input, the lite topic or message group, the queue of an exported message.
+    fn place_in(&self, route: &TopicRoute, next: Numbered) -> Placed {
+        let of_input = next.origin.as_ref().and_then(|origin| like(route, origin));
+        let of_input = || of_input.cloned().map_or(QueueChoice::Any, QueueChoice::Queue);
+        let mut named = self.template.choice(next.number);
+        if named == QueueChoice::Any && self.sequence.is_none() && !next.is_exported {
+            named = of_input();
+        }
+        let mut placed = place(&route.data, next.message, named);
+        if placed.choice == QueueChoice::Any {
+            placed.choice = of_input();
+        }
+        placed
+    }
+
+    /// Like [`Sending::next`], with the queue of the message.
+    async fn next_placed(&mut self, producer: &Producer) -> CommandResult<Option<Placed>> {
+        let Some(next) = self.next().await? else { return Ok(None) };
         let route = producer.route_for_sending(&self.template.topic).await?;
-        Ok(like(&route, origin).cloned().map_or(choice, QueueChoice::Queue))
+        Ok(Some(self.place_in(&route, next)))
     }
 
     fn show(&mut self, view: SendView, messages: u64) -> CommandResult {
@@ -212,32 +224,15 @@ impl<'c> Sending<'c> {
         first: Numbered,
         pipeline: &mut Pipeline,
     ) -> CommandResult {
-        first.message.check()?;
         let route = producer.route_for_sending(&self.template.topic).await?;
         let mut next = Some(first);
-        while let Some(Numbered { mut message, number, origin }) = next {
-            let mut choice = self.template.choice(number);
-            if let Some(sequence) = &self.sequence {
-                let (property, name) = match sequence {
-                    Sequence::MessageGroup(name) => (property::SHARDING_KEY, name),
-                    Sequence::LiteTopic(name) => (property::LITE_TOPIC, name),
-                };
-                let name = numbered(name, number);
-                choice = queue_of_group(&route, &self.template.topic, &name);
-                message = message
-                    .with_property(property, &name)?
-                    .with_system(property::PRODUCER_GROUP, PLACED_BY_TOOL);
-            }
-            message.check()?;
-            let in_turn = || route.writable.get(number as usize % route.writable.len().max(1));
-            let (queue, may_move) = match (&choice, &origin) {
-                (QueueChoice::Any, Some(origin)) => (like(&route, origin), false),
-                (QueueChoice::Any, None) => (in_turn(), true),
-                _ => (None, false),
-            };
-            match queue {
-                Some(queue) => pipeline.push(number, message, queue, may_move),
-                None => {
+        while let Some(current) = next {
+            let number = current.number;
+            let Placed { message, choice } = self.place_in(&route, current);
+            let in_turn = route.writable.get(number as usize % route.writable.len().max(1));
+            match (&choice, in_turn) {
+                (QueueChoice::Any, Some(queue)) => pipeline.push(number, message, queue, true),
+                _ => {
                     let queue = choose(&route, &self.template.topic, &choice, None)?;
                     pipeline.push(number, message, &queue, false);
                 }
@@ -256,36 +251,40 @@ impl<'c> Sending<'c> {
         Ok(())
     }
 
-    /// Sends `size` messages per request.
+    /// Sends `size` messages per request. A batch ends early before a message that belongs in another queue.
     pub async fn batches(&mut self, producer: &Producer, size: usize) -> CommandResult {
-        loop {
-            let mut batch = Vec::with_capacity(size);
-            let (mut choice, mut len) = (QueueChoice::Any, 0);
+        let mut next = self.next_placed(producer).await?;
+        while let Some(Placed { message, choice }) = next.take() {
+            let mut len = message.body.len();
+            let mut batch = vec![message];
             // The producer refuses a batch with more bytes.
             while batch.len() < size
                 && len <= MAX_BODY_LEN
-                && let Some(next) = self.next().await?
+                && let Some(placed) = self.next_placed(producer).await?
             {
-                if batch.is_empty() {
-                    choice = self.template.choice(next.number);
+                // The hash key of the first message counts for its whole batch.
+                if placed.choice != choice && self.template.hash_key.is_none() {
+                    next = Some(placed);
+                    break;
                 }
-                len += next.message.body.len();
-                batch.push(next.message);
-            }
-            if batch.is_empty() {
-                return Ok(());
+                len += placed.message.body.len();
+                batch.push(placed.message);
             }
             let result = producer.send_batch(&batch, &choice).await?;
             self.show(result.into(), u64::try_from(batch.len()).unwrap_or(u64::MAX))?;
+            if next.is_none() {
+                next = self.next_placed(producer).await?;
+            }
         }
+        Ok(())
     }
 
     /// Sends messages without waiting for an answer.
     pub async fn oneway(&mut self, producer: &Producer) -> CommandResult {
         self.is_answered = false;
-        while let Some(next) = self.next().await? {
-            producer.send_oneway(&next.message, &self.choice(producer, &next).await?).await?;
-            self.bar.set(next.number);
+        while let Some(Placed { message, choice }) = self.next_placed(producer).await? {
+            producer.send_oneway(&message, &choice).await?;
+            self.bar.set(self.taken);
         }
         Ok(())
     }
@@ -299,8 +298,8 @@ impl<'c> Sending<'c> {
         // Registers the producer. Brokers can then ask about other half messages of the group
         // before the first message is sent.
         producer.producer().announce(&self.template.topic).await?;
-        while let Some(Numbered { message, .. }) = self.next().await? {
-            let sent = producer.send(&message, |_| async move { state }).await?;
+        while let Some(Placed { message, choice }) = self.next_placed(producer.producer()).await? {
+            let sent = producer.send_to(&message, &choice, |_| async move { state }).await?;
             self.show(SendView::in_transaction(sent.half.clone(), sent.state), 1)?;
             sent.ended?;
             if state == LocalState::Commit {
@@ -320,11 +319,10 @@ impl<'c> Sending<'c> {
 
     /// Sends each message and waits for the reply to it.
     pub async fn requests(&mut self, producer: &Producer) -> CommandResult {
-        while let Some(next) = self.next().await? {
-            let choice = self.choice(producer, &next).await?;
+        while let Some(Placed { message, choice }) = self.next_placed(producer).await? {
             let timeout = self.cli.global.timeout;
             let reply = tokio::select! {
-                reply = producer.request(&next.message, &choice, timeout) => reply?,
+                reply = producer.request(&message, &choice, timeout) => reply?,
                 () = self.stopping.asked() => {
                     self.stopped = true;
                     return Ok(());

@@ -9,7 +9,7 @@ use crate::commands::messages::send_view::SendView;
 use crate::engine::admin::messages::by_id::waits_for;
 use crate::engine::client::error::ClientError;
 use crate::engine::client::produce::outgoing::Message;
-use crate::engine::client::produce::producer::{Producer, ProducerConfig};
+use crate::engine::client::produce::producer::{Producer, ProducerConfig, QueueChoice};
 use crate::engine::protocol::message::properties::property;
 use crate::engine::protocol::name_rules::check_topic;
 
@@ -71,7 +71,7 @@ impl Command for MessageResend {
                 }
             }
             let producer = Producer::start(ProducerConfig::new(config, GROUP));
-            let result = producer.send(&copy).await;
+            let result = producer.send_placed(copy, QueueChoice::Any).await;
             producer.shutdown().await;
             cli.out.list(&[SendView::from(result?)])
         })

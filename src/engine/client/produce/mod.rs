@@ -2,8 +2,10 @@
 
 pub mod outgoing;
 pub(crate) mod pipeline;
+pub(crate) mod placement;
 pub mod prepared;
 pub mod producer;
 pub mod request_reply;
 pub mod resend;
+mod slow_brokers;
 pub mod transaction;

@@ -54,6 +54,16 @@ impl Queued {
             && (!self.is_delayed || level(self) == level(other))
     }
 
+    /// The `planned` queue, or any other if the message would wait there without need.
+    fn choice<'q>(&self, producer: &Producer, planned: &'q QueueChoice) -> &'q QueueChoice {
+        match planned {
+            QueueChoice::Queue(queue) if self.may_move && producer.avoids(&queue.broker_name) => {
+                &QueueChoice::Any
+            }
+            _ => planned,
+        }
+    }
+
     fn weight(&self) -> usize {
         if self.fits_batch { 1 } else { ALONE }
     }
@@ -224,7 +234,7 @@ async fn send_alone(
     queued: &Queued,
     queue: &QueueChoice,
 ) -> Result<SendResult> {
-    match producer.send_to(&queued.message, queue).await {
+    match producer.send_to(&queued.message, queued.choice(producer, queue)).await {
         Err(error) if queued.may_move && is_about_queue(&error) => {
             producer.send(&queued.message).await
         }
@@ -239,7 +249,7 @@ async fn send_together(
 ) -> Result<SendResult> {
     let batch = producer
         .prepared_batch(messages.iter().map(|queued| &queued.message), messages[0].is_delayed)?;
-    match producer.send_prepared(&batch, queue).await {
+    match producer.send_prepared(&batch, messages[0].choice(producer, queue)).await {
         Err(error) if messages[0].may_move && is_about_queue(&error) => {
             producer.send_prepared(&batch, &QueueChoice::Any).await
         }

@@ -8,6 +8,7 @@ use tokio::time::Instant;
 
 use super::outgoing::Message;
 use super::prepared::Prepared;
+use super::slow_brokers::SlowBrokers;
 use crate::engine::client::error::{ClientError, Result, SendAttempt, unreadable};
 use crate::engine::client::produce::prepared::topic_in;
 use crate::engine::client::session::Session;
@@ -126,6 +127,7 @@ struct Inner {
     session: Arc<Session>,
     config: ProducerConfig,
     tracer: Option<Arc<Tracer>>,
+    slow_brokers: SlowBrokers,
 }
 
 /// A producer of one group. Clones share the connections.
@@ -148,7 +150,14 @@ impl Producer {
     pub fn within(session: Arc<Session>, config: ProducerConfig) -> Self {
         let trace = config.trace.clone();
         let tracer = trace.map(|topic| start_tracer(&session, topic, &config.group, "PRODUCE"));
-        Self { inner: Arc::new(Inner { session, config, tracer }) }
+        Self {
+            inner: Arc::new(Inner {
+                session,
+                config,
+                tracer,
+                slow_brokers: SlowBrokers::default(),
+            }),
+        }
     }
 
     /// Name of the producer group, including the namespace.
@@ -213,11 +222,28 @@ impl Producer {
         message.check()?;
         let prepared = self.prepared(message);
         let route = self.route_for_sending(&prepared.topic).await?;
-        let queue = choose(&route, &prepared.topic, choice, None)?;
-        let address = self.inner.session.routes.master_address(&queue.broker_name)?;
-        let request = prepared.request(&self.inner.config.group, &queue);
-        let (client, timeout) = (&self.inner.session.client, self.inner.config.send_timeout);
-        client.oneway(&address, &request, timeout).await?;
+        let queue = self.next_queue(&route, &prepared.topic, choice, None)?;
+        let result = self.attempt_oneway(&prepared, &queue).await;
+        if result.is_err() && *choice == QueueChoice::Any {
+            let other =
+                self.next_queue(&route, &prepared.topic, choice, Some(&queue.broker_name))?;
+            if other.broker_name != queue.broker_name {
+                return self.attempt_oneway(&prepared, &other).await;
+            }
+        }
+        result
+    }
+
+    async fn attempt_oneway(&self, prepared: &Prepared, queue: &MessageQueue) -> Result<()> {
+        let Inner { session, config, slow_brokers, .. } = &*self.inner;
+        let address = session.routes.master_address(&queue.broker_name)?;
+        let request = prepared.request(&config.group, queue);
+        let began = Instant::now();
+        if let Err(error) = session.client.oneway(&address, &request, config.send_timeout).await {
+            let error = ClientError::from(error);
+            slow_brokers.note_failure(&queue.broker_name, &error, began.elapsed());
+            return Err(error);
+        }
         self.inner.session.heartbeats.register_in_background(&address);
         Ok(())
     }
@@ -271,13 +297,18 @@ impl Producer {
         let tries = if *choice == QueueChoice::Any { 1 + self.inner.config.retries } else { 1 };
         let mut attempts: Vec<SendAttempt> = Vec::new();
         for _ in 0..tries {
-            let left = self.inner.config.send_timeout.saturating_sub(started.elapsed());
+            let began = Instant::now();
+            let left = self.inner.config.send_timeout.saturating_sub(began - started);
             if left.is_zero() {
                 break;
             }
             let not_on = attempts.last().map(|attempt| &attempt.queue.broker_name);
-            let queue = choose(&route, &prepared.topic, choice, not_on)?;
-            match self.attempt(prepared, &queue, left).await {
+            let queue = self.next_queue(&route, &prepared.topic, choice, not_on)?;
+            let result = self.attempt(prepared, &queue, left).await;
+            if let Err(error) = &result {
+                self.inner.slow_brokers.note_failure(&queue.broker_name, error, began.elapsed());
+            }
+            match result {
                 Ok(result) => return Ok(result),
                 Err(error) if !is_worth_another_try(&error) => return Err(error),
                 Err(error) => {
@@ -288,6 +319,27 @@ impl Producer {
         }
         let (topic, elapsed) = (prepared.topic.clone(), started.elapsed());
         Err(ClientError::SendFailed { topic, attempts, elapsed })
+    }
+
+    /// Whether `broker` has recently timed out or been busy.
+    pub(super) fn avoids(&self, broker: &BrokerName) -> bool {
+        self.inner.slow_brokers.contains(broker)
+    }
+
+    /// Like [`choose`], but a free choice skips the avoided brokers if there is another one.
+    fn next_queue(
+        &self,
+        route: &TopicRoute,
+        topic: &TopicName,
+        choice: &QueueChoice,
+        not_on: Option<&BrokerName>,
+    ) -> Result<MessageQueue> {
+        let chosen = choose(route, topic, choice, not_on)?;
+        if *choice != QueueChoice::Any || !self.avoids(&chosen.broker_name) {
+            return Ok(chosen);
+        }
+        let mut following = route.writable.iter().filter_map(|_| route.next_queue(not_on));
+        Ok(following.find(|queue| !self.avoids(&queue.broker_name)).cloned().unwrap_or(chosen))
     }
 
     async fn attempt(

@@ -1,7 +1,7 @@
 //! Copies a received message to a new message that can be sent.
 
 use super::outgoing::Message;
-use crate::engine::protocol::message::properties::property;
+use crate::engine::protocol::message::properties::{RESENT_TO, property};
 use crate::engine::protocol::message::received::ReceivedMessage;
 use crate::engine::protocol::names::{GroupName, TopicName, retry_topic, topic_of_pop_retries};
 
@@ -59,5 +59,16 @@ impl Message {
             .with_system(property::UNIQUE_KEY, &id)
             .with_system(property::ORIGIN_MESSAGE_ID, origin)
             .with_system(property::RETRY_TOPIC, topic)
+    }
+
+    /// Like [`Message::retry_of`] for a lite group, which reads no retry topic. The message returns to
+    /// the end of its lite topic.
+    pub(crate) fn lite_retry_of(received: &ReceivedMessage, group: &GroupName) -> Self {
+        let mut retry = Self::retry_of(received, group);
+        retry.topic = received.consumed_topic(group).into();
+        retry
+            .with_wait(true)
+            .with_system(property::RETRY_TOPIC, "")
+            .with_system(property::PRODUCER_GROUP, &format!("{RESENT_TO}{group}"))
     }
 }

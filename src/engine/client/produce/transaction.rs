@@ -166,13 +166,27 @@ impl TransactionProducer {
         L: FnOnce(SendResult) -> F,
         F: Future<Output = LocalState>,
     {
+        self.send_to(message, &QueueChoice::Any, local).await
+    }
+
+    /// Like [`TransactionProducer::send`], to the queue selected by `choice`.
+    pub(crate) async fn send_to<L, F>(
+        &self,
+        message: &Message,
+        choice: &QueueChoice,
+        local: L,
+    ) -> Result<TransactionSent>
+    where
+        L: FnOnce(SendResult) -> F,
+        F: Future<Output = LocalState>,
+    {
         let group = self.producer.group();
         let half_message = message
             .clone()
             .with_delay_level(0)
             .with_system(property::TRANSACTION_PREPARED, "true")
             .with_system(property::PRODUCER_GROUP, group);
-        let half = self.producer.send_to(&half_message, &QueueChoice::Any).await?;
+        let half = self.producer.send_to(&half_message, choice).await?;
         let state = match half.status {
             SendStatus::SendOk => local(half.clone()).await,
             _ => LocalState::Rollback,

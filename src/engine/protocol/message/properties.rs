@@ -8,9 +8,22 @@ pub const NAME_VALUE_SEPARATOR: char = '\u{1}';
 /// Separates two properties.
 pub const PROPERTY_SEPARATOR: char = '\u{2}';
 
-/// Producer group of a message whose message group `rmq produce` has placed. Such a message does not
+/// Producer group of a message whose message group a command has placed. Such a message does not
 /// show by which rule the brokers place message groups.
 pub(crate) const PLACED_BY_TOOL: &str = "rmq:produce";
+
+/// Start of the producer group of a dead letter that was resent to its lite topic. The rest names the
+/// only lite group that receives the message. Applications neither see nor set a producer group, so
+/// they cannot pass the restriction on to other messages.
+pub(crate) const RESENT_TO: &str = "rmq:resend:";
+
+/// The properties by which a message keeps its order. The first one that a message has counts.
+pub(crate) const ORDER_KEYS: [&str; 2] = [property::LITE_TOPIC, property::SHARDING_KEY];
+
+/// The lite topic or the message group in the properties `text`.
+pub(crate) fn order_key(text: &str) -> Option<&str> {
+    property_values(text, ORDER_KEYS).into_iter().flatten().next()
+}
 
 /// Well-known property names.
 pub mod property {

@@ -19,7 +19,8 @@ use crate::engine::admin::view::{TraceKind, TraceRow, TraceStatus};
 use crate::engine::client::consume::pull::{PullConsumer, PullResult};
 use crate::engine::client::consume::subscription::Filter;
 use crate::engine::client::produce::outgoing::Message;
-use crate::engine::client::produce::producer::{Producer, ProducerConfig};
+use crate::engine::client::produce::producer::{Producer, ProducerConfig, QueueChoice};
+use crate::engine::protocol::message::properties::ORDER_KEYS;
 use crate::engine::protocol::message::received::ReceivedMessage;
 use crate::engine::protocol::message::record::parse_offset_message_id;
 use crate::engine::protocol::name_rules::{TOOLS_GROUP, TRACE_TOPIC};
@@ -127,7 +128,10 @@ async fn send_again(call: &Call<'_>, id: &str, message: &ReceivedMessage) -> Com
         copy = copy.with_tag(tag);
     }
     copy = copy.with_keys(message.keys());
-    let result = producer.send(&copy).await;
+    for name in ORDER_KEYS {
+        copy = copy.with_system(name, message.property(name).unwrap_or_default());
+    }
+    let result = producer.send_placed(copy, QueueChoice::Any).await;
     producer.shutdown().await;
     call.print(format_args!("{}", result_text(call, result?)));
     Ok(())

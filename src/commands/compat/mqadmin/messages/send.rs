@@ -78,7 +78,7 @@ pub fn send(call: &Call<'_>) -> CommandResult {
         (_, None) => QueueChoice::Any,
     };
     with_producer(call, unique_group(), async |producer| {
-        let sent = producer.send_to(&message, &choice).await?;
+        let sent = producer.send_placed(message, choice).await?;
         let queue_id = sent.queue.queue_id.to_string();
         print_row(call, ["#Broker Name", "#QID", "#Send Result", "#MsgId"]);
         print_row(call, [&sent.queue.broker_name, &queue_id, sent.status.name(), &sent.msg_id]);

@@ -106,11 +106,14 @@ impl Retirement {
         record: &Record<'_>,
     ) -> Result<Option<MessageQueue>> {
         let MessageQueue { topic, queue_id, .. } = &waiting.queue;
+        let retrying_group = topic.strip_prefix(RETRY_TOPIC_PREFIX);
+        let retried = retrying_group.and(property_value(record.properties, property::RETRY_TOPIC));
+        let consumed = retried.unwrap_or(topic);
+        let placed = self.later_queue(consumed, record).await?;
         let mut heirs = heirs(&self.masters, &self.name);
         heirs.retain(|heir| has_timers(heir));
-        if let Some(group) = topic.strip_prefix(RETRY_TOPIC_PREFIX) {
-            let consumed = property_value(record.properties, property::RETRY_TOPIC);
-            return match heir_for_retry(&heirs, group, consumed.unwrap_or(topic), *queue_id) {
+        if let Some(group) = retrying_group {
+            return match heir_for_retry(&heirs, group, consumed, *queue_id, placed.as_ref()) {
                 Some(heir) => Ok(Some(self.mover.open_retries(heir, group).await?)),
                 None => Ok(None),
             };
@@ -120,6 +123,12 @@ impl Retirement {
         };
         heirs.retain(|heir| readable_queues(heir) > 0);
         prefer(&mut heirs, &|heir| heir.serves(topic));
+        if let Some(queue) = placed
+            && let Some(heir) = heirs.iter().find(|heir| *heir.name() == queue.broker_name)
+            && queue.queue_id.0 < readable_queues(heir)
+        {
+            return Ok(Some(queue));
+        }
         Ok(heir_for(&heirs, *queue_id).map(|heir| MessageQueue {
             topic: topic.clone(),
             broker_name: heir.name().clone(),

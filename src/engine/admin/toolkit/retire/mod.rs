@@ -19,13 +19,18 @@ use super::masters::{Detail, Master, Masters, prefer};
 use super::transfer::error::Result;
 use super::transfer::holdings::{Holding, Reason};
 use super::transfer::site::Site;
-use crate::engine::client::error::Result as ClientResult;
+use crate::engine::client::error::{ClientError, Result as ClientResult};
+use crate::engine::client::produce::placement::queue_of_key;
+use crate::engine::client::session::route::fetch_route;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::growing::{Reader, Release};
+use crate::engine::protocol::bodies::route::TopicRouteData;
 use crate::engine::protocol::bodies::topic_config::PERM_READ;
 use crate::engine::protocol::headers::groups::GroupTopicHeader;
+use crate::engine::protocol::message::properties::order_key;
+use crate::engine::protocol::message::record::Record;
 use crate::engine::protocol::names::{
-    BrokerName, GroupName, QueueId, TopicName, is_group_topic, retry_topic,
+    BrokerName, GroupName, MessageQueue, QueueId, TopicName, is_group_topic, retry_topic,
 };
 use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::remoting::frame::Request;
@@ -46,6 +51,8 @@ pub(crate) struct Retirement {
     /// Read again before each round.
     pub(crate) masters: Masters,
     mover: MessageMover,
+    /// The routes without the retiring broker, as far as this round has needed them.
+    later_routes: BTreeMap<TopicName, TopicRouteData>,
     /// Numbers of the messages that this run has moved.
     pub(crate) moved: BTreeMap<Reason, u64>,
     /// A sentence for each queue with unread messages that the broker could not return.
@@ -57,11 +64,21 @@ impl Retirement {
     pub(crate) async fn new(site: Site, name: BrokerName, terms: Terms) -> ClientResult<Self> {
         let masters = Masters::around(&site.admin, &name, Detail::WithRights).await?;
         let mover = MessageMover::new(site.clone(), name.clone());
-        Ok(Self { site, name, terms, masters, mover, moved: BTreeMap::new(), warnings: Vec::new() })
+        Ok(Self {
+            site,
+            name,
+            terms,
+            masters,
+            mover,
+            later_routes: BTreeMap::new(),
+            moved: BTreeMap::new(),
+            warnings: Vec::new(),
+        })
     }
 
     pub(crate) async fn refresh(&mut self) -> ClientResult<()> {
         self.masters = Masters::around(&self.site.admin, &self.name, Detail::Settings).await?;
+        self.later_routes.clear();
         Ok(())
     }
 
@@ -118,7 +135,7 @@ impl Retirement {
         for (topic, group) in leaving.committed.keys().filter(|_| leaving.can_release_messages) {
             let retries = (retry_topic(group), group.clone());
             let is_known = heirs.iter().any(|heir| heir.committed.contains_key(&retries));
-            let heir = heir_for_retry(&heirs, group, topic, QueueId(0));
+            let heir = heir_for_retry(&heirs, group, topic, QueueId(0), None);
             if let Some(heir) = heir.filter(|_| !is_known && seen.insert(group))
                 && self.reader(&self.name, group, topic).await?.reads_retries == Some(true)
             {
@@ -126,6 +143,28 @@ impl Retirement {
             }
         }
         Ok(())
+    }
+
+    /// The queue of `topic` that gets the message group of `record` after the retirement. `None` if the
+    /// message has no message group, or no queue remains.
+    async fn later_queue(
+        &mut self,
+        topic: &str,
+        record: &Record<'_>,
+    ) -> ClientResult<Option<MessageQueue>> {
+        let Some(key) = order_key(record.properties) else { return Ok(None) };
+        let topic = TopicName::from(topic);
+        if !self.later_routes.contains_key(&topic) {
+            let fetch = || fetch_route(&self.site.admin.session().namesrv, &topic);
+            let mut route = match self.site.of_name_server(fetch).await {
+                Err(ClientError::NoRoute { .. }) => TopicRouteData::default(),
+                route => route?,
+            };
+            route.broker_datas.retain(|broker| broker.broker_name != self.name);
+            route.queue_datas.retain(|queues| queues.broker_name != self.name);
+            self.later_routes.insert(topic.clone(), route);
+        }
+        Ok(queue_of_key(&self.later_routes[&topic], &topic, key))
     }
 
     /// Whether `topic` remains only on masters that cannot get messages.
@@ -212,16 +251,18 @@ fn heir_for<'m>(heirs: &[&'m Master], queue: QueueId) -> Option<&'m Master> {
 }
 
 /// The heir for a retry of `group`. Consumers of RocketMQ 5 get their retries only from the brokers
-/// that have the `consumed` topic.
+/// that have the `consumed` topic. `placed` is the queue of the message group in that topic.
 fn heir_for_retry<'m>(
     heirs: &[&'m Master],
     group: &str,
     consumed: &str,
     queue: QueueId,
+    placed: Option<&MessageQueue>,
 ) -> Option<&'m Master> {
     let mut fitting = heirs.to_vec();
     fitting.retain(|heir| heir.group(group).is_some_and(|own| own.retry_queue_nums > 0));
     prefer(&mut fitting, &|heir| heir.topic(consumed).is_some());
     prefer(&mut fitting, &|heir| heir.serves(consumed));
+    prefer(&mut fitting, &|heir| placed.is_some_and(|queue| queue.broker_name == *heir.name()));
     heir_for(&fitting, queue)
 }

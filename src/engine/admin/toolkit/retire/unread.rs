@@ -59,8 +59,11 @@ impl Retirement {
                 }
                 let form = form_of(&record, group);
                 let (Form::Unread(consumed) | Form::Retry(consumed)) = form else { continue };
+                let placed = self.later_queue(consumed, &record).await?;
                 let heirs = heirs(&self.masters, &self.name);
-                let Some(heir) = heir_for_retry(&heirs, group, consumed, queue.queue_id) else {
+                let Some(heir) =
+                    heir_for_retry(&heirs, group, consumed, queue.queue_id, placed.as_ref())
+                else {
                     return Ok(count);
                 };
                 end = record.queue_offset.plus(1);
