@@ -1,10 +1,12 @@
 //! Collects what a backup, a restore or a mirror could not do, for the exit code "partly done".
 
+use std::collections::BTreeSet;
+
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::engine::admin::toolkit::copy::catalog::Unsettled;
 use crate::engine::admin::toolkit::copy::offsets::Carried;
-use crate::engine::protocol::names::is_group_topic;
+use crate::engine::protocol::names::{TopicName, is_group_topic};
 
 /// Messages that an operator has let go are no omission.
 pub(super) fn note_purged(cli: &Cli, count: u64) {
@@ -39,6 +41,16 @@ impl Omissions {
             "they are due later than the longest delay of the target",
             "run the command again nearer to their time, or allow longer delays in the target",
         );
+    }
+
+    pub(super) fn disorder(&mut self, parents: &BTreeSet<TopicName>) {
+        for parent in parents {
+            self.add(
+                format!("lite topics of {parent} are restored out of order"),
+                "their messages are in several queues, and an earlier version has written the backup",
+                "create the backup with this version, and restore it into a new topic",
+            );
+        }
     }
 
     pub(super) fn expired(&mut self, count: u64) {

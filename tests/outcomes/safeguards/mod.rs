@@ -2,6 +2,7 @@
 
 mod changes;
 mod joining;
+mod order;
 mod retiring;
 
 use rmq::engine::protocol::request::responses::ResponseCode;

@@ -183,6 +183,7 @@ impl BackupRestore {
             ),
             other => explain(path, other),
         })?;
+        work.omissions.disorder(&work.last.disordered);
         let Restored { messages, present, delayed, .. } = work.last;
         Ok(RestoreRow { messages, present, delayed: Some(delayed), result: "done", ..row })
     }

@@ -3,11 +3,15 @@
 //! The order of the first steps decides what happens to a message that moves meanwhile. Offsets of
 //! groups and waiting messages are noted before the ends of the queues, so a message can be in a backup
 //! twice, or be consumed twice after a restore, but is never missing.
+//!
+//! The blocks of a backup are in the order of each message group and lite topic, also across queues.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::io::{self, Write};
+use std::ops::Range;
 use std::sync::Arc;
 
+use bytes::{Bytes, BytesMut};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
@@ -17,6 +21,7 @@ use crate::engine::admin::for_all;
 use crate::engine::admin::toolkit::copy::Meter;
 use crate::engine::admin::toolkit::copy::alignment::Landmark;
 use crate::engine::admin::toolkit::copy::catalog::Unsettled;
+use crate::engine::admin::toolkit::copy::merge::{QueueWindow, has_keys, len_before, next_stages};
 use crate::engine::admin::toolkit::copy::origin::LogId;
 use crate::engine::admin::toolkit::transfer::error::{CopyError, Result};
 use crate::engine::admin::toolkit::transfer::reading::{Walk, records};
@@ -155,17 +160,34 @@ impl Snapshot {
         let has_work = |span: &Span| span.len() > 0 || !span.gap().is_empty();
         let mut spans =
             self.header.spans.iter().cloned().enumerate().filter(|(_, span)| has_work(span));
-        let mut tasks = JoinSet::<Result<u64>>::new();
+        let mut tasks = JoinSet::<Result<SpanOutcome>>::new();
+        let mut ordered = BTreeMap::<_, Vec<SpanReader>>::new();
         let mut purged = 0;
         loop {
             for (number, span) in spans.by_ref().take(QUEUES_AT_ONCE - tasks.len()) {
-                let (site, blocks, meter) = (self.site.clone(), blocks.clone(), meter.clone());
-                tasks.spawn(boxed(async move {
-                    read_span(&site, (number, span), &blocks, &meter).await
-                }));
+                let reader = SpanReader {
+                    site: self.site.clone(),
+                    blocks: blocks.clone(),
+                    meter: meter.clone(),
+                    number,
+                    next: span.from,
+                    first: None,
+                    sent_blocks: 0,
+                    gaps: vec![span.gap()],
+                    span,
+                };
+                tasks.spawn(boxed(reader.read_unordered()));
             }
             let Some(ended) = tasks.join_next().await else { break };
-            purged += ended.map_err(|error| CopyError::File(io::Error::other(error)))??;
+            match ended.map_err(io::Error::other)?? {
+                SpanOutcome::Complete { purged: count } => purged += count,
+                SpanOutcome::Ordered(reader) => {
+                    ordered.entry(reader.span.queue.topic.clone()).or_default().push(*reader)
+                }
+            }
+        }
+        for readers in ordered.into_values() {
+            purged += read_merged(&self.site, readers).await?;
         }
         let (from, until) = self.times;
         let is_wanted = |message: &Waiting| {
@@ -184,35 +206,88 @@ impl Snapshot {
     }
 }
 
-/// Sends the blocks of the span with `number`. Returns the number of purged messages that they lack.
-async fn read_span(
-    site: &Site,
-    (number, span): (usize, Span),
-    blocks: &mpsc::Sender<Option<Block>>,
-    meter: &Meter,
-) -> Result<u64> {
-    let mut walk = Walk::new(site, &span.queue, (span.from, span.to));
-    let mut first = None;
-    let mut chunks = 0;
-    let mut gaps = vec![span.gap()];
-    let mut expected = span.from;
-    while let Some(chunk) = walk.next().await? {
+/// Sends the blocks of one span.
+struct SpanReader {
+    site: Site,
+    blocks: mpsc::Sender<Option<Block>>,
+    meter: Arc<Meter>,
+    number: usize,
+    span: Span,
+    /// The offset after the last message that was sent.
+    next: QueueOffset,
+    first: Option<Landmark>,
+    sent_blocks: usize,
+    gaps: Vec<Range<QueueOffset>>,
+}
+
+enum SpanOutcome {
+    Complete {
+        purged: u64,
+    },
+    /// The rest has message groups or lite topics, and is merged with the other queues of its topic.
+    Ordered(Box<SpanReader>),
+}
+
+impl SpanReader {
+    async fn read_unordered(mut self) -> Result<SpanOutcome> {
+        let site = self.site.clone();
+        let Span { queue, from, to, .. } = self.span.clone();
+        let mut walk = Walk::new(&site, &queue, (from, to));
+        while let Some(chunk) = walk.next().await? {
+            if has_keys(&chunk) {
+                return Ok(SpanOutcome::Ordered(Box::new(self)));
+            }
+            self.send(chunk).await;
+        }
+        Ok(SpanOutcome::Complete { purged: self.finish().await? })
+    }
+
+    async fn send(&mut self, chunk: Bytes) {
         for (record, _) in records(&chunk) {
-            first = first.or_else(|| Some(Landmark::of(&record)));
-            gaps.extend(Some(expected..record.queue_offset).filter(|gap| !gap.is_empty()));
-            expected = record.queue_offset.plus(1);
+            self.first.get_or_insert_with(|| Landmark::of(&record));
+            if self.next < record.queue_offset {
+                self.gaps.push(self.next..record.queue_offset);
+            }
+            self.next = record.queue_offset.plus(1);
         }
-        chunks += 1;
-        meter.add(records(&chunk).count() as u64);
-        drop(blocks.send(Some(Block::Messages(number, chunk))).await);
+        self.sent_blocks += 1;
+        self.meter.add(records(&chunk).count() as u64);
+        drop(self.blocks.send(Some(Block::Messages(self.number, chunk))).await);
     }
-    gaps.push(expected..span.to);
-    match first.filter(|_| chunks > 1) {
-        Some(first) if first.confirm(site, &span.queue).await?.is_none() => {
-            Err(CopyError::Replaced(span.queue))
+
+    /// Returns the number of purged messages that the blocks lack.
+    async fn finish(mut self) -> Result<u64> {
+        self.gaps.push(self.next..self.span.to);
+        if self.sent_blocks > 1
+            && let Some(first) = self.first
+            && first.confirm(&self.site, &self.span.queue).await?.is_none()
+        {
+            return Err(CopyError::Replaced(self.span.queue));
         }
-        _ => Ok(site.count_purged(&span.queue, &gaps).await?),
+        Ok(self.site.count_purged(&self.span.queue, &self.gaps).await?)
     }
+}
+
+/// Sends the remaining blocks of one topic. Returns the number of purged messages that its spans lack.
+async fn read_merged(site: &Site, mut readers: Vec<SpanReader>) -> Result<u64> {
+    let window = |reader: &SpanReader| {
+        QueueWindow::new(reader.span.queue.clone(), reader.next..reader.span.to)
+    };
+    let mut windows = Vec::from_iter(readers.iter().map(window));
+    let mut unsent = vec![BytesMut::new(); readers.len()];
+    while !windows.iter().all(QueueWindow::is_exhausted) {
+        let mut keep = |position: usize, bytes: Bytes| unsent[position].extend_from_slice(&bytes);
+        let stages = next_stages(site, &mut windows, &BTreeMap::new(), &mut keep).await?;
+        for (position, end) in stages.into_iter().flatten() {
+            let len = len_before(&unsent[position], end);
+            readers[position].send(unsent[position].split_to(len).freeze()).await;
+        }
+    }
+    let mut purged = 0;
+    for reader in readers {
+        purged += reader.finish().await?;
+    }
+    Ok(purged)
 }
 
 /// Decides which part of `queue` the backup has. `earlier` is its span in the earlier backup, with

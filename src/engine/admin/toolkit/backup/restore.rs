@@ -1,6 +1,6 @@
 //! Restores a backup into a running cluster. A restore that is repeated sends only what is missing.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::io::{self, Read};
 use std::sync::Arc;
 
@@ -13,6 +13,7 @@ use super::{Header, Span};
 use crate::engine::admin::for_all;
 use crate::engine::admin::toolkit::copy::Meter;
 use crate::engine::admin::toolkit::copy::catalog::Catalog;
+use crate::engine::admin::toolkit::copy::merge::key_of;
 use crate::engine::admin::toolkit::copy::names::Names;
 use crate::engine::admin::toolkit::copy::notes::DEFAULT_NAME;
 use crate::engine::admin::toolkit::copy::offsets::{Carried, Consumed, Copied};
@@ -23,7 +24,8 @@ use crate::engine::admin::toolkit::copy::writer::Writer;
 use crate::engine::admin::toolkit::transfer::error::{CopyError, Result};
 use crate::engine::admin::toolkit::transfer::reading::records;
 use crate::engine::admin::toolkit::transfer::site::Site;
-use crate::engine::protocol::names::{MessageQueue, TopicName};
+use crate::engine::protocol::message::properties::{property, property_value};
+use crate::engine::protocol::names::{BrokerName, MessageQueue, PhysicalOffset, TopicName};
 use crate::engine::util::generics::{CollectSorted, boxed, spawn_blocking};
 
 /// What to restore, and how.
@@ -47,6 +49,8 @@ pub(crate) struct Restored {
     /// Delayed messages that are due later than the target can delay them.
     pub(crate) too_late: u64,
     pub(crate) carried: Carried,
+    /// The parents with lite topics whose messages are not in order in the file.
+    pub(crate) disordered: BTreeSet<TopicName>,
 }
 
 /// What the restore of a file passes on to that of the next one.
@@ -175,8 +179,13 @@ impl Restore {
         self.target.reset_stale_offsets(self.placement.queues.values().collect_sorted()).await?;
         let (mut blocks, reading) = read(file, watcher, watch);
         let mut writes = Writes { idle: std::mem::take(&mut self.writers), ..Writes::default() };
+        let mut order = LiteOrder::default();
         let mut block = blocks.recv().await;
         while let Some(Block::Messages(span, bytes)) = block {
+            let queue = &self.spans[span].queue;
+            if self.placement.queues.contains_key(queue) {
+                order.check(queue, &bytes);
+            }
             writes.start(span, bytes, meter.clone()).await?;
             block = blocks.recv().await;
         }
@@ -202,7 +211,17 @@ impl Restore {
         };
         let Timers { sent: delayed, too_late, .. } = timers;
         let (messages, present) = (writes.sent, writes.read - writes.sent);
-        Ok((Restored { messages, present, delayed, too_late, carried }, watcher))
+        Ok((
+            Restored {
+                messages,
+                present,
+                delayed,
+                too_late,
+                carried,
+                disordered: order.disordered,
+            },
+            watcher,
+        ))
     }
 
     /// Replaces what earlier files have said about the offsets in the restored queues.
@@ -295,11 +314,34 @@ impl Opening {
     }
 }
 
-/// Writes blocks of several queues at a time, and those of one queue in order.
+/// Finds the lite topics that a backup has out of order. Versions up to 0.1.3 do not merge the queues.
+#[derive(Default)]
+struct LiteOrder {
+    /// The last message of each lite topic.
+    last: HashMap<BrokerName, HashMap<u64, PhysicalOffset>>,
+    disordered: BTreeSet<TopicName>,
+}
+
+impl LiteOrder {
+    fn check(&mut self, queue: &MessageQueue, bytes: &[u8]) {
+        let last = self.last.entry(queue.broker_name.clone()).or_default();
+        for (record, _) in records(bytes) {
+            if property_value(record.properties, property::LITE_TOPIC).is_some()
+                && let Some(key) = key_of(&record)
+                && last.insert(key, record.physical_offset) > Some(record.physical_offset)
+            {
+                self.disordered.insert(queue.topic.clone());
+            }
+        }
+    }
+}
+
+/// Writes several blocks at a time. Blocks that share a queue, a message group or a lite topic keep their order.
 #[derive(Default)]
 struct Writes {
     idle: HashMap<usize, Writer>,
-    busy: Vec<usize>,
+    /// The keys in the blocks that are being written, by span.
+    busy: HashMap<usize, HashSet<u64>>,
     tasks: JoinSet<(usize, Writer, Result<u64>)>,
     read: u64,
     sent: u64,
@@ -308,13 +350,17 @@ struct Writes {
 impl Writes {
     /// Starts to write `bytes`, unless the span is not restored.
     async fn start(&mut self, span: usize, bytes: bytes::Bytes, meter: Arc<Meter>) -> Result<()> {
-        while self.busy.contains(&span) || self.busy.len() >= QUEUES_AT_ONCE {
+        let keys = HashSet::from_iter(records(&bytes).filter_map(|(record, _)| key_of(&record)));
+        while self.busy.contains_key(&span)
+            || self.busy.len() >= QUEUES_AT_ONCE
+            || self.busy.values().any(|busy| !busy.is_disjoint(&keys))
+        {
             self.finish_one().await?;
         }
         let Some(mut writer) = self.idle.remove(&span) else { return Ok(()) };
         let count = records(&bytes).count() as u64;
         self.read += count;
-        self.busy.push(span);
+        self.busy.insert(span, keys);
         self.tasks.spawn(boxed(async move {
             let sent = writer.write(&bytes).await;
             meter.add(count);
@@ -326,7 +372,7 @@ impl Writes {
     async fn finish_one(&mut self) -> Result<()> {
         if let Some(ended) = self.tasks.join_next().await {
             let (span, writer, sent) = ended.map_err(io::Error::other)?;
-            self.busy.retain(|busy| *busy != span);
+            self.busy.remove(&span);
             self.idle.insert(span, writer);
             self.sent += sent?;
         }

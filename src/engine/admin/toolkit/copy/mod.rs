@@ -9,6 +9,7 @@ pub(super) mod alignment;
 pub(crate) mod catalog;
 mod creation;
 mod index;
+pub(super) mod merge;
 pub(crate) mod names;
 pub(crate) mod notes;
 pub(crate) mod offsets;

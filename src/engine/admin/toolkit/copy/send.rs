@@ -7,7 +7,9 @@ use super::names::Names;
 use crate::engine::admin::toolkit::transfer::site::{PRODUCER_GROUP, Site};
 use crate::engine::client::error::{ClientError, Result, unreadable};
 use crate::engine::protocol::headers::messages::send::{SendMessageHeader, SendMessageReply};
-use crate::engine::protocol::message::properties::{properties, property, push_property};
+use crate::engine::protocol::message::properties::{
+    RESENT_TO, properties, property, push_property,
+};
 use crate::engine::protocol::message::record::Record;
 use crate::engine::protocol::message::sys_flag;
 use crate::engine::protocol::name_rules::AUTO_CREATE_TOPIC;
@@ -55,11 +57,13 @@ pub(crate) fn write_properties(text: &mut String, record: &Record<'_>, names: &N
     let mut has_id = false;
     for (name, value) in properties(record.properties).filter(|(name, _)| !is_left_behind(name)) {
         has_id |= name == property::UNIQUE_KEY;
-        push_property(
-            text,
-            name,
-            if name == property::RETRY_TOPIC { names.topic(value) } else { value },
-        );
+        match (name, value.strip_prefix(RESENT_TO)) {
+            (property::RETRY_TOPIC, _) => push_property(text, name, names.topic(value)),
+            (property::PRODUCER_GROUP, Some(group)) => {
+                push_property(text, name, &format!("{RESENT_TO}{}", names.group(group)))
+            }
+            _ => push_property(text, name, value),
+        }
     }
     if !has_id {
         push_property(text, property::UNIQUE_KEY, &record.offset_message_id());

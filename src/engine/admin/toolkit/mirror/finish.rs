@@ -1,7 +1,10 @@
 //! Ends a mirror: waits until the source is quiet, and copies the rest.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::time::Duration;
+
+use tokio::task::JoinSet;
 
 use super::follower::{State, is_from_producer};
 use super::{Lag, Mirror};
@@ -15,6 +18,7 @@ use crate::engine::admin::toolkit::transfer::reading::{Walk, records};
 use crate::engine::protocol::message::properties::{property, property_value};
 use crate::engine::protocol::message::record::Record;
 use crate::engine::protocol::names::{MessageQueue, QueueOffset};
+use crate::engine::util::generics::boxed;
 
 /// What [`Mirror::finish`] has done.
 pub(crate) struct Finished {
@@ -82,6 +86,24 @@ impl Mirror {
         Ok(false)
     }
 
+    /// `ends` has the first and the end offset for each lane.
+    async fn copy_up_to(&self, ends: &[(QueueOffset, QueueOffset)]) -> Result<()> {
+        let checks = for_all(self.lanes.values(), |lane| {
+            let follower = lane.follower.clone();
+            async move { follower.verify().await }
+        });
+        checks.await;
+        // Followers wait for each other, so all must run, and one failure ends all.
+        let mut rests = JoinSet::new();
+        for (lane, (_, end)) in self.lanes.values().zip(ends) {
+            rests.spawn(boxed(lane.follower.clone().run(*end)));
+        }
+        while let Some(ended) = rests.join_next().await {
+            ended.map_err(io::Error::other)??;
+        }
+        Ok(())
+    }
+
     /// Checks each queue again, and copies its rest, the offsets and the delayed messages.
     pub(crate) async fn finish(&mut self) -> Result<(Lag, Finished)> {
         self.stop().await;
@@ -96,14 +118,7 @@ impl Mirror {
         source.until_all_dispatched().await?;
         let queues: Vec<MessageQueue> = self.lanes.keys().cloned().collect();
         let ends = source.all_ends(queues.clone()).await?;
-        let rests = for_all(self.lanes.values().zip(&ends), |(lane, &(_, end))| {
-            let follower = lane.follower.clone();
-            async move {
-                follower.verify().await;
-                follower.run(end).await
-            }
-        });
-        rests.await.into_iter().collect::<Result<()>>()?;
+        self.copy_up_to(&ends).await?;
         let (_, carried) = self.carry_offsets(target).await?;
         let mut writers = BTreeMap::new();
         let mut expired = 0;

@@ -7,14 +7,16 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
+use super::sequencer::Sequencer;
 use crate::engine::admin::toolkit::copy::Meter;
 use crate::engine::admin::toolkit::copy::alignment::{Alignment, Landmark};
+use crate::engine::admin::toolkit::copy::merge::{has_keys, len_before};
 use crate::engine::admin::toolkit::copy::origin::LogId;
 use crate::engine::admin::toolkit::copy::writer::Writer;
 use crate::engine::admin::toolkit::transfer::error::{CopyError, Result};
 use crate::engine::admin::toolkit::transfer::reading::{Walk, records};
 use crate::engine::admin::toolkit::transfer::site::Site;
-use crate::engine::protocol::message::properties::{property, property_values};
+use crate::engine::protocol::message::properties::{PLACED_BY_TOOL, property, property_values};
 use crate::engine::protocol::message::record::Record;
 use crate::engine::protocol::names::{MessageQueue, QueueOffset};
 use crate::engine::util::clock::TimestampMs;
@@ -60,6 +62,8 @@ pub(super) struct Follower {
     pub(super) from: MessageQueue,
     pub(super) to: MessageQueue,
     pub(super) log: LogId,
+    /// Shared by the followers of a topic.
+    pub(super) sequencer: Arc<Sequencer>,
     /// The lowest offset of a group in the source.
     pub(super) slowest: AtomicI64,
     /// `None` until the queues are compared, and after a failure.
@@ -76,28 +80,51 @@ impl Follower {
             Some(state) => self.copy(state, end).await,
             None => self.copy(state.insert(Box::pin(self.open(false)).await?), end).await,
         };
-        outcome.inspect_err(|_| *state = None)
+        if outcome.is_err() {
+            *state = None;
+            self.sequencer.reset(&self.from);
+        }
+        outcome
     }
 
     /// Waits for messages most of the time, so the large futures are boxed.
     async fn copy(&self, state: &mut State, end: QueueOffset) -> Result<()> {
         let Shared { source, turns, .. } = &*self.shared;
+        // Whether the last chunk had a message group or a lite topic.
+        let mut is_ordered = false;
         loop {
             let position = &mut state.position;
             position.next.0 = position.alignment.lock().forth.gap(position.next.0).start;
             *self.position.lock() = Some(position.clone());
+            self.sequencer.advance(&self.from, position.next..end);
             if position.next >= end {
                 return Ok(());
             }
             let is_behind = position.next < position.max;
+            let mut cleared = None;
+            if is_ordered && is_behind {
+                cleared = Some(Box::pin(self.sequencer.wait(&self.from, source, turns)).await?);
+            }
             let turn = if is_behind { Some(turns.acquire().await) } else { None };
             let wait = if is_behind { Duration::ZERO } else { SUSPEND };
-            let chunk = source.read(&self.from, (position.next, end), wait).await?;
+            let mut chunk =
+                source.read(&self.from, (position.next, cleared.unwrap_or(end)), wait).await?;
             if chunk.next < position.next || (chunk.next == position.next && is_behind) {
                 return Err(CopyError::Shortened(self.from.clone()));
             }
-            position.max = chunk.max;
+            position.max = chunk.max.max(chunk.next);
             *self.position.lock() = Some(position.clone());
+            is_ordered = has_keys(&chunk.records);
+            match cleared {
+                // A pull that skips damaged messages can return later ones.
+                Some(cleared) if chunk.next > cleared => {
+                    chunk.records.truncate(len_before(&chunk.records, cleared));
+                    chunk.next = cleared;
+                }
+                // The chunk is read again, so that a waiting follower holds no messages.
+                None if is_ordered => continue,
+                _ => {}
+            }
             let _turn = if is_behind { turn } else { Some(turns.acquire().await) };
             if let Some((newest, _)) = records(&chunk.records).last() {
                 Box::pin(self.check_source(state.last)).await?;
@@ -123,9 +150,11 @@ impl Follower {
         end.map(drop).ok_or_else(|| CopyError::Shortened(self.from.clone()))
     }
 
-    /// Forgets the state if one of the queues has lost messages, or was created again.
+    /// Forgets the state if one of the queues has lost messages, or was created again. Ordered
+    /// messages in the other queues of the topic wait until this follower runs again.
     pub(super) async fn verify(&self) {
         let mut known = self.state.lock().await;
+        self.sequencer.reset(&self.from);
         if let Some(State { writer, last, .. }) = &mut *known
             && tokio::try_join!(self.check_source(*last), writer.survey.refresh()).is_err()
         {
@@ -178,6 +207,7 @@ impl Follower {
 pub(super) fn is_from_producer(record: &Record<'_>) -> bool {
     let names = [property::REAL_TOPIC, property::PRODUCER_GROUP, property::RETRY_TOPIC];
     match property_values(record.properties, names) {
+        [Some(_), Some(PLACED_BY_TOOL), _] => false,
         [None, ..] | [_, Some(_), None] => true,
         [Some(_), ..] => false,
     }

@@ -7,6 +7,7 @@
 mod deliveries;
 mod finish;
 mod follower;
+mod sequencer;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -22,6 +23,7 @@ use self::deliveries::UnsettledGroups;
 use self::follower::{Follower, QUEUES_AT_ONCE, Shared};
 use super::copy::Meter;
 use super::copy::catalog::Catalog;
+use super::copy::merge::NO_END;
 use super::copy::names::Names;
 use super::copy::offsets::{Carried, Consumed, Copied};
 use super::copy::origin::LogId;
@@ -78,6 +80,7 @@ impl Lane {
 impl Drop for Lane {
     fn drop(&mut self) {
         self.stop();
+        self.follower.sequencer.remove(&self.follower.from);
     }
 }
 
@@ -183,13 +186,27 @@ impl Mirror {
             }
             new.is_some() && !is_gone
         });
+        let mut sequencers = BTreeMap::new();
+        for (from, lane) in &self.lanes {
+            sequencers.insert(from.topic.clone(), lane.follower.sequencer.clone());
+        }
         for (from, to) in queues {
             let lane = self.lanes.entry(from.clone()).or_insert_with(|| {
                 let log = LogId::new(&format!("mirror {}", self.name), from);
                 let (shared, from, to) = (self.shared.clone(), from.clone(), to.clone());
+                let sequencer = sequencers.entry(from.topic.clone()).or_default().clone();
+                sequencer.reset(&from);
                 let (slowest, state, position) = Default::default();
-                let follower =
-                    Arc::new(Follower { shared, from, to, log, slowest, state, position });
+                let follower = Arc::new(Follower {
+                    shared,
+                    from,
+                    to,
+                    log,
+                    sequencer,
+                    slowest,
+                    state,
+                    position,
+                });
                 Lane { follower, task: None, failures: (None, 0), end: QueueOffset(0) }
             });
             lane.follower.slowest.store(i64::MAX, Ordering::Relaxed);
@@ -246,7 +263,7 @@ impl Mirror {
 
     fn start_lanes(&mut self) {
         for Lane { follower, task, .. } in self.lanes.values_mut() {
-            task.get_or_insert_with(|| spawn(follower.clone().run(QueueOffset(i64::MAX))));
+            task.get_or_insert_with(|| spawn(follower.clone().run(NO_END)));
         }
         self.discovered = Instant::now();
     }
@@ -274,7 +291,13 @@ impl Mirror {
     /// Follows the topics, groups and offsets of the source. Returns the groups that are behind.
     async fn update_target(&mut self, target: &Site) -> Result<BTreeSet<GroupName>> {
         let is_stopped = |lane: &Lane| lane.task.is_none() || lane.has_failed();
-        if self.lanes.values().any(is_stopped) || self.discovered.elapsed() >= DISCOVER_EVERY {
+        let has_new_queue =
+            self.lanes.values().any(|lane| lane.follower.sequencer.needs_discovery());
+        self.note_activity(has_new_queue);
+        if has_new_queue
+            || self.lanes.values().any(is_stopped)
+            || self.discovered.elapsed() >= DISCOVER_EVERY
+        {
             // A follower also fails because its topic was deleted, which removes its lane here.
             self.discover(target).await?;
             self.collect_failures().await?;

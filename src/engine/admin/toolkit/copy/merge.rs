@@ -1,0 +1,200 @@
+//! Finds an order for copying the queues of a topic that keeps the order of each message group and
+//! lite topic. After the number of queues has changed, their messages are in several queues.
+//!
+//! The queues are read ahead and merged: by the commit log within a broker, and by store time between
+//! brokers. The result is a list of stages. Within a stage, no key is in two queues, so its queues can be
+//! copied at the same time.
+
+use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::ops::Range;
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use crate::engine::admin::messages::cursor::ended_early;
+use crate::engine::admin::toolkit::transfer::reading::records;
+use crate::engine::admin::toolkit::transfer::site::Site;
+use crate::engine::client::error::Result;
+use crate::engine::protocol::message::properties::order_key;
+use crate::engine::protocol::message::record::Record;
+use crate::engine::protocol::names::{MessageQueue, PhysicalOffset, QueueOffset, is_group_topic};
+use crate::engine::util::clock::TimestampMs;
+use crate::engine::util::generics::{SortIndirect, join_all};
+
+/// The end of a queue that is followed while it grows.
+pub(crate) const NO_END: QueueOffset = QueueOffset(i64::MAX);
+/// Messages that are read ahead in one round, in all queues together.
+const READ_AHEAD: usize = 16_384;
+/// Queues that are read at the same time.
+const READS_AT_ONCE: usize = 8;
+
+/// A hash of the topic and the lite topic or message group of `record`. Retries and dead letters have
+/// left their order, and have no key.
+pub(crate) fn key_of(record: &Record<'_>) -> Option<u64> {
+    if is_group_topic(record.topic) {
+        return None;
+    }
+    let mut hasher = DefaultHasher::new();
+    (record.topic, order_key(record.properties)?).hash(&mut hasher);
+    Some(hasher.finish())
+}
+
+pub(crate) fn has_keys(bytes: &[u8]) -> bool {
+    records(bytes).any(|(record, _)| key_of(&record).is_some())
+}
+
+/// The number of bytes that the records before the offset `end` take in `bytes`.
+pub(crate) fn len_before(bytes: &[u8], end: QueueOffset) -> usize {
+    let before = records(bytes).take_while(|(record, _)| record.queue_offset < end);
+    before.map(|(_, encoded)| encoded.len()).sum()
+}
+
+/// The offsets up to which queues are copied, by the positions of their windows.
+pub(crate) type Stage = BTreeMap<usize, QueueOffset>;
+
+#[derive(Clone, Copy)]
+struct WindowEntry {
+    offset: QueueOffset,
+    in_log: PhysicalOffset,
+    stored: TimestampMs,
+    key: Option<u64>,
+}
+
+/// The messages of a queue that are read, and are in no stage yet.
+pub(crate) struct QueueWindow {
+    pub(crate) queue: MessageQueue,
+    pub(crate) unread: Range<QueueOffset>,
+    entries: VecDeque<WindowEntry>,
+    /// With so few entries, the next round reads more.
+    refill_at: usize,
+    /// The messages from this offset on were read in this round. Another queue can have got an earlier
+    /// message after it was read in the same round, so they wait for the next round.
+    fresh_from: QueueOffset,
+    /// Whether this round has seen the end of the queue.
+    is_at_end: bool,
+}
+
+impl QueueWindow {
+    pub(crate) fn new(queue: MessageQueue, unread: Range<QueueOffset>) -> Self {
+        let fresh_from = unread.start;
+        Self { queue, unread, entries: VecDeque::new(), refill_at: 0, fresh_from, is_at_end: false }
+    }
+
+    pub(crate) fn is_exhausted(&self) -> bool {
+        self.is_at_end && self.entries.is_empty()
+    }
+
+    /// Forgets the messages before `next`, which are copied.
+    pub(crate) fn skip_to(&mut self, next: QueueOffset) {
+        self.entries.retain(|entry| entry.offset >= next);
+        self.unread.start = self.unread.start.max(next);
+    }
+
+    /// Begins a round, and reads up to `count` messages if the window needs them. Returns their records.
+    async fn refill(
+        &mut self,
+        site: &Site,
+        count: i64,
+        known_end: Option<QueueOffset>,
+    ) -> Result<Bytes> {
+        self.fresh_from = self.unread.start;
+        self.is_at_end = self.unread.is_empty() || known_end == Some(self.unread.start);
+        while !self.is_at_end && self.entries.len() <= self.refill_at {
+            let Range { start, end } = self.unread;
+            let chunk =
+                site.read(&self.queue, (start, end.min(start.plus(count))), Duration::ZERO).await?;
+            self.is_at_end = chunk.next >= if end == NO_END { chunk.max } else { end };
+            if chunk.next < start || (chunk.next == start && !self.is_at_end) {
+                return Err(ended_early(&self.queue, start));
+            }
+            self.unread.start = chunk.next;
+            let bytes = chunk.records.slice(..len_before(&chunk.records, end));
+            self.entries.extend(records(&bytes).map(|(record, _)| WindowEntry {
+                offset: record.queue_offset,
+                in_log: record.physical_offset,
+                stored: record.store_timestamp,
+                key: key_of(&record),
+            }));
+            if !bytes.is_empty() {
+                self.refill_at = self.entries.len() / 2;
+                return Ok(bytes);
+            }
+        }
+        Ok(Bytes::new())
+    }
+}
+
+/// Reads ahead in all queues of a topic, and returns the next stages, which can be none. `keep` gets the
+/// records that were read for a window. Current `known_ends` save the reads of idle queues.
+pub(crate) async fn next_stages(
+    site: &Site,
+    windows: &mut [QueueWindow],
+    known_ends: &BTreeMap<MessageQueue, QueueOffset>,
+    keep: &mut (dyn FnMut(usize, Bytes) + Send),
+) -> Result<Vec<Stage>> {
+    let count = READ_AHEAD.div_ceil(windows.len().max(1)) as i64;
+    let mut position = 0;
+    for some in windows.chunks_mut(READS_AT_ONCE) {
+        let mut reads = Vec::new();
+        for window in some {
+            let known_end = known_ends.get(&window.queue).copied();
+            reads.push(window.refill(site, count, known_end));
+        }
+        for bytes in join_all(reads).await {
+            keep(position, bytes?);
+            position += 1;
+        }
+    }
+    Ok(take_stages(windows))
+}
+
+/// Takes the entries out of `windows` that no unread message can precede.
+fn take_stages(windows: &mut [QueueWindow]) -> Vec<Stage> {
+    let mut stages = Vec::new();
+    let mut stage = Stage::new();
+    let mut window_of_key = HashMap::new();
+    for position in merged(windows) {
+        let window = &mut windows[position];
+        let entry = window.entries[0];
+        if entry.offset >= window.fresh_from {
+            break;
+        }
+        if let Some(key) = entry.key
+            && window_of_key.insert(key, position).is_some_and(|other| other != position)
+        {
+            stages.push(std::mem::take(&mut stage));
+            window_of_key = HashMap::from([(key, position)]);
+        }
+        stage.insert(position, entry.offset.plus(1));
+        window.entries.pop_front();
+        if window.entries.is_empty() && !window.is_at_end {
+            break;
+        }
+    }
+    if !stage.is_empty() {
+        stages.push(stage);
+    }
+    stages
+}
+
+/// For each entry in the order of storing, the position of its window.
+fn merged(windows: &[QueueWindow]) -> Vec<usize> {
+    let mut logs = BTreeMap::<_, Vec<_>>::new();
+    for (position, window) in windows.iter().enumerate() {
+        let entries = window.entries.iter().map(|entry| (entry.in_log, entry.stored, position));
+        logs.entry(&window.queue.broker_name).or_default().extend(entries);
+    }
+    let mut all = Vec::new();
+    for mut log in logs.into_values() {
+        log.order();
+        // A clock that was set back does not change the order within a log.
+        let mut time = TimestampMs(i64::MIN);
+        for (in_log, stored, position) in log {
+            time = time.max(stored);
+            all.push((time, in_log, position));
+        }
+    }
+    all.order();
+    all.into_iter().map(|(.., position)| position).collect()
+}
