@@ -9,7 +9,9 @@ use std::collections::HashSet;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
-use super::message::properties::{property, property_value, property_values, with_properties};
+use super::message::properties::{
+    RESENT_TO, property, property_value, property_values, with_properties,
+};
 use super::message::record::Record;
 use super::message::sys_flag;
 pub(crate) use super::name_rules::LIGHT_QUEUE_PREFIX;
@@ -195,6 +197,12 @@ pub fn places<'a>(record: &Record<'a>) -> impl Iterator<Item = Place<'a>> + use<
 /// The place of `record` in a lite topic.
 pub fn lite_place<'a>(record: &Record<'a>) -> Option<Place<'a>> {
     places(record).find(|place| !place.name.is_plain())
+}
+
+/// Whether `record` is a dead letter that was resent to another lite group than `group`.
+pub fn is_for_other_group(record: &Record<'_>, group: &str) -> bool {
+    let sender = property_value(record.properties, property::PRODUCER_GROUP);
+    sender.and_then(|sender| sender.strip_prefix(RESENT_TO)).is_some_and(|only| only != group)
 }
 
 /// The offset in `queue` of a message whose two properties have the values `queues` and `offsets`.

@@ -16,6 +16,7 @@ use crate::engine::admin::messages::cursor::Cursor;
 use crate::engine::admin::messages::dead_letters::Handled;
 use crate::engine::client::consume::pull::PullConsumer;
 use crate::engine::client::error::Result;
+use crate::engine::protocol::message::properties::property;
 use crate::engine::protocol::message::received::ReceivedMessage;
 use crate::engine::protocol::name_rules::TOOLS_GROUP;
 use crate::engine::protocol::names::{
@@ -116,6 +117,7 @@ pub(super) struct Chosen {
     pub(super) count: usize,
     /// The brokers of the letters, with the topics from which they were consumed.
     pub(super) sources: BTreeSet<(BrokerName, TopicName)>,
+    pub(super) has_lite_messages: bool,
     queues: BTreeMap<MessageQueue, Handled>,
     lowest: Option<QueueOffset>,
     cursor: Option<Cursor>,
@@ -124,6 +126,7 @@ pub(super) struct Chosen {
 impl Chosen {
     fn add(&mut self, group: &str, (queue, letter): Found) {
         self.count += 1;
+        self.has_lite_messages |= letter.property(property::LITE_TOPIC).is_some();
         self.sources.insert((queue.broker_name.clone(), letter.consumed_topic(group).into()));
         self.lowest = self.lowest.into_iter().chain([letter.queue_offset]).min();
         self.queues.entry(queue).or_default().add(letter.queue_offset, letter.store_timestamp);

@@ -30,6 +30,8 @@ const MARK_EVERY: Duration = Duration::from_secs(1);
 /// Members receive the copies as messages of the original topic. Resent messages stay in the
 /// dead-letter topic, but count as handled: only --id and --handled select them again. After
 /// Ctrl-C, the same command sends the remaining messages.
+///
+/// For a lite group, each copy goes to the end of its lite topic, and other lite groups skip it.
 #[derive(Debug, clap::Args)]
 #[command(override_usage = "rmq dlq resend [OPTIONS] <--all|--id|--where|--from|--until> <GROUP>")]
 pub struct DlqResend {
@@ -77,7 +79,9 @@ impl Command for DlqResend {
             if self.dry_run || found.count == 0 {
                 return stopping.or(found.print(cli)).await;
             }
-            let routing = async { Ok(Retries::find(&admin, &group, &found.sources).await?) };
+            let routing = async {
+                Ok(Retries::find(&admin, &group, &found.sources, found.has_lite_messages).await?)
+            };
             let retries = stopping.or(routing).await?;
             let letters = counted(found.count, "dead-letter message");
             found
@@ -128,7 +132,7 @@ impl DlqResend {
                 () = async { if due > Instant::now() { tokio::time::sleep_until(due).await } } => {}
             }
             let (retry, queue) = retries.of(&letter.0.broker_name, &letter.1);
-            let sent = producer.send_to(&retry, &queue).await?;
+            let sent = producer.send_placed(retry, queue).await?;
             // A slow broker earns no burst afterwards.
             due = (due + pause).max(Instant::now() - Duration::from_millis(10));
             marks.add(&letter);

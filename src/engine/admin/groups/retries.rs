@@ -2,7 +2,7 @@
 //!
 //! That is `%RETRY%GROUP`, except for POP and gRPC groups on Apache 5, which read `%RETRY%GROUP_TOPIC`.
 //! Apache accepts a send to that topic only if a group `GROUP_TOPIC` exists, so such a stand-in exists
-//! between [`Retries::open`] and [`Retries::close`].
+//! between [`Retries::open`] and [`Retries::close`]. A lite group gets its retries through its lite topics.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,6 +29,7 @@ pub(crate) struct Retries {
     group: GroupName,
     /// By broker and consumed topic.
     of_pop: BTreeMap<(BrokerName, TopicName), PopQueue>,
+    is_lite_group: bool,
 }
 
 struct PopQueue {
@@ -45,13 +46,25 @@ impl Retries {
         admin: &Admin,
         group: &GroupName,
         sources: &BTreeSet<(BrokerName, TopicName)>,
+        has_lite_messages: bool,
     ) -> Result<Self> {
-        let mut retries =
-            Self { admin: admin.clone(), group: group.clone(), of_pop: BTreeMap::new() };
+        let mut retries = Self {
+            admin: admin.clone(),
+            group: group.clone(),
+            of_pop: BTreeMap::new(),
+            is_lite_group: false,
+        };
         let masters = admin.for_side_question().view().await?.masters().present();
         for source @ (broker, topic) in sources {
             let master = masters.iter().find(|master| master.name == *broker);
             let master = master.ok_or_else(|| ClientError::NoBroker { broker: broker.clone() })?;
+            if has_lite_messages
+                && let Some(settings) = admin.group_config_at(&master.address, group).await?
+                && let Some(parent) = settings.lite_parent()
+            {
+                retries.check_lite_parent(&parent.into(), sources).await?;
+                return Ok(Self { is_lite_group: true, of_pop: BTreeMap::new(), ..retries });
+            }
             let is_apache_5 = admin.abilities(&master.address).await?.kind == ServerKind::Apache5;
             if is_apache_5 && retries.pops(master, topic).await? {
                 let queue = retries.pop_queue(master, topic).await?;
@@ -59,6 +72,35 @@ impl Retries {
             }
         }
         Ok(retries)
+    }
+
+    /// Fails unless the lite group would receive its retries from `parent`, and no other lite group would.
+    async fn check_lite_parent(
+        &self,
+        parent: &TopicName,
+        sources: &BTreeSet<(BrokerName, TopicName)>,
+    ) -> Result<()> {
+        let admin = &self.admin;
+        if let Some((_, topic)) = sources.iter().find(|(_, topic)| topic != parent) {
+            return Err(self.refusal(&format!(
+                "reads only {parent}, and some messages are from {topic}; select the others"
+            )));
+        }
+        for master in admin.for_side_question().view_of_topic(parent).await?.masters().present() {
+            let BrokerAt { name, address, .. } = &master;
+            if !admin.abilities(address).await?.resends_to_lite_groups {
+                return Err(self.refusal(&format!(
+                    "is a lite group, and {name} cannot resend to only one; use `rmq dlq export`"
+                )));
+            }
+            let settings = admin.group_config_at(address, &self.group).await?;
+            if !settings.is_some_and(|settings| settings.is_bound_to(parent)) {
+                return Err(self.refusal(&format!(
+                    "is not bound to {parent} on {name}; create it there with `rmq group create`"
+                )));
+            }
+        }
+        Ok(())
     }
 
     /// Whether the group pops. Other consumers subscribe to `%RETRY%GROUP`, and commit an offset there.
@@ -143,6 +185,9 @@ impl Retries {
         broker: &BrokerName,
         letter: &ReceivedMessage,
     ) -> (Message, QueueChoice) {
+        if self.is_lite_group {
+            return (Message::lite_retry_of(letter, &self.group), QueueChoice::Any);
+        }
         let mut retry = Message::retry_of(letter, &self.group);
         let source = (broker.clone(), letter.consumed_topic(&self.group).into());
         let Some(PopQueue { queue, .. }) = self.of_pop.get(&source) else {

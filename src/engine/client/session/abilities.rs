@@ -12,7 +12,8 @@ use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 
 use crate::engine::protocol::request::availability::{
-    ABILITIES, Availability, RELEASE_MESSAGES, REPORT_LIGHT_QUEUES, Release, USE_NAME_SERVER,
+    ABILITIES, Availability, RELEASE_MESSAGES, REPORT_LIGHT_QUEUES, RESEND_LITE, Release,
+    USE_NAME_SERVER,
 };
 use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::protocol::request::responses::ResponseCode;
@@ -47,6 +48,7 @@ pub(crate) struct Abilities {
     /// Whether the broker has the requests with which a retirement moves messages.
     pub(crate) can_release_messages: bool,
     pub(crate) reports_light_queues: bool,
+    pub(crate) resends_to_lite_groups: bool,
     /// Whether the settings show that the accounts of ACL 1.0 are off.
     lacks_accounts: bool,
     /// Whether the settings show that the broker has no store for the users of ACL 2.0.
@@ -86,8 +88,10 @@ impl Abilities {
         } else {
             ServerKind::Undisclosed
         };
+        let states =
+            |ability: &str| stated.iter().any(|names| names.split(',').any(|name| name == ability));
         let has = |ability: &str, old_sign: &str| match &stated {
-            Some(stated) => stated.split(',').any(|name| name == ability),
+            Some(_) => states(ability),
             None => kind == ServerKind::Rmq && keys.contains(&old_sign),
         };
         let resets_itself = match settings.get("useServerSideResetOffset") {
@@ -100,6 +104,7 @@ impl Abilities {
             resets_single_queues: kind == ServerKind::Rmq || resets_itself,
             can_release_messages: has(RELEASE_MESSAGES, "autoJoinCluster"),
             reports_light_queues: has(REPORT_LIGHT_QUEUES, "maxLightQueues"),
+            resends_to_lite_groups: states(RESEND_LITE),
             lacks_accounts: settings.get("aclEnable") == Some(&"false"),
             lacks_users: is_shown
                 && release >= Release::new(5, 3, 0)

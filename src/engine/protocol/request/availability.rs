@@ -15,6 +15,8 @@ pub(crate) const ABILITIES: &str = "rmqAbilities";
 pub(crate) const RELEASE_MESSAGES: &str = "release-messages";
 /// The broker reports what is unread in its light queues.
 pub(crate) const REPORT_LIGHT_QUEUES: &str = "report-light-queues";
+/// The broker delivers a resent dead letter only to the lite group that it names.
+pub(crate) const RESEND_LITE: &str = "resend-lite";
 
 /// The name server reports the masters that are absent.
 pub(crate) const REMEMBER_BROKERS: &str = "remember-brokers";

@@ -10,7 +10,7 @@ use crate::engine::broker::config::startable;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::headers::admin::GetBrokerConfigReply;
 use crate::engine::protocol::request::availability::{
-    ABILITIES, RELEASE_MESSAGES, REPORT_LIGHT_QUEUES, with_abilities,
+    ABILITIES, RELEASE_MESSAGES, REPORT_LIGHT_QUEUES, RESEND_LITE, with_abilities,
 };
 use crate::engine::protocol::request::ext::Header;
 use crate::engine::protocol::request::responses::ResponseCode;
@@ -25,7 +25,7 @@ pub fn get(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Reply {
     let fields = with_abilities(
         GetBrokerConfigReply { version }.to_list(),
         is_asking,
-        &[RELEASE_MESSAGES, REPORT_LIGHT_QUEUES],
+        &[RELEASE_MESSAGES, REPORT_LIGHT_QUEUES, RESEND_LITE],
     );
     Reply::with_body(broker.live_config.to_text()).and_fields(fields)
 }

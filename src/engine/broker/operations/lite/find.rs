@@ -7,7 +7,7 @@ use crate::engine::broker::parts::lite::Reading;
 use crate::engine::broker::parts::lite::backlog::Name;
 use crate::engine::protocol::bodies::policy::retention_of;
 use crate::engine::protocol::bodies::survey::LossCause;
-use crate::engine::protocol::light::{Digest, LightName};
+use crate::engine::protocol::light::{Digest, LightName, is_for_other_group};
 use crate::engine::protocol::message::record::Record;
 use crate::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset};
 use crate::engine::store::{LightMessage, LightQueue, StoreError};
@@ -54,6 +54,20 @@ impl Found {
     /// Where the name begins without the messages that are gone.
     pub fn start(&self) -> PhysicalOffset {
         self.messages.first().map_or(self.next, |first| first.at)
+    }
+
+    /// Keeps the first run of messages that are for `group`. Returns how many messages precede it.
+    fn keep_for(&mut self, group: &str) -> u32 {
+        let is_skipped = |message: &Stored| {
+            Record::decode(&message.record).is_ok_and(|record| is_for_other_group(&record, group))
+        };
+        let skipped = self.messages.iter().take_while(|message| is_skipped(message)).count();
+        self.messages.drain(..skipped);
+        if let Some(end) = self.messages.iter().position(is_skipped) {
+            self.next = self.messages[end].at;
+            self.messages.truncate(end);
+        }
+        skipped as u32
     }
 }
 
@@ -187,8 +201,8 @@ pub fn first_stored_since(
     Ok(queue.first(is_late)?.map_or(queue.head.end, |first| first.offset))
 }
 
-/// Reads the first messages of a deliverable name, and moves it past those that are gone. Returns the name
-/// as it is then; `None` if it is not deliverable, or has changed meanwhile.
+/// Reads the first messages of a deliverable name, and moves it past those that are gone or are for another
+/// group. Returns the name as it is then; `None` if it is not deliverable, or has changed meanwhile.
 pub fn find_and_pass(
     broker: &Broker,
     reading: &Reading,
@@ -196,7 +210,8 @@ pub fn find_and_pass(
     room: Room,
 ) -> Result<Option<(Name, Found)>, StoreError> {
     let Some(seen) = reading.backlog().deliverable(digest) else { return Ok(None) };
-    let found = find(broker, LightName { parent: &reading.parent, digest }, &seen, room)?;
+    let mut found = find(broker, LightName { parent: &reading.parent, digest }, &seen, room)?;
+    let skipped = found.keep_for(&reading.group);
     let Some(mut backlog) = reading.live_backlog() else { return Ok(None) };
     if backlog.still(digest, &seen).is_none() {
         return Ok(None);
@@ -204,7 +219,7 @@ pub fn find_and_pass(
     if found.start() != seen.from {
         let Gone { count, cause } = found.gone;
         broker.bookkeeper().count_in_lite_topics(reading, cause, count);
-        backlog.pass(digest, found.start(), count);
+        backlog.pass(digest, found.start(), count + skipped);
     }
     Ok(backlog.name(digest).map(|name| (name, found)))
 }

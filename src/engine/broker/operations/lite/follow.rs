@@ -118,12 +118,18 @@ fn next_step(broker: &Broker, reading: &Reading) -> Result<Step, StoreError> {
     Ok(Step { is_last: end == indexed || arrivals.is_empty(), arrivals, end })
 }
 
-/// The name that has got a message; `None` if no member can receive it.
+/// The name that has got a message.
+struct Addressee {
+    digest: Digest,
+    is_for_other_group: bool,
+}
+
+/// `None` if no member can receive it.
 fn name_of(
     broker: &Broker,
     reading: &Reading,
     arrival: &Arrival,
-) -> Result<Option<Digest>, StoreError> {
+) -> Result<Option<Addressee>, StoreError> {
     let (store, place) = (&broker.store, (&*reading.group, &*reading.parent, arrival.queue));
     let bytes = store.record_of(&arrival.unit)?;
     let Some(Ok(record)) = bytes.as_deref().map(Record::decode) else {
@@ -148,7 +154,8 @@ fn name_of(
     let name = light_place.name;
     let queue = store.light().queue(name, arrival.at.plus(1))?;
     let has_expired = queue.is_none_or(|queue| arrival.at < queue.head.first_at);
-    Ok((!has_expired).then_some(name.digest))
+    let is_for_other_group = light::is_for_other_group(&record, &reading.group);
+    Ok((!has_expired).then_some(Addressee { digest: name.digest, is_for_other_group }))
 }
 
 /// Adds the next messages of the parent to the backlog. Returns whether more are waiting.
@@ -166,7 +173,13 @@ pub fn read_on(broker: &Broker, reading: &Reading) -> Result<bool, StoreError> {
         return Ok(false);
     }
     for (arrival, name) in step.arrivals.iter().zip(names) {
-        offered.extend(name.filter(|digest| backlog.add(*digest, arrival.queue, arrival.at)));
+        // A name counts all messages after its first unfinished one, also those that it will skip.
+        if let Some(Addressee { digest, is_for_other_group }) = name
+            && (!is_for_other_group || backlog.name(digest).is_some())
+            && backlog.add(digest, arrival.queue, arrival.at)
+        {
+            offered.push(digest);
+        }
         backlog.queues.entry(arrival.queue).and_modify(|queue| queue.next = arrival.offset.plus(1));
     }
     if result.is_ok() {
