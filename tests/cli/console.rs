@@ -226,6 +226,27 @@ fn times_are_read_in_the_zone_of_the_browser() {
 }
 
 #[test]
+fn the_form_sends_to_a_lite_topic_and_the_pages_show_it() {
+    let world = World::with_cluster();
+    world.ok("topic create Chats --type lite");
+    world.ok("group create agents --lite Chats");
+    let console = Console::open(&world, &[]);
+    let origin = format!("http://{}", console.address);
+    console.post("/topics/Chats", &origin, "change=0&body=hello&lite-topic=room-42");
+    assert_eq!(world.ok("consume Chats --lite room-42 --exit-at-end"), "hello\n");
+    for (path, text) in [
+        ("/topics/Chats", "room-42"),
+        ("/topics/Chats", "Lite topics: 1"),
+        ("/groups/agents", "Lite topics with"),
+    ] {
+        until_ok(|| {
+            let page = console.html(path);
+            if page.contains(text) { Ok(()) } else { Err(page) }
+        });
+    }
+}
+
+#[test]
 fn messages_are_sent_as_typed_and_edited_copies_keep_the_rest() {
     let world = World::with_cluster();
     std::fs::write(world.path().join("body"), b"\xff\0").unwrap();

@@ -20,6 +20,7 @@ use crate::engine::util::clock::TimestampMs;
 /// Finds topics, consumer groups and clients whose names contain the text. Finds messages in all
 /// topics if the text is their key, the id that their producer assigned, or their offset id.
 /// `rmq message timeline` takes the same key or id, and shows who has consumed the messages.
+/// A lite topic is found by its complete name.
 #[derive(Debug, clap::Args)]
 pub struct Find {
     /// A part of a name, a message key or a message id
@@ -66,13 +67,16 @@ pub(crate) struct FoundRow {
     pub tag: Option<String>,
     /// Start of the body of the message, on one line.
     pub body_start: Option<String>,
+    /// The lite topic that was found below the topic, or that of the message.
+    pub lite_topic: Option<String>,
 }
 
 impl From<Match> for FoundRow {
-    fn from(Match { found, message }: Match) -> Self {
+    fn from(Match { found, message, lite_topic }: Match) -> Self {
         let message = message.as_ref();
         Self {
             found,
+            lite_topic,
             store_timestamp: message.map(|own| own.store_timestamp),
             tag: message.and_then(|own| own.tags()).map(str::to_owned),
             body_start: message
@@ -104,6 +108,7 @@ impl View for FoundRow {
             Column::text("STORED", |r: &Self| or_dash(r.store_timestamp.map(local_time))),
             Column::text("TAG", |r: &Self| or_dash(r.tag.as_ref())),
             Column::text("BODY", |r: &Self| or_dash(r.body_start.as_ref())),
+            Column::text("LITE TOPIC", |r: &Self| or_dash(r.lite_topic.as_ref())),
         ]);
         columns
     }

@@ -97,6 +97,10 @@ impl MessageView {
 }
 
 impl MessageView {
+    pub(crate) fn lite_topic(&self) -> Option<&str> {
+        self.properties.get(property::LITE_TOPIC).map(String::as_str)
+    }
+
     pub(super) fn keys_text(&self) -> String {
         or_dash(Some(self.keys.join(" ")).filter(|keys| !keys.is_empty()))
     }
@@ -156,6 +160,7 @@ impl View for MessageView {
             Column::text("TAG", |v: &Self| or_dash(v.tag.as_ref())),
             Column::text("KEYS", Self::keys_text),
             Column::text("BODY", Self::body_start),
+            Column::text("LITE TOPIC", |v: &Self| or_dash(v.lite_topic())).wide(),
         ]
     }
 

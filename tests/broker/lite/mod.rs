@@ -2,6 +2,7 @@
 //! `model/lite/` adds kills, failovers and damage.
 
 pub mod client;
+mod commands;
 mod operating;
 pub mod plain;
 

@@ -33,7 +33,7 @@ pub async fn standing(peer: &Peer, group: &str) -> Value {
 }
 
 impl Scene {
-    async fn until_standing(&self, group: &str, expected: Value) {
+    pub(super) async fn until_standing(&self, group: &str, expected: Value) {
         let mut wait = Wait::begin();
         loop {
             let found = standing(&self.peer, group).await;

@@ -15,7 +15,9 @@ use crate::engine::admin::groups::trouble::LossRow;
 use crate::engine::admin::groups::trouble::blockers::Blocker;
 use crate::engine::admin::view::{GroupConfigRow, GroupRow};
 use crate::engine::admin::{Answers, rows_are_answers};
+use crate::engine::protocol::bodies::five::lite::LiteGroup;
 use crate::engine::protocol::bodies::policy::{CONSUMED_TOPICS, KEEP_UNREAD, Limit};
+use crate::engine::protocol::headers::five::LiteHeader;
 
 use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
 use crate::engine::protocol::bodies::survey::StallCause;
@@ -23,10 +25,13 @@ use crate::engine::protocol::names::{BrokerName, ClientId, GroupName, MessageQue
 use crate::engine::util::generics::SortIndirect;
 use crate::engine::util::text::escaping::{one_line, quoted};
 
+/// Most lite topics that are shown for each broker.
+const LISTED_LITE_TOPICS: u16 = 10;
+
 /// Show a consumer group: settings, lag, losses and blocked queues
 ///
 /// The table has the settings on each broker. Below it are the members, the lag, the messages that the group has
-/// lost, and those that block a queue.
+/// lost, and those that block a queue. A lite group also shows the lite topics with the largest lag.
 ///
 /// RETRIES is the number of retries before a message becomes a dead-letter message. READ FROM
 /// contains two broker ids: the broker that members normally read from, and the one that they read
@@ -49,6 +54,7 @@ impl Command for GroupDescribe {
         cli.out.list(&found)?;
         if cli.out.is_table() {
             tell_state(cli, &self.group, &found);
+            found.iter().for_each(|row| tell_lite_topics(cli, row));
             found.iter().for_each(|row| tell_policies(cli, row));
         }
         ending
@@ -83,9 +89,20 @@ pub(crate) struct GroupOnOne {
     pub(crate) blockers: Vec<Blocker>,
     /// The limits for receiving of the group and of its topics on this broker.
     limits: Vec<Limit>,
+    /// For a lite group that has begun: up to 10 lite topics with the largest lag on this broker.
+    pub(crate) lite_topics: Vec<LiteTopicLag>,
     /// For the console: the member that pulls each queue of this broker.
     #[serde(skip)]
     pub(crate) pullers: Vec<(MessageQueue, ClientId)>,
+}
+
+/// The lag of a consumer group in one lite topic.
+#[derive(Serialize, schemars::JsonSchema)]
+pub(crate) struct LiteTopicLag {
+    /// The lite topic.
+    pub(crate) name: String,
+    /// Number of unfinished messages.
+    pub(crate) lag: i64,
 }
 
 rows_are_answers! { GroupOnOne: settings.address, settings.error; }
@@ -132,6 +149,7 @@ async fn describe(cli: &Cli, admin: &Admin, group: &GroupName) -> CommandResult<
     };
     let rows = settings.into_iter().map(|settings| GroupOnOne {
         total: total.clone(),
+        lite_topics: Vec::new(),
         limits: limits_on(&settings.broker_name),
         members: members.clone(),
         pullers: pullers_on(&settings.broker_name),
@@ -141,7 +159,39 @@ async fn describe(cli: &Cli, admin: &Admin, group: &GroupName) -> CommandResult<
             .collect(),
         settings,
     });
-    Ok(rows.collect())
+    let mut rows = Vec::from_iter(rows);
+    for row in &mut rows {
+        row.lite_topics = largest_lags(admin, &row.settings).await;
+    }
+    Ok(rows)
+}
+
+async fn largest_lags(admin: &Admin, row: &GroupConfigRow) -> Vec<LiteTopicLag> {
+    let Some(config) = row.config.as_ref().filter(|config| config.lite_parent().is_some()) else {
+        return Vec::new();
+    };
+    let header = LiteHeader {
+        group: Some(config.group_name.clone()),
+        top: Some(LISTED_LITE_TOPICS.into()),
+        ..LiteHeader::default()
+    };
+    let report = admin.lite_details::<LiteGroup>(&row.address, &header).await;
+    let lags = report.into_iter().flat_map(|report| report.lag_count_top_k);
+    lags.map(|lag| LiteTopicLag { name: lag.lite_topic, lag: lag.lag_count }).collect()
+}
+
+fn tell_lite_topics(cli: &Cli, GroupOnOne { settings, lite_topics, .. }: &GroupOnOne) {
+    let Some(config) = &settings.config else { return };
+    let Some(parent) = config.lite_parent() else { return };
+    let mode = config.lite_sharing().name();
+    let mut text =
+        format!("On {}: reads the lite topics of {parent} ({mode})", settings.broker_name);
+    let lags =
+        Vec::from_iter(lite_topics.iter().map(|topic| format!("{} {}", topic.name, topic.lag)));
+    if !lags.is_empty() {
+        text.push_str(&format!(". Largest lags: {}", lags.join(", ")));
+    }
+    cli.out.note(&one_line(&text));
 }
 
 /// Prints what the table lacks as notes, so that scripts can read the table.
@@ -275,5 +325,7 @@ fn columns<R: Borrow<GroupConfigRow>>() -> Vec<Column<R>> {
             setting(r.borrow(), |c| yes_or_no(c.notify_consumer_ids_changed_enable))
         })
         .wide(),
+        Column::text("LITE PARENT", |r: &R| setting(r.borrow(), |c| or_dash(c.lite_parent())))
+            .wide(),
     ]
 }

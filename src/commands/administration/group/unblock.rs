@@ -22,7 +22,7 @@ use crate::engine::util::text::escaping::{one_line, quoted};
 /// another cause, such as a rate limit, a lock, or a queue without a member. With --offset, it takes that message
 /// at once, if it is the oldest unfinished one of its queue and no such cause is known. The members stay online,
 /// and can receive later messages again. `rmq dlq resend` returns the messages to the group. Brokers of Apache
-/// cannot do this.
+/// cannot do this. In a lite group, each lite topic counts as a queue.
 #[derive(Debug, clap::Args)]
 pub(crate) struct GroupUnblock {
     /// Name of the consumer group

@@ -13,8 +13,10 @@ use crate::commands::output::report::Report;
 use crate::commands::output::view::{Column, View};
 use crate::engine::admin::namesrv::ORDER_TOPIC_CONFIG;
 use crate::engine::admin::view::{QueueRow, TopicStatus};
+use crate::engine::protocol::bodies::five::lite::ParentTopic;
 use crate::engine::protocol::bodies::policy::{Attributes, policies_in};
 use crate::engine::protocol::bodies::route::{BrokerData, QueueData, TopicRouteData};
+use crate::engine::protocol::headers::five::LiteHeader;
 use crate::engine::protocol::names::{BrokerName, ClusterName, GroupName, TopicName};
 use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::generics::SortIndirect;
@@ -46,6 +48,13 @@ impl Command for TopicDescribe {
         cli.out.text(&format!("Order:   {}\n", or_dash(found.order.as_ref())))?;
         cli.out.list(&found.brokers)?;
         for row in &found.brokers {
+            if let Some(count) = row.lite_topics {
+                let expiry = row
+                    .lite_expiry_minutes
+                    .map(|minutes| format!(", expiring after {minutes} idle minutes"))
+                    .unwrap_or_default();
+                cli.out.note(&format!("Lite topics on {}: {count}{expiry}", row.broker_name));
+            }
             if let Some(text) = row.policies.as_ref().and_then(summary) {
                 cli.out.note(&format!("On {}: {text}", row.broker_name));
             }
@@ -59,7 +68,7 @@ pub(crate) fn fetch(cli: &Cli, topic: &str) -> CommandResult<Report<Description>
     let (description, status) = cli.inquire(async |admin| {
         let route = admin.route(&topic).await?;
         let status = admin.topic_status(&topic).await?;
-        let groups = match admin.groups_of(&topic).await {
+        let mut groups = match admin.groups_of(&topic).await {
             Err(error) if !error.is_from_proxy() => return Err(error.into()),
             groups => admin.or_gap(groups).unwrap_or_default(),
         };
@@ -77,6 +86,17 @@ pub(crate) fn fetch(cli: &Cli, topic: &str) -> CommandResult<Report<Description>
             {
                 row.message_type = settings.type_name();
                 row.policies = Some(policies_in(&settings.attributes));
+                let header = LiteHeader { topic: Some(topic.clone()), ..LiteHeader::default() };
+                if settings.is_lite()
+                    && let Some(parent) = admin.lite_details::<ParentTopic>(address, &header).await
+                {
+                    row.lite_topics = Some(parent.lite_topic_count);
+                    row.lite_expiry_minutes = settings.lite_expiry_minutes();
+                    // Apache lists the lite groups only here.
+                    let mut bound = parent.groups.unwrap_or_default();
+                    bound.retain(|group| !groups.contains(group));
+                    groups.extend(bound);
+                }
             }
         }
         Ok((Description { topic: topic.clone(), order, groups, brokers }, status))
@@ -132,6 +152,10 @@ pub(crate) struct HoldRow {
     pub(crate) last_updated: Option<TimestampMs>,
     /// Retention and rate limits, as attributes; null if the broker does not tell them.
     policies: Option<Attributes>,
+    /// Number of lite topics; null unless the topic is known to be their parent.
+    pub(crate) lite_topics: Option<i64>,
+    /// Minutes after its last message at which a lite topic expires; null for never.
+    lite_expiry_minutes: Option<i64>,
 }
 
 fn rows(route: &TopicRouteData, status: &TopicStatus) -> Vec<HoldRow> {
@@ -150,6 +174,8 @@ fn rows(route: &TopicRouteData, status: &TopicStatus) -> Vec<HoldRow> {
             topic_sys_flag: queues.topic_sys_flag,
             message_type: None,
             policies: None,
+            lite_topics: None,
+            lite_expiry_minutes: None,
             messages: (!own.is_empty()).then_some(messages),
             last_updated: own.iter().filter_map(|queue| queue.last_updated).max(),
         }

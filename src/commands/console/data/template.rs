@@ -122,7 +122,7 @@ pub fn filled(command: &'static str, values: &BTreeMap<String, String>) -> Optio
         }
         // `rmq produce` replaces `%i` and `%%` in these values.
         if command.starts_with("produce ")
-            && matches!(gap.name, "body" | "keys" | "properties" | "message-group")
+            && matches!(gap.name, "body" | "keys" | "properties" | "message-group" | "lite-topic")
         {
             value = value.replace('%', "%%");
         }

@@ -26,7 +26,7 @@ pub const PAGES: &[(Content, Page)] = &[
         change("Create a topic",         "topic create --queues={queues=8} -- {topic}"),
     ])),
     (topic::page, page("/topics/{topic}", "Topic", &[
-        change("Send a message",         "produce --tag={tag?} --key={keys?} --property={properties?} --delay={delay?} --message-group={message-group?} -- {topic} {body}").at_once()
+        change("Send a message",         "produce --tag={tag?} --key={keys?} --property={properties?} --delay={delay?} --message-group={message-group?} --lite={lite-topic?} -- {topic} {body}").at_once()
             .filled_by(sources::ROUTE.any),
         change("Change the queues",      "topic update --queues={queues} -- {topic}"),
         change("Delete the topic",       "topic delete -- {topic}").named().leading_to("/topics"),

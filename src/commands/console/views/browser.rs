@@ -207,7 +207,10 @@ impl<'b> Browser<'b> {
                     }
                 }
                 td.time { a.opener href=(target) aria-expanded="false" { (moment(time)) } }
-                td.key data-label=(s.say("Key")) { (one_line(&row.keys.join(" "))) }
+                td.key data-label=(s.say("Key")) {
+                    @if let Some(name) = row.lite_topic() { span title=(s.say("Lite topic")) { (badge(Tone::Plain, one_line(name))) } " " }
+                    (one_line(&row.keys.join(" ")))
+                }
                 td.tag data-label=(s.say("Tag")) { @if let Some(tag) = &row.tag { (badge(Tone::Plain, one_line(tag))) } }
                 td.body { @if row.body.is_some() { code { (one_line(&start)) } } @else { span.dim { (s.say("Binary data")) } } }
                 @if self.kind == Kind::Waiting { td.queue data-label=(s.say("Topic")) { (row.topic) } }

@@ -67,6 +67,7 @@ pub fn page(s: &Scene) -> Markup {
         @if let Some(own) = own { (reason(s, own, &progress)) }
         (blockers(s, settings.rows()))
         (losses(s, settings.rows()))
+        (lite_topics(s, settings.rows()))
         (findings::about(s, &s.peek(FINDINGS), "/groups", name))
         (links)
         @match tab {
@@ -135,6 +136,9 @@ fn blockers(s: &Scene, brokers: &[GroupOnOne]) -> Markup {
     let message = |row: &Blocker| {
         html! { @if let Some(id) = &row.msg_id { a href=(message_page(&row.queue.topic, id)) { (count(row.offset.0)) } } @else { (count(row.offset.0)) } }
     };
+    let topic = |row: &Blocker| {
+        html! { (link("/topics", &row.queue.topic)) @if let Some(name) = &row.lite_topic { " / " (one_line(name)) } }
+    };
     let button = |Blocker { queue, offset, cause, .. }: &Blocker| {
         let [id, offset] = [queue.queue_id.to_string(), offset.to_string()];
         let target = address(
@@ -150,7 +154,7 @@ fn blockers(s: &Scene, brokers: &[GroupOnOne]) -> Markup {
         html! { @if s.viewer.user.may_change && *cause == StallCause::Listener { a.button.small data-dialog href=(target) { (s.say("Move to the dead letters")) } } }
     };
     let table = Table::new(s, rows)
-        .column("Topic", |row| link("/topics", &row.queue.topic))
+        .column("Topic", topic)
         .column("Queue", |row| format!("{} / {}", row.queue.broker_name, row.queue.queue_id))
         .number("Message", message)
         .number("Blocked for", |row| period(s, row.blocked_ms))
@@ -158,6 +162,23 @@ fn blockers(s: &Scene, brokers: &[GroupOnOne]) -> Markup {
         .column("Cause", |row| s.told(row.reason()))
         .column("Fix", button);
     card(s.say("Queues that stand still"), "", table.top(MOST_TROUBLES))
+}
+
+fn lite_topics(s: &Scene, brokers: &[GroupOnOne]) -> Markup {
+    let mut settings = brokers.iter().flat_map(|broker| &broker.settings.config);
+    let Some(parent) = settings.find_map(|config| config.lite_parent()) else {
+        return Markup::default();
+    };
+    let mut rows = Vec::from_iter(brokers.iter().flat_map(|broker| &broker.lite_topics));
+    rows.order_by(|a, b| b.lag.cmp(&a.lag));
+    let table = Table::new(s, rows)
+        .column("Lite topic", |row| one_line(&row.name).into_owned())
+        .number("Lag", |row| count(row.lag));
+    card(
+        s.say("Lite topics with the largest lag"),
+        link("/topics", parent),
+        table.top(MOST_TROUBLES),
+    )
 }
 
 fn losses(s: &Scene, brokers: &[GroupOnOne]) -> Markup {

@@ -125,7 +125,8 @@ fn properties(s: &Scene, message: &MessageView) -> Markup {
         (s.say("Size"), html! { (size(message.body_size as i64)) }),
         (s.say("Retries"), html! { (message.reconsume_times) }),
     ];
-    facts(fixed.into_iter().chain(own))
+    let lite_topic = message.lite_topic().map(|name| (s.say("Lite topic"), text(name)));
+    facts(fixed.into_iter().chain(lite_topic).chain(own))
 }
 
 fn timeline(s: &Scene, steps: &[Step]) -> Markup {

@@ -47,7 +47,7 @@ pub fn found(s: &Scene) -> Markup {
     let nothing = || empty(s.say("Nothing found"), hint);
     let list = || {
         Table::new(s, found.rows())
-            .column("Name", |row| name(&row.found))
+            .column("Name", |row| html! { (name(&row.found)) @if let Some(name) = &row.lite_topic { " / " (one_line(name)) } })
             .column("Kind", |row| badge(Tone::Plain, s.say(kind(&row.found))))
             .by("kind", |row| row.found.kind as i64)
             .column("Topic or group", |row| place(&row.found))

@@ -38,8 +38,13 @@ pub fn page(s: &Scene) -> Markup {
     );
     let brokers = topic.get().map_or(&[][..], |topic| &topic.brokers);
     let kind = brokers.iter().find_map(|row| row.message_type);
+    let lite_topics = sum(brokers.iter().filter_map(|row| row.lite_topics));
+    let badges = html! {
+        @if let Some(kind) = kind { (badge(Tone::Plain, kind)) }
+        @if let Some(number) = lite_topics { " " (badge(Tone::Plain, s.fill("Lite topics: {0}", &[&count(number)]))) }
+    };
     html! {
-        (head(s, html! { @if let Some(kind) = kind { (badge(Tone::Plain, kind)) } }, actions(s, &[0], &[1, 3, 4, 5, 2])))
+        (head(s, badges, actions(s, &[0], &[1, 3, 4, 5, 2])))
         (figures(s, brokers, rates.rows(), route.rows()))
         (links)
         @match tab {

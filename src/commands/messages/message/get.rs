@@ -15,6 +15,7 @@ use crate::commands::output::view::{Column, View};
 use crate::engine::admin::messages::by_id::waits_for;
 use crate::engine::admin::messages::fate::{StepKind, Verdict};
 use crate::engine::admin::view::MessageTrack;
+use crate::engine::protocol::message::properties::property;
 use crate::engine::protocol::message::received::ReceivedMessage;
 use crate::engine::protocol::message::record::upper_hex;
 use crate::engine::protocol::names::MessageQueue;
@@ -149,6 +150,9 @@ fn text(message: &ReceivedMessage, queue: &MessageQueue) -> String {
     line("Id", &message.message_id());
     line("Offset id", &message.offset_message_id());
     line("Topic", &message.topic);
+    if let Some(name) = message.property(property::LITE_TOPIC) {
+        line("Lite topic", &name);
+    }
     line("Queue", &format!("{}:{}@{}", queue.broker_name, queue.queue_id, message.queue_offset));
     line("Tag", &or_dash(message.tags()));
     line("Keys", &if keys.is_empty() { "-".to_owned() } else { keys.join(" ") });

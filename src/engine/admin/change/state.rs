@@ -21,7 +21,7 @@ use crate::engine::protocol::bodies::groups::subscription_group::{
     SubscriptionGroupConfig, SubscriptionGroupTable,
 };
 use crate::engine::protocol::bodies::policy::{Attributes, is_set_by_broker};
-use crate::engine::protocol::bodies::survey::GroupOnBroker;
+use crate::engine::protocol::bodies::survey::{GroupOnBroker, MessageFate};
 use crate::engine::protocol::bodies::topic_config::TopicConfig;
 use crate::engine::protocol::bodies::users::UserTable;
 use crate::engine::protocol::headers::clients::ConsumerGroupHeader;
@@ -112,16 +112,7 @@ impl<'s> ServerState<'s> {
                 Ok(not_kept(&owner.to_string(), lost_attributes(changes, &policies)))
             }
 
-            Effect::Unblocked(MessageOfGroupHeader { group, topic, queue_id, offset }) => {
-                let queue = MessageQueue {
-                    topic: topic.clone(),
-                    broker_name: self.server.name.clone(),
-                    queue_id: *queue_id,
-                };
-                let next = self.admin.stored_offset_at(address, group, &queue).await?;
-                Ok((next <= Some(*offset))
-                    .then(|| format!("{group} has not passed offset {offset}")))
-            }
+            Effect::Unblocked(message) => self.unfinished(message).await,
             Effect::Acknowledged(selection) => self.new_losses(selection).await,
             Effect::Account(wanted) => {
                 let config =
@@ -172,6 +163,24 @@ impl<'s> ServerState<'s> {
     async fn group(&self, name: &GroupName) -> Result<Option<&SubscriptionGroupConfig>, Failure> {
         let table = self.groups.get(self.read(RequestKind::GetAllSubscriptionGroupConfig)).await?;
         Ok(table.subscription_group_table.get(name))
+    }
+
+    async fn unfinished(&self, message: &MessageOfGroupHeader) -> Difference {
+        let Self { admin, server, .. } = self;
+        let MessageOfGroupHeader { group, topic, queue_id, offset } = message;
+        let queue = MessageQueue {
+            topic: topic.clone(),
+            broker_name: server.name.clone(),
+            queue_id: *queue_id,
+        };
+        if admin.stored_offset_at(&server.address, group, &queue).await? > Some(*offset) {
+            return Ok(None);
+        }
+        // The offset of a lite group stays before the unfinished messages of its other lite topics.
+        let request = Request::with_header(RequestKind::SurveyMessage, message);
+        let fate: MessageFate =
+            admin.body_of(&server.address, server.named(), &request, admin.timeout()).await?;
+        Ok((fate.finished != Some(true)).then(|| format!("{group} has not passed offset {offset}")))
     }
 
     async fn remaining_route(&self, deletion: &DeleteTopicInNamesrvHeader) -> Difference {

@@ -4,6 +4,8 @@ use crate::engine::admin::messages::message::KeyQuery;
 use crate::engine::admin::view::{Found, FoundKind};
 use crate::engine::admin::{Admin, for_all};
 use crate::engine::client::error::{ClientError, Result};
+use crate::engine::protocol::light::check_lite_name;
+use crate::engine::protocol::message::properties::property;
 use crate::engine::protocol::message::received::ReceivedMessage;
 use crate::engine::protocol::name_rules::is_system_topic;
 use crate::engine::protocol::names::TopicName;
@@ -18,6 +20,8 @@ const MAX_PER_TOPIC: i32 = 32;
 pub(crate) struct Match {
     pub found: Found,
     pub message: Option<ReceivedMessage>,
+    /// The lite topic that was found, or that of the message.
+    pub lite_topic: Option<String>,
 }
 
 impl Admin {
@@ -59,15 +63,47 @@ impl Admin {
         }));
         let (messages, other_problem) = self.messages_with(text, topics).await?;
         found.order_by_key(|found| found.kind);
-        let mut matches =
-            Vec::from_iter(found.into_iter().map(|found| Match { found, message: None }));
+        let mut matches = Vec::from_iter(found.into_iter().map(|found| Match {
+            found,
+            message: None,
+            lite_topic: None,
+        }));
+        matches.extend(self.lite_topics_named(text).await?);
         for message in messages {
             let id = Some(message.message_id());
             let topic = Some(message.topic.clone());
             let found = Found { id, topic, ..Found::new(FoundKind::Message) };
-            matches.push(Match { found, message: Some(message) });
+            let lite_topic = message.property(property::LITE_TOPIC).map(str::to_owned);
+            matches.push(Match { found, message: Some(message), lite_topic });
         }
         Ok((matches, problem.or(other_problem)))
+    }
+
+    /// Brokers keep only digests of the names, so `name` must be complete. A broker that fails is a gap.
+    async fn lite_topics_named(&self, name: &str) -> Result<Vec<Match>> {
+        if check_lite_name(name, u64::MAX).is_err() {
+            return Ok(Vec::new());
+        }
+        let masters = self.view().await?.masters().present();
+        let answers = for_all(masters, |master| {
+            let admin = self.clone();
+            let name = name.to_owned();
+            async move { admin.parents_with(&master.address, &name).await }
+        });
+        let mut parents = Vec::new();
+        for answer in answers.await {
+            if let Some(Some(found)) = self.or_gap(self.if_available("the lite topics", answer)) {
+                parents.extend(found);
+            }
+        }
+        parents.order();
+        parents.dedup();
+        let matches = parents.into_iter().map(|parent| Match {
+            found: Found { topic: Some(parent), ..Found::new(FoundKind::Topic) },
+            message: None,
+            lite_topic: Some(name.to_owned()),
+        });
+        Ok(matches.collect())
     }
 
     /// Returns the messages with `key` in `topic`, or in all topics of users, the oldest first.

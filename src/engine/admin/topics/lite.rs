@@ -1,4 +1,4 @@
-//! Requests about the lite topics of an Apache broker.
+//! Requests about the lite topics of a broker.
 
 use crate::engine::admin::Admin;
 use crate::engine::client::error::Result;
@@ -7,6 +7,7 @@ use crate::engine::protocol::bodies::five::lite::{
     LiteBroker, LiteClient, LiteGroup, LiteTopic, ParentTopic,
 };
 use crate::engine::protocol::headers::five::LiteHeader;
+use crate::engine::protocol::names::TopicName;
 use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::remoting::frame::Request;
 
@@ -45,6 +46,43 @@ impl Admin {
     ) -> Result<R> {
         let request = Request::with_header(RequestKind::from(R::CODE), header);
         self.body_of(address, None, &request, self.timeout()).await
+    }
+
+    /// The parents that have the lite topic `name` on the broker at `address`.
+    pub(crate) async fn parents_with(&self, address: &str, name: &str) -> Result<Vec<TopicName>> {
+        let mut parents = Vec::new();
+        if !self.abilities(address).await?.has_lite_topics() {
+            return Ok(parents);
+        }
+        let broker = match self.lite_report::<LiteBroker>(address, &LiteHeader::default()).await {
+            Err(error) if error.is_unsupported() => return Ok(parents),
+            broker => broker?,
+        };
+        for parent in broker.topic_meta.into_keys() {
+            let header = LiteHeader {
+                parent_topic: Some(parent.clone()),
+                lite_topic: Some(name.to_owned()),
+                ..LiteHeader::default()
+            };
+            let topic = self.if_available(
+                "all lite topics",
+                self.lite_report::<LiteTopic>(address, &header).await,
+            )?;
+            if topic.is_some_and(|topic| topic.topic_offset.max_offset.0 > 0) {
+                parents.push(parent);
+            }
+        }
+        Ok(parents)
+    }
+
+    /// A report that adds to another result. A missing right is a warning, and another failure a gap.
+    pub(crate) async fn lite_details<R: LiteReport>(
+        &self,
+        address: &str,
+        header: &LiteHeader,
+    ) -> Option<R> {
+        let report = self.lite_report(address, header).await;
+        self.or_gap(self.if_available("the lite topics", report)).flatten()
     }
 
     /// Makes the broker at `address` offer all waiting lite topics to a group, or to one of its members.

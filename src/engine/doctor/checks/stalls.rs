@@ -38,13 +38,22 @@ impl Stall<'_> {
     }
 }
 
+/// The queue of `blocker`, with its lite topic in parentheses.
+fn place_of(blocker: &Blocker) -> String {
+    let queue = queue_name(&blocker.queue);
+    match &blocker.lite_topic {
+        Some(name) => format!("{queue} ({name})"),
+        None => queue,
+    }
+}
+
 fn stalls_of<'s>(group: &'s str, blockers: &[Blocker], cause: StallCause) -> Vec<Stall<'s>> {
     let mut own = Vec::from_iter(blockers.iter().filter(|blocker| blocker.cause == cause));
     own.order_by(|a, b| a.client_id.cmp(&b.client_id));
     let stalls = own.chunk_by(|a, b| a.client_id == b.client_id).map(|same| Stall {
         group,
         client: same[0].client_id.clone(),
-        queues: listed(&Vec::from_iter(same.iter().map(|blocker| queue_name(&blocker.queue)))),
+        queues: listed(&Vec::from_iter(same.iter().map(|blocker| place_of(blocker)))),
         longest_ms: same.iter().map(|blocker| blocker.blocked_ms).max().unwrap_or(0),
     });
     stalls.collect()
@@ -81,7 +90,7 @@ pub(in crate::engine::doctor) fn blocked(facts: &ClusterFacts) -> Vec<Hit> {
 
 fn hanging_message(group: &str, state: &GroupState, blocker: &Blocker) -> Hit {
     let Blocker { queue, offset, .. } = blocker;
-    let place = queue_name(queue);
+    let place = place_of(blocker);
     let time = span(blocker.blocked_ms);
     let hit = match &blocker.client_id {
         Some(client) => {

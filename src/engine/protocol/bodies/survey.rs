@@ -176,6 +176,23 @@ pub struct ConsumedTopic {
     /// By how many messages the lag has grown, if it has grown during the whole last minute.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lag_growth: Option<i64>,
+    /// For a lite group: the lite topics that have waited longest for an acknowledgement.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub held_lite_topics: Vec<HeldLiteTopic>,
+}
+
+/// The first unfinished message of a lite topic, with its place in the parent. The other fields are those
+/// of [`ConsumedQueue`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct HeldLiteTopic {
+    pub name: String,
+    pub queue_id: QueueId,
+    pub offset: QueueOffset,
+    pub behind_ms: i64,
+    pub blocked_ms: i64,
+    pub cause: StallCause,
+    pub holder: Option<ClientId>,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]

@@ -90,6 +90,7 @@ fn label(s: &Scene, gap: Gap) -> (&'static str, &'static str) {
         "properties" => ("Properties", "One name=value on each line"),
         "delay" => ("Delay", "90s, 10m, 2h"),
         "message-group" => ("Message group", "For ordered messages"),
+        "lite-topic" => ("Lite topic", "For topics of the type LITE"),
         "body" => ("Body", if gap.is_optional { "Empty: keep the body" } else { "" }),
         "to" if gap.is_optional => ("To topic", "The same topic"),
         "to" => ("To group", ""),

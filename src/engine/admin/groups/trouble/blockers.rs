@@ -25,7 +25,7 @@ const LONGEST_TURN_MS: i64 = 600_000;
 /// A message that has stood still since it was this old was delivered at once, and not from a backlog.
 const FRESH_MS: i64 = 15_000;
 
-/// The oldest unfinished message of a queue.
+/// The oldest unfinished message of a queue or of a lite topic.
 #[derive(Clone, Debug, Serialize, schemars::JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Blocker {
@@ -43,6 +43,8 @@ pub(crate) struct Blocker {
     pub(crate) in_order: bool,
     /// Why the group does not get past it. Only with `listener`, the message itself may be at fault.
     pub(crate) cause: StallCause,
+    /// The lite topic that it holds up; null if it holds up its queue.
+    pub(crate) lite_topic: Option<String>,
     /// Age of the message.
     #[serde(skip)]
     behind_ms: i64,
@@ -50,7 +52,16 @@ pub(crate) struct Blocker {
 
 impl Blocker {
     pub(crate) fn place(&self) -> String {
-        format!("{} queue {} offset {}", self.queue.topic, self.queue.queue_id, self.offset)
+        let place =
+            format!("{} queue {} offset {}", self.queue.topic, self.queue.queue_id, self.offset);
+        match &self.lite_topic {
+            Some(name) => format!("{place} (lite topic {name})"),
+            None => place,
+        }
+    }
+
+    fn is_same_message(&self, other: &Self) -> bool {
+        self.queue == other.queue && self.offset == other.offset
     }
 
     /// Whether the queue has stood still for longer than in a healthy group.
@@ -82,7 +93,7 @@ impl GroupState {
         blockers
     }
 
-    /// The oldest message of each queue with a lag.
+    /// The oldest message of each queue with a lag, and of each lite topic that a member holds.
     pub(crate) fn oldest_messages(&self) -> Vec<Blocker> {
         let profiles = self.profiles();
         let has_push_member = profiles.iter().any(|own| own.consume_type == ConsumeType::Passively);
@@ -99,6 +110,7 @@ impl GroupState {
             let mut blocker = Blocker {
                 offset: own.first_selected.unwrap_or(own.next),
                 msg_id: None,
+                lite_topic: None,
                 blocked_ms: own.blocked_ms.unwrap_or(0),
                 client_id: own.holder.clone(),
                 in_order: own.in_order,
@@ -118,9 +130,34 @@ impl GroupState {
             }
             all.push(blocker);
         }
-        all.order_by(|a, b| a.client_id.cmp(&b.client_id));
-        all.chunk_by_mut(|a, b| a.client_id == b.client_id).for_each(compare_queues);
-        all.order_by(|a, b| a.queue.cmp(&b.queue));
+        compare_by_member(&mut all);
+        let mut in_lite_topics = self.held_in_lite_topics();
+        compare_by_member(&mut in_lite_topics);
+        all.retain(|oldest| !in_lite_topics.iter().any(|held| held.is_same_message(oldest)));
+        all.extend(in_lite_topics);
+        all.order_by(|a, b| (&a.queue, a.offset).cmp(&(&b.queue, b.offset)));
+        all
+    }
+
+    fn held_in_lite_topics(&self) -> Vec<Blocker> {
+        let mut all = Vec::new();
+        for (broker, consumed) in self.topics() {
+            all.extend(consumed.held_lite_topics.iter().map(|held| Blocker {
+                queue: MessageQueue {
+                    topic: consumed.topic.clone(),
+                    broker_name: broker.name.clone(),
+                    queue_id: held.queue_id,
+                },
+                offset: held.offset,
+                msg_id: None,
+                blocked_ms: held.blocked_ms,
+                client_id: held.holder.clone(),
+                in_order: true,
+                cause: held.cause,
+                lite_topic: Some(held.name.clone()),
+                behind_ms: held.behind_ms,
+            }));
+        }
         all
     }
 
@@ -183,6 +220,11 @@ impl GroupState {
     }
 }
 
+fn compare_by_member(blockers: &mut [Blocker]) {
+    blockers.order_by(|a, b| a.client_id.cmp(&b.client_id));
+    blockers.chunk_by_mut(|a, b| a.client_id == b.client_id).for_each(compare_queues);
+}
+
 /// Corrects the causes in the queues of one member. A message that the member has received can still be
 /// waiting for one of its threads.
 fn compare_queues(queues: &mut [Blocker]) {
@@ -196,13 +238,14 @@ fn compare_queues(queues: &mut [Blocker]) {
     // Threads take messages in the order of their delivery, so the first one has been begun.
     let oldest = queues.iter().filter(is_held).max_by_key(|own| own.behind_ms);
     let begun = oldest.filter(|own| held == 1 || own.behind_ms - own.blocked_ms <= FRESH_MS);
-    let begun = begun.map(|own| own.queue.clone());
+    let begun = begun.cloned();
     for own in queues.iter_mut().filter(|own| own.is_stalled()) {
+        let is_begun = begun.as_ref().is_some_and(|begun| begun.is_same_message(own));
         own.cause = match own.cause {
             // Without a member, the broker has seen the message fail.
             StallCause::Listener if own.client_id.is_none() => StallCause::Listener,
             StallCause::Listener | StallCause::Unknown if works_off_backlog => StallCause::Busy,
-            StallCause::Listener if begun.as_ref() != Some(&own.queue) => StallCause::OtherMessage,
+            StallCause::Listener if !is_begun => StallCause::OtherMessage,
             cause => cause,
         };
         if own.cause == StallCause::Busy && own.blocked_ms >= LONGEST_TURN_MS {
@@ -227,6 +270,7 @@ mod tests {
             client_id: Some("one".into()),
             in_order: false,
             cause: Listener,
+            lite_topic: None,
             behind_ms: behind * 1000,
         });
         let mut blockers = Vec::from_iter(blockers);

@@ -9,6 +9,7 @@ use crate::engine::broker::Broker;
 use crate::engine::broker::operations::light::plain;
 use crate::engine::broker::operations::lite::find::{Room, find, store_time};
 use crate::engine::broker::operations::lite::subscribe::position;
+use crate::engine::broker::operations::progress::lag::Lag;
 use crate::engine::broker::parts::lite::Reading;
 use crate::engine::broker::parts::lite::backlog::Name;
 use crate::engine::protocol::bodies::Body;
@@ -69,7 +70,7 @@ fn group_named(
     Ok((group.clone(), parent.into()))
 }
 
-fn groups_of(broker: &Broker, parent: &str) -> Vec<GroupName> {
+pub(super) fn groups_of(broker: &Broker, parent: &str) -> Vec<GroupName> {
     let bound = broker.groups.table().select(|group| group.is_bound_to(parent));
     bound.iter().map(|group| group.group_name.clone()).collect()
 }
@@ -198,7 +199,14 @@ pub fn group(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Re
     match (broker.lite.get(&info.parent_topic, &info.group), info.lite_topic.clone()) {
         (Some(reading), Some(name)) => add_position(broker, &reading, &name, &mut info)?,
         (Some(reading), None) => add_lags(broker, &reading, most, &mut info)?,
-        (None, _) => {}
+        // The group has not begun, so only the queues of the parent show its lag.
+        (None, None) => {
+            for queue in broker.store.queue_ids(&info.parent_topic) {
+                info.total_lag_count +=
+                    Lag::of(broker, (&info.group, &info.parent_topic, queue)).messages;
+            }
+        }
+        (None, Some(_)) => {}
     }
     Ok(Reply::with_body(info.encode()))
 }

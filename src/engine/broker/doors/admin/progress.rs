@@ -10,8 +10,8 @@ use crate::engine::broker::doors::offsets::commit;
 use crate::engine::broker::doors::peers::{queue_ends, report};
 use crate::engine::broker::doors::pull::query::await_dispatch;
 use crate::engine::broker::operations::lifecycle;
-use crate::engine::broker::operations::progress::consumed_topics;
 use crate::engine::broker::operations::progress::lag::LightLag;
+use crate::engine::broker::operations::progress::{consumed_topics, lite_bindings};
 use crate::engine::broker::parts::catalog::offsets::Offsets;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::five::reports::AllGroupStats;
@@ -63,10 +63,12 @@ pub fn all_groups(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Resu
     let GetBrokerConsumeStatsHeader { is_order } = request.header()?;
     await_dispatch(&broker.store);
     if is_from_rmq(request) {
-        let pairs = consumed_topics(&broker.offsets, &broker.consumers);
+        let pairs = consumed_topics(broker);
         return Ok(Reply::with_body(stats_of_all_groups(broker, pairs, is_order)?.encode()));
     }
-    let all = stats_of_all_groups(broker, broker.offsets.pairs(), is_order)?;
+    let mut pairs = broker.offsets.pairs();
+    pairs.extend(lite_bindings(&broker.groups));
+    let all = stats_of_all_groups(broker, pairs, is_order)?;
     let broker_addr = broker.settings().broker_address();
     let mut list = ConsumeStatsList { broker_addr, ..ConsumeStatsList::default() };
     for (group, topics) in all.consume_stats_list.into_iter().flatten() {

@@ -138,7 +138,14 @@ pub fn consume(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<
 }
 
 fn stats_in_all_topics(broker: &Broker, group: &GroupName) -> Result<GroupStats, Reply> {
-    let mut stats = consume_stats(broker, group, &broker.offsets.topics_of(group))?;
+    let mut topics = broker.offsets.topics_of(group);
+    if let Some(settings) = broker.groups.get(group)
+        && let Some(parent) = settings.lite_parent().map(TopicName::from)
+        && !topics.contains(&parent)
+    {
+        topics.push(parent);
+    }
+    let mut stats = consume_stats(broker, group, &topics)?;
     if let Some(lag) = LightLag::of_groups(broker, &|name| name == group.as_str())?.get(group) {
         stats.offset_table.extend(light_stats(broker, group, lag)?.offset_table);
     }
@@ -211,6 +218,7 @@ pub fn consumed_by_whom(
     let mut groups: BTreeSet<GroupName> =
         broker.consumers.groups_of(&topic).into_iter().collect_sorted();
     groups.extend(broker.offsets.groups_of(&topic));
+    groups.extend(super::lite::groups_of(broker, &topic));
     Ok(Reply::with_body(GroupList { group_list: groups.into_iter().collect() }.encode()))
 }
 

@@ -7,6 +7,7 @@ use std::time::Instant;
 use crate::engine::broker::Broker;
 use crate::engine::broker::doors::pull::query::await_dispatch;
 use crate::engine::broker::operations::lite::standing::has_finished;
+use crate::engine::broker::operations::lite::stuck::held_lite_topics;
 use crate::engine::broker::operations::policies::limits::report;
 use crate::engine::broker::operations::progress::lag::{Lag, LightLag};
 use crate::engine::broker::operations::progress::observer::{
@@ -55,7 +56,7 @@ fn page_of_groups(broker: &Broker, mut names: Vec<GroupName>) -> Result<Reply, R
     await_dispatch(&broker.store);
     names.order();
     let mut topics = HashMap::<GroupName, Vec<TopicName>>::new();
-    for (topic, group) in consumed_topics(&broker.offsets, &broker.consumers) {
+    for (topic, group) in consumed_topics(broker) {
         topics.entry(group).or_default().push(topic);
     }
     let is_named = |group: &str| names.binary_search_by(|name| name.as_str().cmp(group)).is_ok();
@@ -64,6 +65,9 @@ fn page_of_groups(broker: &Broker, mut names: Vec<GroupName>) -> Result<Reply, R
     for group in names {
         let own = topics.remove(&group).unwrap_or_default();
         let mut entry = group_on_broker(broker, group, own);
+        for consumed in &mut entry.topics {
+            consumed.held_lite_topics = held_lite_topics(broker, &entry.group, &consumed.topic)?;
+        }
         if let Some(lag) = light_lags.get(&entry.group) {
             entry.topics.push(progress_in_light_queues(broker, &entry.group, lag));
         }
@@ -95,7 +99,7 @@ fn progress_in_light_queues(broker: &Broker, group: &GroupName, lag: &LightLag) 
 }
 
 fn size_in_page(entry: &GroupOnBroker) -> usize {
-    let queues = entry.topics.iter().map(|topic| topic.queues.len());
+    let queues = entry.topics.iter().map(|topic| topic.queues.len() + topic.held_lite_topics.len());
     let online =
         entry.online.iter().map(|own| own.connection_set.len() + own.subscription_table.len());
     let profiles = entry.profiles.iter().flatten().map(|own| own.subscriptions.len());
@@ -182,6 +186,7 @@ fn progress_in(broker: &Broker, group: &GroupName, topic: TopicName) -> Option<C
         in_tps: rate_into(&broker.stats, &topic),
         finished_tps: pace.finished_tps,
         lag_growth: pace.growth,
+        held_lite_topics: Vec::new(),
         wants_none: wants_none(broker, group, &topic, &queues),
         queues,
         topic,

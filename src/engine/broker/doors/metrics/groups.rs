@@ -100,7 +100,7 @@ fn all_groups(broker: &Broker) -> Vec<(Labels, Behind)> {
         labels
     };
     let mut all = Vec::new();
-    for (topic, group) in consumed_topics(&broker.offsets, &broker.consumers) {
+    for (topic, group) in consumed_topics(broker) {
         let Some(settings) = broker.topics.get(&topic) else { continue };
         let behind = Behind::of(broker, &topic, &group, settings.read_queue_nums);
         all.push((labels(&topic, &group), behind));

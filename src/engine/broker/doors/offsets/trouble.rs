@@ -6,6 +6,7 @@ use super::reset_offsets;
 use crate::engine::broker::Broker;
 use crate::engine::broker::doors::admin::check_master;
 use crate::engine::broker::operations::lifecycle;
+use crate::engine::broker::operations::lite::stuck;
 use crate::engine::broker::operations::progress::{first_selected, waiting_offsets};
 use crate::engine::broker::operations::retry::bury;
 use crate::engine::broker::operations::send::checks::group_not_exist;
@@ -34,7 +35,8 @@ pub fn acknowledge(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Res
 }
 
 /// UNBLOCK_QUEUE (51125): moves the oldest message that a group has not finished to its dead letters.
-/// Earlier messages that the filter of the group rejects do not count.
+/// Earlier messages that the filter of the group rejects do not count. For a lite group, the message must
+/// be the oldest one of its lite topic.
 pub fn unblock(broker: &Arc<Broker>, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
     let MessageOfGroupHeader { group, topic, queue_id, offset } = request.header()?;
     check_master(broker)?;
@@ -42,12 +44,20 @@ pub fn unblock(broker: &Arc<Broker>, _: &Arc<Connection>, request: &Frame) -> Re
     let settings = broker.groups.get(&group).ok_or_else(|| group_not_exist(&group))?;
     let failed = |remark: String| Reply::refuse(ResponseCode::SystemError, remark);
     let next = waiting_offsets(offsets, store, place).start;
-    if next != offset && first_selected(broker, place, next) != Some(offset) {
+    let lite_reading = broker.lite.get(&topic, &group);
+    if lite_reading.is_none()
+        && next != offset
+        && first_selected(broker, place, next) != Some(offset)
+    {
         return Err(failed(format!("the group is not at offset {offset}, but at {next}")));
     }
     let unit = store.units(&topic, queue_id, offset, 1)?.pop();
     let record = unit.map(|unit| store.record_of(&unit)).transpose()?.flatten();
     let record = record.ok_or_else(|| failed(format!("there is no message at offset {offset}")))?;
+    if let Some(reading) = lite_reading {
+        stuck::unblock(broker, &settings, &reading, &record)?;
+        return Ok(Reply::success());
+    }
     bury(broker, &settings, &record).map_err(|error| failed(error.to_string()))?;
     broker.bookkeeper().count(place, LossCause::Unblocked, next..offset.plus(1));
     offsets.advance(&group, &topic, queue_id, offset.plus(1));

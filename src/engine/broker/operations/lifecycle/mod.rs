@@ -80,11 +80,23 @@ pub fn confirm_moves(
     group: &GroupName,
     topics: &[TopicName],
 ) -> Result<(), Reply> {
-    let is_lite = broker.groups.get(group).is_some_and(|own| own.lite_parent().is_some());
-    if is_lite {
+    if is_lite_group(broker, group) {
         // What the group has consumed from Apache may be due again.
         broker.offsets.light.retain(|reader| *reader.group != **group);
     }
+    confirm_progress(broker, group, topics)
+}
+
+fn is_lite_group(broker: &Broker, group: &str) -> bool {
+    broker.groups.get(group).is_some_and(|settings| settings.lite_parent().is_some())
+}
+
+/// Like [`confirm_moves`], for a change that makes no finished message due again.
+pub fn confirm_progress(
+    broker: &Broker,
+    group: &GroupName,
+    topics: &[TopicName],
+) -> Result<(), Reply> {
     broker.offsets.touch();
     let has_cursors_saved = save_moves(broker);
     if let Some(place) = broker.group.get().filter(|_| !broker.settings().is_slave()) {
@@ -93,7 +105,8 @@ pub fn confirm_moves(
         place.changes.confirm()?;
     }
     // After a restart, the saved cursors would move the group back.
-    let has_cursors = is_lite || topics.iter().any(|topic| broker.pops.get(topic, group).is_some());
+    let has_cursors = is_lite_group(broker, group)
+        || topics.iter().any(|topic| broker.pops.get(topic, group).is_some());
     if has_cursors && !has_cursors_saved {
         let remark =
             "the broker cannot save the progress of the group, so a restart may undo the move";

@@ -9,5 +9,6 @@ pub mod find;
 pub mod follow;
 pub mod receive;
 pub mod standing;
+pub mod stuck;
 pub mod subscribe;
 pub mod upkeep;

@@ -12,7 +12,7 @@ use crate::engine::broker::operations::read_checks::read_limits;
 use crate::engine::broker::parts::catalog::groups::Groups;
 use crate::engine::broker::parts::catalog::losses::GroupQueue;
 use crate::engine::broker::parts::catalog::offsets::Offsets;
-use crate::engine::broker::parts::online::consumers::{Consumers, Interest};
+use crate::engine::broker::parts::online::consumers::Interest;
 use crate::engine::protocol::bodies::groups::heartbeat::ConsumeFromWhere;
 use crate::engine::protocol::bodies::policy::kept_by_name;
 use crate::engine::protocol::message::record::Record;
@@ -60,9 +60,19 @@ pub fn begins_at_first(broker: &Broker, group: &str, topic: &str) -> bool {
             && broker.offsets.of_group(group, topic).is_empty())
 }
 
-/// The topics and groups that have a lag: those with offsets, unless the group has left the topic, and
-/// those that online members subscribe to and share.
-pub fn consumed_topics(offsets: &Offsets, consumers: &Consumers) -> Vec<(TopicName, GroupName)> {
+/// Each lite group with its parent. Such a group has a lag before it has offsets.
+pub fn lite_bindings(groups: &Groups) -> Vec<(TopicName, GroupName)> {
+    let bound = groups.table().select(|group| group.lite_parent().is_some());
+    bound
+        .iter()
+        .filter_map(|group| Some((group.lite_parent()?.into(), group.group_name.clone())))
+        .collect()
+}
+
+/// The topics and groups that have a lag: those with offsets, unless the group has left the topic,
+/// those that online members subscribe to and share, and the lite groups with their parents.
+pub fn consumed_topics(broker: &Broker) -> Vec<(TopicName, GroupName)> {
+    let Broker { offsets, consumers, .. } = broker;
     let mut pairs = offsets.pairs();
     pairs.retain(|(topic, group)| !consumers.has_left(group, topic));
     for group in consumers.online_groups() {
@@ -70,6 +80,7 @@ pub fn consumed_topics(offsets: &Offsets, consumers: &Consumers) -> Vec<(TopicNa
         let topics = online.iter().flat_map(|online| online.shared_topics());
         pairs.extend(topics.map(|topic| (topic.clone(), group.clone())));
     }
+    pairs.extend(lite_bindings(&broker.groups));
     pairs.order();
     pairs.dedup();
     pairs
@@ -141,7 +152,7 @@ pub fn sample_paces(broker: &Broker, now: Instant) {
         (group, topic, interest)
     });
     consumers.left_topics.note(interests.collect(), now);
-    for (topic, group) in consumed_topics(offsets, consumers) {
+    for (topic, group) in consumed_topics(broker) {
         let Some(observer) = Observer::new(broker, &group, &topic, now) else { continue };
         let marks = observer.queue_ids().map(|id| observer.observe(id).mark);
         broker.paces.note(&group, &topic, marks.collect(), now);

@@ -108,6 +108,16 @@ struct Delivered {
     cursor: Cursor,
     messages: Vec<PhysicalOffset>,
     was_saved: bool,
+    /// Since when members have held the first unfinished message, without the pauses between deliveries.
+    since: TimestampMs,
+}
+
+/// The first unfinished message of a name, while a member has it.
+pub struct HeldFront {
+    pub name: Name,
+    pub since: TimestampMs,
+    pub deliveries: i32,
+    pub owner: Option<ClientId>,
 }
 
 #[derive(Default)]
@@ -124,6 +134,9 @@ pub struct Backlog {
     delivered: BTreeMap<Digest, Delivered>,
     /// The names of the messages in `delivered`.
     owners: BTreeMap<PhysicalOffset, Digest>,
+    /// For the names whose first message has failed and is deliverable again: for how many ms members
+    /// have held it. It is not saved.
+    failing_ms: BTreeMap<Digest, i64>,
     /// The sums of the counts of `names`.
     unfinished: BTreeMap<QueueId, i64>,
     /// The lowest `from` of `names`; `None` if it has to be searched.
@@ -179,6 +192,19 @@ impl Backlog {
         self.delivered.len()
     }
 
+    /// The names whose first message is delivered.
+    pub fn held_fronts(&self) -> impl Iterator<Item = HeldFront> {
+        self.delivered.iter().filter_map(|(digest, Delivered { cursor, since, .. })| {
+            let deliveries = cursor.deliveries(cursor.floor());
+            Some(HeldFront {
+                name: self.name(*digest)?,
+                since: *since,
+                deliveries,
+                owner: cursor.first_owner(),
+            })
+        })
+    }
+
     /// No unfinished message that the group has looked at is before this offset. `None` if there is none.
     pub fn floor(&mut self) -> Option<PhysicalOffset> {
         self.known_floor =
@@ -230,6 +256,7 @@ impl Backlog {
     /// Replaces what is unfinished of a name. The handles of its delivered messages become stale.
     pub fn replace(&mut self, digest: Digest, name: Option<Name>) {
         self.end_delivery(digest);
+        self.failing_ms.remove(&digest);
         self.set(digest, name.filter(|name| name.from <= name.last));
     }
 
@@ -281,13 +308,20 @@ impl Backlog {
         cursor.keep_order(&offsets);
         let from = in_log(cursor.floor());
         self.set(digest, Some(Name { from, repeated: 0, deliveries: 0, ..name }));
-        self.begin_delivery(digest, cursor, false);
+        let since = TimestampMs(batch.now.0 - self.failing_ms.remove(&digest).unwrap_or(0));
+        self.begin_delivery(digest, cursor, false, since);
     }
 
-    fn begin_delivery(&mut self, digest: Digest, cursor: Cursor, was_saved: bool) {
+    fn begin_delivery(
+        &mut self,
+        digest: Digest,
+        cursor: Cursor,
+        was_saved: bool,
+        since: TimestampMs,
+    ) {
         let messages = Vec::from_iter(cursor.open().keys().copied().map(in_log));
         self.owners.extend(messages.iter().map(|at| (*at, digest)));
-        self.delivered.insert(digest, Delivered { cursor, messages, was_saved });
+        self.delivered.insert(digest, Delivered { cursor, messages, was_saved, since });
     }
 
     fn delivery_of(&mut self, delivery: Delivery) -> Option<(Digest, &mut Delivered)> {
@@ -301,7 +335,8 @@ impl Backlog {
         now: TimestampMs,
     ) -> Result<Acknowledged, Stale> {
         let mut done = Acknowledged { freed: None, was_saved: false, missing: 0 };
-        let Some((digest, Delivered { cursor, was_saved, .. })) = self.delivery_of(delivery) else {
+        let Some((digest, Delivered { cursor, was_saved, since, .. })) = self.delivery_of(delivery)
+        else {
             // A repeated acknowledgement is no error until the handle expires.
             return if now < delivery.expires { Ok(done) } else { Err(Stale) };
         };
@@ -309,6 +344,9 @@ impl Backlog {
         cursor.acknowledge(delivery, now)?;
         done.was_saved = *was_saved;
         let closed = (open_before - cursor.open().len()) as u32;
+        if closed > 0 {
+            *since = now;
+        }
         let (from, has_open) = (in_log(cursor.floor()), cursor.has_open());
         let name = self.name(digest).ok_or(Stale)?;
         let name = Name { from, count: name.count.saturating_sub(closed), ..name };
@@ -352,7 +390,9 @@ impl Backlog {
         recipient: &Recipient,
         is_online: &dyn Fn(&ClientId) -> bool,
     ) -> bool {
-        let Some(Delivered { cursor, .. }) = self.delivered.get_mut(&digest) else { return false };
+        let Some(Delivered { cursor, since, .. }) = self.delivered.get_mut(&digest) else {
+            return false;
+        };
         let asker = Asker { recipient, selection: Selection::InOrder, place: None };
         if cursor.plan(now, usize::MAX, asker, is_online).again.is_empty() {
             return false;
@@ -360,8 +400,14 @@ impl Backlog {
         let deliveries = cursor.deliveries(cursor.floor());
         let as_often = cursor.open().values().take_while(|open| open.deliveries == deliveries);
         let repeated = as_often.count() as u32;
+        // A message whose owner has left, or has suspended it, has not failed.
+        let has_failed = deliveries > 0 && cursor.first_owner().is_none();
+        let held_ms = now.since(*since);
         let name = self.name(digest).map(|name| Name { repeated, deliveries, ..name });
         self.replace(digest, name);
+        if has_failed {
+            self.failing_ms.insert(digest, held_ms);
+        }
         true
     }
 
@@ -396,7 +442,7 @@ impl Backlog {
             let offsets = Vec::from_iter(cursor.open().keys().copied());
             cursor.keep_order(&offsets);
             cursor.mark_acknowledged(&saved.acknowledged);
-            self.begin_delivery(digest, cursor, true);
+            self.begin_delivery(digest, cursor, true, now);
         }
     }
 }

@@ -39,6 +39,17 @@ pub enum Sharing {
     Wildcard,
 }
 
+impl Sharing {
+    /// The value of `--lite-mode`.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Shared => "shared",
+            Self::Exclusive => "exclusive",
+            Self::Wildcard => "wildcard",
+        }
+    }
+}
+
 /// When a group can return to the first message of a name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rewind {
