@@ -1,8 +1,10 @@
 //! Sends gRPC calls to another broker than the one that they are for.
 
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use crate::broker::five::request;
+use crate::support::gated_disk::{Fault, Gate};
 use rmq::engine::protocol::grpc::definition::{
     Broker, Code, Message, MessageQueue, MessageType, SystemProperties,
 };
@@ -16,6 +18,8 @@ use rmq::engine::protocol::headers::messages::pop::AckMessageHeader;
 use rmq::engine::protocol::names::{QueueId, QueueOffset};
 use rmq::engine::protocol::request::table::RequestCode;
 use rmq::engine::remoting::frame::Request;
+use rmq::engine::store::Moment;
+use rmq::engine::util::clock::TimestampMs;
 use tokio::net::TcpSocket;
 
 use crate::broker::grpc_client::{Client, code, message, resource};
@@ -28,6 +32,7 @@ use crate::support::waiting::in_task::until;
 struct Pair {
     brokers: [TestBroker; 2],
     clients: [Client; 2],
+    first_disk: Arc<Gate>,
     namesrv: rmq::engine::namesrv::Running,
     _roots: [tempfile::TempDir; 2],
 }
@@ -37,7 +42,7 @@ impl Pair {
         let (namesrv, roots) =
             (start_namesrv().await, [(); 2].map(|()| tempfile::tempdir().unwrap()));
         let common = format!("namesrvAddr={}\n", namesrv.local_addr());
-        let a = TestBroker::start(roots[0].path(), &common).await;
+        let (a, first_disk) = TestBroker::start_gated(roots[0].path(), &common).await;
         let b = TestBroker::start(roots[1].path(), &format!("{common}{second}")).await;
         for broker in [&a, &b].into_iter().filter(|one| !one.broker.config().is_slave()) {
             broker.broker.topics.create_if_absent("T", 1, 6, 0);
@@ -61,7 +66,7 @@ impl Pair {
                 wait.sleep("the route is complete").await;
             }
         }
-        Self { brokers: [a, b], clients, namesrv, _roots: roots }
+        Self { brokers: [a, b], clients, first_disk, namesrv, _roots: roots }
     }
 
     async fn of_masters() -> Self {
@@ -380,4 +385,15 @@ async fn a_route_has_the_type_of_a_topic_that_only_another_broker_has() {
             None => wait.sleep("the topic has a route").await,
         }
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_master_with_a_full_disk_passes_on_a_message_without_order() {
+    let pair = Pair::of_masters().await;
+    pair.first_disk.set_fault(Some(Fault::Full));
+    // A round of cleaning measures the free space.
+    let moment = Moment { time: TimestampMs::now(), hour: 12 };
+    tokio::task::block_in_place(|| pair.brokers[0].broker.store.clean(moment)).unwrap();
+    assert_eq!(pair.clients[0].send(vec![message("T")]).await, Code::Ok);
+    assert_eq!(pair.brokers.each_ref().map(|broker| broker.stored("T", 0).len()), [0, 1]);
 }

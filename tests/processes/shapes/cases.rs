@@ -13,7 +13,7 @@ use rmq::engine::protocol::request::table::RequestCode;
 use rmq::engine::remoting::frame::Request;
 
 use super::application::{Part, message_with, send, subscription, synchronize};
-use super::cluster::{Cluster, Entrance, LITE_GROUP, PARENT, Shape, TOPIC};
+use super::cluster::{Cluster, Entrance, LITE_GROUP, PARENT, Shape};
 use crate::support::connection::Peer;
 use crate::support::grpc_client::{Client, code, resource};
 use crate::support::lite_calls::{Action, Start};
@@ -213,18 +213,6 @@ async fn the_members_of_every_lite_group_are_told_to_keep_the_order() {
     assert!(
         matches!(settings.pub_sub, Some(Role::Subscription(wanted)) if wanted.fifo == Some(true))
     );
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn the_go_sdk_gets_each_master_before_its_slave() {
-    let cluster = Cluster::start(Shape::TwoMastersWithSlaves, Entrance::Broker);
-    let mut go = Part::Producer.connect(cluster.nodes[0].port).await.unwrap();
-    go.headers.extend([("x-mq-language", "GO"), ("x-mq-client-version", "5.1.4")]);
-    let mut route: QueryRouteResponse =
-        go.ask("QueryRoute", QueryRouteRequest { topic: resource(TOPIC), endpoints: None }).await;
-    let addresses = route.message_queues.remove(0).broker.unwrap().endpoints.unwrap().addresses;
-    let ports = Vec::from_iter(addresses.iter().map(|address| address.port));
-    assert_eq!(ports, [0, 2].map(|node| i32::from(cluster.nodes[node].port)));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -314,7 +314,7 @@ impl Opening {
     }
 }
 
-/// Finds the lite topics that a backup has out of order. Versions up to 0.1.3 do not merge the queues.
+/// Finds the lite topics that a backup has out of order. Earlier versions do not merge the queues.
 #[derive(Default)]
 struct LiteOrder {
     /// The last message of each lite topic.

@@ -4,45 +4,28 @@
 use crate::engine::broker::doors::grpc::session::Session;
 use crate::engine::protocol::bodies::route::{BrokerData, TopicRouteData};
 use crate::engine::protocol::grpc::shared::{AddressScheme, Endpoints};
-use crate::engine::protocol::version::{Language, version_number};
+use crate::engine::protocol::version::Language;
 use crate::engine::util::generics::SortIndirect;
 
-/// How the members of a broker are listed.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Listing {
-    /// The master, or another member if the broker has no master now.
-    One,
-    /// For an SDK that chooses at random, and treats another order as another broker.
-    Sorted,
-    /// For an SDK that tries the addresses in their order.
-    MasterFirst,
+/// Whether the client can use several addresses for one broker. The other SDKs would send the whole list
+/// as the name of the server, which is invalid in TLS and in HTTP/2.
+pub fn takes_lists(session: &Session) -> bool {
+    session.member().language == Language::Java
 }
 
-impl Listing {
-    pub fn for_sdk(session: &Session) -> Self {
-        match session.member().language {
-            Language::Java => Self::Sorted,
-            // Earlier versions cannot be told apart, and some connect to every address.
-            Language::Go if session.version() >= version_number("5.1.4") => Self::MasterFirst,
-            // The SDKs that are built on gRPC's C core would send a list as `:authority`, which is invalid.
-            _ => Self::One,
-        }
-    }
-}
-
-/// The addresses of `broker`. Clients take only one host name.
-pub fn members(broker: &BrokerData, listing: Listing) -> Option<Endpoints> {
+/// The address of the master of `broker`, or of another member if it has no master now. With `all`, those
+/// of all members, unless they have host names: clients take only one of these.
+pub fn members(broker: &BrokerData, all: bool) -> Option<Endpoints> {
     let mut members = broker.broker_addrs.values().filter_map(|address| Endpoints::parse(address));
     let mut first = members.next()?;
     let scheme = first.scheme;
-    if listing == Listing::One || scheme == i32::from(AddressScheme::DomainName) {
+    if !all || scheme == i32::from(AddressScheme::DomainName) {
         return Some(first);
     }
     let others = members.filter(|other| other.scheme == scheme);
     first.addresses.extend(others.flat_map(|other| other.addresses));
-    if listing == Listing::Sorted {
-        first.addresses.order_by(|a, b| (&a.host, a.port).cmp(&(&b.host, b.port)));
-    }
+    // Clients treat another order as another broker.
+    first.addresses.order_by(|a, b| (&a.host, a.port).cmp(&(&b.host, b.port)));
     Some(first)
 }
 
@@ -56,7 +39,7 @@ pub fn add_next_broker(endpoints: &mut Endpoints, route: &TopicRouteData, broker
     let others = route.broker_datas.iter().filter(|other| other.broker_name != broker.broker_name);
     let next =
         others.min_by_key(|other| (other.broker_name < broker.broker_name, &other.broker_name));
-    if let Some(next) = next.and_then(|next| members(next, Listing::One))
+    if let Some(next) = next.and_then(|next| members(next, false))
         && next.scheme == endpoints.scheme
     {
         endpoints.addresses.extend(next.addresses);

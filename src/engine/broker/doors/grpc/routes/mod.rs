@@ -5,7 +5,7 @@ pub mod names;
 
 use std::sync::Arc;
 
-use self::addresses::{Listing, add_next_broker, members};
+use self::addresses::{add_next_broker, members, takes_lists};
 use self::names::{topic_and_group, topic_name};
 use super::caller::Call;
 use super::forward::rule::Rule;
@@ -99,18 +99,13 @@ impl Route {
         let is_lite = settings.is_some_and(|settings| settings.is_lite());
         let route = for_local_proxy(call, own.as_ref(), route).await?;
         let (config, is_alone) = (call.broker.settings(), route.broker_datas.len() == 1);
-        let of_sdk = Listing::for_sdk(&call.session);
-        let listing = match of_sdk {
-            _ if config.group_address.is_some() => Listing::One,
-            // Half of the calls would go through a slave that never becomes the master.
-            Listing::Sorted if call.broker.group.get().is_none() => Listing::One,
-            listing => listing,
-        };
-        let group = call.broker.group.get().filter(|_| listing != Listing::One);
+        let takes_lists = takes_lists(&call.session);
+        let group =
+            call.broker.group.get().filter(|_| takes_lists && config.group_address.is_none());
         let queues = route.queue_datas.iter().filter_map(|data| {
             let broker = route.broker(&data.broker_name)?;
             let is_own = *broker.broker_name == *config.broker_name;
-            let members = members(broker, listing);
+            let members = members(broker, group.is_some());
             // Clients reach a single broker at the address that they know already, also behind a
             // gateway. Those that know a member of its group, even a dead one, get all live ones.
             let is_member = |known: &Address| {
@@ -127,7 +122,7 @@ impl Route {
             });
             let mut endpoints = known.or(members);
             if is_lite
-                && of_sdk != Listing::One
+                && takes_lists
                 && let Some(endpoints) = &mut endpoints
             {
                 add_next_broker(endpoints, &route, broker);
