@@ -397,3 +397,21 @@ async fn a_master_with_a_full_disk_passes_on_a_message_without_order() {
     assert_eq!(pair.clients[0].send(vec![message("T")]).await, Code::Ok);
     assert_eq!(pair.brokers.each_ref().map(|broker| broker.stored("T", 0).len()), [0, 1]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restarted_broker_renews_nothing_for_a_client_behind_a_proxy() {
+    let root = tempfile::tempdir().unwrap();
+    for is_restarted in [false, true] {
+        let (broker, clock) = TestBroker::start_gated(root.path(), "").await;
+        broker.broker.topics.create_if_absent("T", 1, 6, 0);
+        if is_restarted {
+            clock.skip(30_000);
+        } else {
+            broker.store("T", 0, b"open", "");
+        }
+        let mut client = Client::connect(&broker, Some("c")).await;
+        client.headers.push(("x-rmq-origin", "127.0.0.1:1 127.0.0.1:2 1 false"));
+        assert_eq!(receive(&client, "broker-a").await.len(), 1);
+        broker.broker.stop().await;
+    }
+}

@@ -222,3 +222,15 @@ async fn a_local_proxy_reaches_a_topic_that_only_another_broker_on_its_machine_h
     let message = Message { topic: resource("Placed"), ..message_with("placed", |_| ()) };
     send(cluster.nodes[0].entrance, vec![message]).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_route_of_a_parent_begins_with_the_broker_that_was_asked() {
+    let cluster = Cluster::start(Shape::TwoMasters, Entrance::Broker);
+    for node in &cluster.nodes {
+        let client = Part::LiteConsumer.connect(node.port).await.unwrap();
+        let mut route: QueryRouteResponse = client
+            .ask("QueryRoute", QueryRouteRequest { topic: resource(PARENT), endpoints: None })
+            .await;
+        assert_eq!(route.message_queues.remove(0).broker.unwrap().name, node.name);
+    }
+}

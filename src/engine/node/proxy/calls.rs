@@ -223,7 +223,12 @@ impl Call {
         let node = NodeAddress::of(&place.address);
         match self.brokers.directory.liveness.unless_hanging(&node, passing).await {
             Some(answer) => answer,
-            None => Err(tonic::Status::unavailable(format!("{} does not answer", place.address))),
+            None => {
+                if let Some(link) = self.session.links.open_to(&place.broker, &place.address) {
+                    self.session.links.abandon(&link);
+                }
+                Err(tonic::Status::unavailable(format!("{} does not answer", place.address)))
+            }
         }
     }
 

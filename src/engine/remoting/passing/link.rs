@@ -109,6 +109,12 @@ impl Links {
         self.kept.lock().remove(broker);
     }
 
+    /// Closes `link` after its running calls, because an answer with messages may have been lost. The broker
+    /// renews the messages of a push consumer while their connection lives.
+    pub fn abandon(&self, link: &Link) {
+        self.kept.lock().retain(|_, kept| !Arc::ptr_eq(&kept.link.answers, &link.answers));
+    }
+
     /// The links that are open.
     pub fn all(&self) -> Vec<Link> {
         let mut kept = self.kept.lock();

@@ -30,8 +30,8 @@ use crate::engine::util::clock::TimestampMs;
 
 /// Time for an answer to reach the client before it gives up.
 const TRANSFER: Duration = Duration::from_millis(200);
-/// How long another broker has for the messages that it has reported as deliverable.
-const TAKE_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a broker is searched for that has reported deliverable messages.
+const TAKE_TIMEOUT: Duration = Duration::from_millis(500);
 /// Longest time that a message is invisible (Apache's limit).
 pub const LONGEST_INVISIBLE: Duration = Duration::from_secs(12 * 60 * 60);
 pub fn duration(given: &prost_types::Duration) -> Duration {
@@ -88,7 +88,7 @@ pub async fn receive(
     let _room = room.ok_or_else(|| status(Code::TooManyRequests, "too many consumers wait"))?;
     let broker = queue.and_then(|queue| queue.broker.as_ref()).map_or("", |broker| &broker.name);
     let passed = Passed {
-        name: "ReceiveMessage",
+        name: forward::RECEIVE,
         request: &request,
         topic: &topic,
         target: Target::Named(broker),
@@ -164,7 +164,7 @@ async fn ask(
     let queue = request.message_queue.get_or_insert_default();
     broker.clone_into(&mut queue.broker.get_or_insert_default().name);
     let passed =
-        Passed { name: "ReceiveMessage", request: &request, topic, target: Target::Named(broker) };
+        Passed { name: forward::RECEIVE, request: &request, topic, target: Target::Named(broker) };
     forward::serve(&call, passed, || receive_here(&call, &request, (topic, group), until)).await
 }
 

@@ -83,6 +83,9 @@ pub struct Session {
 
 impl Session {
     pub fn new(client: ClientId, introduction: Introduction, unclaimed: Unclaimed) -> Arc<Self> {
+        let has_failover =
+            unclaimed.broker.upgrade().is_some_and(|broker| broker.group.get().is_some());
+        let paths = if has_failover { Paths::default() } else { Paths::with_new_names() };
         Arc::new_cyclic(|this: &Weak<Self>| {
             let this = this.clone();
             let receiver = move |frame| {
@@ -98,7 +101,7 @@ impl Session {
                 unclaimed,
                 groups: Mutex::default(),
                 request_timeout: Mutex::new(REQUEST_TIMEOUT),
-                paths: Mutex::default(),
+                paths: Mutex::new(paths),
                 links: Links::default(),
                 lite: LiteSession::default(),
                 streams: Mutex::default(),

@@ -9,6 +9,8 @@ pub mod placement;
 pub mod rule;
 mod search;
 
+use std::time::Duration;
+
 use futures_util::TryFutureExt;
 use prost::Message;
 
@@ -22,6 +24,10 @@ use crate::engine::remoting::passing::origin::MAX_HOPS;
 use crate::engine::util::generics::{join_all, spawn};
 
 pub use self::search::{Target, is_master};
+
+pub const RECEIVE: &str = "ReceiveMessage";
+/// How late the answer to a receive may be. Its messages are already invisible, and SDKs wait 3 s longer.
+const LATE_MESSAGES: Duration = Duration::from_secs(2);
 
 /// A call as it is passed on.
 pub struct Passed<'a, Q> {
@@ -45,6 +51,9 @@ where
         parts.first().and_then(A::status).is_some_and(|status| status.code == i32::from(code))
     };
     let mut search = Search::new(call, passed.topic, passed.target);
+    if passed.name == RECEIVE {
+        search.grace = LATE_MESSAGES;
+    }
     loop {
         match search.next().await? {
             None => match here().await {
@@ -54,7 +63,11 @@ where
             },
             Some(link) => {
                 let calling = link.call(passed.name, search.headers(), passed.request.clone());
-                match search.unless_replaced(Box::pin(calling)).await {
+                let answer = search.unless_replaced(Box::pin(calling)).await;
+                if answer.is_none() && passed.name == RECEIVE {
+                    call.session.links.abandon(&link);
+                }
+                match answer {
                     Some(Ok(parts)) if !has_code(&parts, Code::ProxyTimeout) => return Ok(parts),
                     Some(Err(error)) => search.problem = error.message().to_owned(),
                     _ => search.problem = "the master does not answer".to_owned(),

@@ -31,11 +31,17 @@ struct Path {
 #[derive(Default)]
 pub struct Paths {
     live: Vec<Path>,
-    /// Number of paths through other nodes that have ended or were doubled. It keeps names distinct.
+    /// Grows when a path through another node ends or is doubled. It keeps names distinct.
     generation: usize,
 }
 
 impl Paths {
+    /// For a broker outside a failover group. A kill loses its last acknowledgements, so it must not renew
+    /// those messages for a client that has kept its connection to a proxy.
+    pub fn with_new_names() -> Self {
+        Self { live: Vec::new(), generation: rand::random_range(1..1 << 30) }
+    }
+
     /// Notes a call of `client` at `now`, and returns the name of its path.
     pub(crate) fn note_call(
         &mut self,

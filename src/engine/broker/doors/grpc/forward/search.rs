@@ -56,6 +56,8 @@ pub struct Search<'a> {
     topic: &'a str,
     target: Target<'a>,
     deadline: Instant,
+    /// How long after the deadline a running attempt may still answer.
+    pub grace: Duration,
     attempts: u32,
     /// In a group: the master as the last attempt has seen it.
     master: Option<watch::Receiver<Master>>,
@@ -82,6 +84,7 @@ impl<'a> Search<'a> {
             topic,
             target,
             deadline,
+            grace: Duration::ZERO,
             attempts: 0,
             master: None,
             node: NodeAddress::default(),
@@ -232,7 +235,7 @@ impl<'a> Search<'a> {
         tokio::select! {
             done = Box::pin(self.liveness().unless_hanging(&self.node, work)) => done,
             () = replaced => None,
-            () = tokio::time::sleep_until(self.deadline.into()) => None,
+            () = tokio::time::sleep_until((self.deadline + self.grace).into()) => None,
         }
     }
 

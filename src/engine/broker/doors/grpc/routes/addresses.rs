@@ -30,8 +30,7 @@ pub fn members(broker: &BrokerData, all: bool) -> Option<Endpoints> {
 }
 
 /// Gives an endpoint with one IP address a second one, of the next broker in the route. The Java SDK
-/// fails a subscription to a lite topic unless it reaches every endpoint, and its simple consumer
-/// receives only from the first.
+/// fails a subscription to a lite topic unless it reaches every endpoint.
 pub fn add_next_broker(endpoints: &mut Endpoints, route: &TopicRouteData, broker: &BrokerData) {
     if endpoints.addresses.len() > 1 || endpoints.scheme == i32::from(AddressScheme::DomainName) {
         return;
@@ -41,6 +40,7 @@ pub fn add_next_broker(endpoints: &mut Endpoints, route: &TopicRouteData, broker
         others.min_by_key(|other| (other.broker_name < broker.broker_name, &other.broker_name));
     if let Some(next) = next.and_then(|next| members(next, false))
         && next.scheme == endpoints.scheme
+        && next.addresses != endpoints.addresses
     {
         endpoints.addresses.extend(next.addresses);
     }

@@ -115,7 +115,7 @@ impl Route {
                 })
             };
             let known = asked.clone().filter(|known| {
-                is_alone
+                (is_alone || is_lite)
                     && is_own
                     && !known.addresses.is_empty()
                     && !known.addresses.iter().any(is_member)
@@ -131,7 +131,16 @@ impl Route {
             Some((data.clone(), BrokerPlace { name, id: 0, endpoints }))
         });
 
-        Ok(Self { topic, accepted, queues: queues.collect() })
+        let mut queues = Vec::from_iter(queues);
+        // A simple consumer of lite topics uses only the first queue, which should depend on no other node.
+        if is_lite
+            && call.origin.hops == 0
+            && let Some(own) =
+                queues.iter().position(|(_, broker)| broker.name == config.broker_name)
+        {
+            queues.rotate_left(own);
+        }
+        Ok(Self { topic, accepted, queues })
     }
 
     fn queue(&self, data: &QueueData, broker: &BrokerPlace, id: i32) -> MessageQueue {
