@@ -68,7 +68,7 @@ fn only_undecided_transactions_are_open() {
         world.ok(&format!("produce Orders x --count 2 --transaction {end}"));
     }
     until_stored(&world, "Orders", 4);
-    for line in ["message waiting", "broker drain broker-a --dry-run"] {
+    for line in ["message waiting", "broker drain broker-a --dry-run --give-up Orders=4"] {
         until(line, || total(&world, line, "messages") == 4);
     }
 }

@@ -257,7 +257,7 @@ mod tests {
             lacks_witness: true,
             shared_machine: Some("10.0.0.1".to_owned()),
         };
-        for (pair, keys) in [(PairHealth::default(), 1), (degraded, 5)] {
+        for (pair, keys) in [(PairHealth::default(), 1), (degraded, 6)] {
             let report = HealthReport { pair: Some(pair), ..HealthReport::default() };
             assert_eq!(figures_of(&report).len(), keys);
         }

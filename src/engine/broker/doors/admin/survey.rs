@@ -254,10 +254,14 @@ pub fn topics(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<R
             broker.store.messages_in(&topic),
         );
         let in_tps = rate_into(&broker.stats, &topic);
-        let modes = &broker.offsets.modes;
-        let is_locked =
-            locked.contains(&topic) || !modes.groups(&topic, ReadingMode::InOrder).is_empty();
-        let broadcast_to = modes.groups(&topic, ReadingMode::Broadcast);
+        let groups = |mode| {
+            let mut groups = broker.offsets.modes.groups(&topic, mode);
+            // A deleted group can have left its modes behind, with its offsets.
+            groups.retain(|group| broker.groups.get(group).is_some());
+            groups
+        };
+        let is_locked = locked.contains(&topic) || !groups(ReadingMode::InOrder).is_empty();
+        let broadcast_to = groups(ReadingMode::Broadcast);
         Ok(TopicOnBroker { topic, queues, messages, in_tps, is_locked, broadcast_to })
     })
 }
