@@ -19,6 +19,7 @@ use crate::engine::broker::operations::pop::receive;
 use crate::engine::broker::operations::pop::receive::{ReceiveOptions, Subscription};
 use crate::engine::broker::parts::pop::cursor::{RENEWAL_MS, Recipient};
 use crate::engine::protocol::bodies::groups::heartbeat::{EXPRESSION_SQL92, SUBSCRIBE_ALL};
+use crate::engine::protocol::bodies::topic_config::PERM_READ;
 use crate::engine::protocol::grpc::calls::{
     ReceiveMessageRequest, ReceiveMessageResponse, Received,
 };
@@ -120,7 +121,7 @@ fn is_lite(call: &Call, group: &str) -> bool {
     call.broker.groups.get(group).is_some_and(|group| group.lite_parent().is_some())
 }
 
-/// Receives from any broker of `topic`. Returns `None` unless the topic is known to have several.
+/// Receives from any broker of `topic`. Returns `None` unless the topic is readable and has several.
 async fn receive_from_all(
     call: &Call,
     request: &ReceiveMessageRequest,
@@ -129,7 +130,8 @@ async fn receive_from_all(
     until: Instant,
 ) -> Option<Result<Vec<ReceiveMessageResponse>, Status>> {
     let route = call.broker.announcer().known_route(topic, None).await.ok()??;
-    if route.broker_datas.len() < 2 {
+    let is_readable = route.queue_datas.iter().any(|queues| queues.perm & PERM_READ != 0);
+    if route.broker_datas.len() < 2 || !is_readable {
         return None;
     }
     let gathered = gather(call, &route, until, &|broker, question| {
