@@ -323,6 +323,14 @@ spec:
             - podAffinityTerm:
                 labelSelector:
                   matchLabels:
+                    app.kubernetes.io/component: namesrv
+                    app.kubernetes.io/instance: rmq
+                    app.kubernetes.io/name: rmq
+                topologyKey: kubernetes.io/hostname
+              weight: 90
+            - podAffinityTerm:
+                labelSelector:
+                  matchLabels:
                     app.kubernetes.io/component: broker
                     app.kubernetes.io/instance: rmq
                     app.kubernetes.io/name: rmq
@@ -460,6 +468,14 @@ spec:
                     app.kubernetes.io/name: rmq
                     app.kubernetes.io/instance: rmq
                     app.kubernetes.io/component: namesrv
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector:
+                  matchLabels:
+                    app.kubernetes.io/name: rmq
+                    app.kubernetes.io/instance: rmq
+                    app.kubernetes.io/component: broker
       containers:
         - name: namesrv
           image: rmq:0.1.3

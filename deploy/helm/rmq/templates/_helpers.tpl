@@ -362,7 +362,7 @@ spec:
     - {name: client, port: {{ .port }}, targetPort: {{ .targetPort }}{{ if eq .root.Values.external.type "NodePort" }}, nodePort: {{ .port }}{{ end }}}
 {{ end }}
 
-{{/* Keeps brokers on different nodes: first those that have the same messages, then all. */}}
+{{/* Keeps brokers on different nodes: first those that have the same messages, and the witnesses of pairs, then all. */}}
 {{- define "rmq.brokerAffinity" -}}
 {{- $term := dict "topologyKey" "kubernetes.io/hostname" -}}
 {{- $all := merge (dict "app.kubernetes.io/component" "broker") (include "rmq.selector" .root | fromYaml) -}}
@@ -380,6 +380,11 @@ podAntiAffinity:
     {{- toYaml (list $copies) | nindent 4 }}
 {{- else if not (deepEqual $copies $everyone) }}
   {{- $preferred = prepend $preferred (dict "weight" 100 "podAffinityTerm" $copies) }}
+{{- end }}
+{{- if eq .root.Values.brokers.mode "pairs" }}
+  {{- $witnesses := deepCopy $everyone }}
+  {{- $_ := set $witnesses.labelSelector.matchLabels "app.kubernetes.io/component" "namesrv" }}
+  {{- $preferred = append $preferred (dict "weight" 90 "podAffinityTerm" $witnesses) }}
 {{- end }}
   {{- $zone := merge (dict "topologyKey" "topology.kubernetes.io/zone") (deepCopy $copies) }}
   {{- $preferred = append $preferred (dict "weight" 50 "podAffinityTerm" $zone) }}

@@ -61,6 +61,16 @@ spec:
                   matchLabels:
                     {{- include "rmq.selector" . | nindent 20 }}
                     app.kubernetes.io/component: namesrv
+            {{- if eq .Values.brokers.mode "pairs" }}
+            {{- /* A pair stops with a node that has its witness and one of its brokers. */}}
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector:
+                  matchLabels:
+                    {{- include "rmq.selector" . | nindent 20 }}
+                    app.kubernetes.io/component: broker
+            {{- end }}
       containers:
         - name: namesrv
           {{- include "rmq.containerSpec" . | nindent 10 }}
