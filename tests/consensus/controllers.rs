@@ -8,7 +8,7 @@ use openraft::vote::leader_id_std::CommittedLeaderId;
 use parking_lot::Mutex;
 use rand::RngExt;
 use rand::rngs::StdRng;
-use rmq::engine::consensus::pair::{Witness, WitnessAt};
+use rmq::engine::consensus::pair::{FIRST_WITNESS, Witness, WitnessAt};
 use rmq::engine::consensus::peers::{Request, Response};
 use rmq::engine::consensus::types::LogId;
 use rmq::engine::store::Disk;
@@ -17,7 +17,7 @@ use crate::store::disk::faults::Failing;
 use crate::store::disk::{Crash, Image, MemDisk};
 
 /// The numbers of the controllers in the links of the network.
-pub const CONTROLLERS: [u64; 2] = [100, 101];
+pub const CONTROLLERS: [u64; 3] = [100, 101, 102];
 pub const FILE: &str = "/witnesses/pair.witness";
 
 /// A mistake that a witness makes on purpose, so that the simulation can show that it notices.
@@ -42,6 +42,11 @@ pub struct Controller {
 
 pub fn address_of(controller: u64) -> String {
     format!("controller-{controller}")
+}
+
+/// The member in which `witness` runs, if that is no controller.
+pub fn host_of(witness: &WitnessAt) -> Option<u64> {
+    witness.member.checked_sub(FIRST_WITNESS + (1 << 32))
 }
 
 pub fn controller_at(address: &str) -> Option<u64> {

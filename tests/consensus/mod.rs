@@ -11,6 +11,7 @@ mod local;
 mod logs;
 mod network;
 mod operator;
+mod pair_states;
 mod pairs;
 mod settings;
 mod simulation;

@@ -9,7 +9,7 @@ use rmq::engine::consensus::pair::{FIRST_WITNESS, WitnessAt};
 use rmq::engine::store::FlushMode;
 use tokio::time::{Instant, sleep};
 
-use super::controllers::{CONTROLLERS, address_of, controller_at};
+use super::controllers::{CONTROLLERS, address_of, controller_at, host_of};
 use super::group::{Group, Machine, simulate};
 use crate::store::disk::{Crash, MemDisk};
 use crate::support::runs::sized;
@@ -52,6 +52,171 @@ async fn leave_alone(pair: &mut Pair) {
     pair.group.stop(pair.follower, Some(Crash::Kill)).await;
     acknowledge(&mut pair.group).await;
     assert_eq!(pair.group.leader().unwrap().member.redundancy().unwrap().in_sync, [0; 0]);
+}
+
+/// Lets the leader stay alone until it needs no controller.
+async fn leave_alone_for_long(pair: &mut Pair) {
+    leave_alone(pair).await;
+    sleep(Duration::from_secs(5)).await;
+    let witness = pair.group.nodes[&pair.leader].member.witness().unwrap();
+    assert_eq!(host_of(&witness), Some(pair.leader));
+}
+
+fn stop_controllers(group: &mut Group) {
+    CONTROLLERS.into_iter().for_each(|id| group.stop_controller(id, Crash::Kill));
+}
+
+/// Stops the member `id` in order, and moves its files to a new disk.
+async fn copy_store(group: &mut Group, id: u64) {
+    group.stop(id, None).await;
+    group.machines.get_mut(&id).unwrap().identity += 1;
+}
+
+#[test]
+fn a_lone_leader_serves_and_restarts_without_any_controller() {
+    with_pair(async |mut pair| {
+        leave_alone_for_long(&mut pair).await;
+        let Pair { mut group, leader, .. } = pair;
+        stop_controllers(&mut group);
+        for crash in [Crash::PowerCut, Crash::Kill] {
+            acknowledge(&mut group).await;
+            group.stop(leader, Some(crash)).await;
+            group.start([leader]).await.unwrap();
+        }
+        group.settle().await.unwrap();
+    });
+}
+
+#[test]
+fn a_stale_copy_is_not_elected_beside_a_leader_with_a_local_witness() {
+    with_pair(async |mut pair| {
+        leave_alone_for_long(&mut pair).await;
+        let Pair { mut group, leader, follower, .. } = pair;
+        for other in CONTROLLERS.into_iter().chain([follower]) {
+            group.net.lock().cut.extend([(leader, other), (other, leader)]);
+        }
+        group.start([follower]).await.unwrap();
+        sleep(Duration::from_secs(20)).await;
+        assert!(!group.nodes[&follower].member.raft.is_leader());
+        acknowledge(&mut group).await;
+        group.net.lock().cut.clear();
+        group.until_whole().await.unwrap();
+    });
+}
+
+#[test]
+fn a_local_witness_votes_for_no_other_member() {
+    with_pair(async |mut pair| {
+        leave_alone_for_long(&mut pair).await;
+        let Pair { mut group, leader, follower, .. } = pair;
+        stop_controllers(&mut group);
+        group.start([follower]).await.unwrap();
+        group.settle().await.unwrap();
+        group.net.lock().cut.extend([(leader, follower), (follower, leader)]);
+        sleep(Duration::from_secs(20)).await;
+        assert!(!group.nodes[&follower].member.raft.is_leader());
+        group.net.lock().cut.clear();
+        group.settle().await.unwrap();
+    });
+}
+
+#[test]
+fn a_copy_that_returns_to_a_lone_leader_can_take_over_again() {
+    for is_empty in [false, true] {
+        with_pair(async |mut pair| {
+            leave_alone_for_long(&mut pair).await;
+            let Pair { mut group, leader, follower, .. } = pair;
+            if is_empty {
+                group.machines.insert(follower, Machine::new());
+            }
+            group.start([follower]).await.unwrap();
+            group.until_whole().await.unwrap();
+            group.stop(leader, Some(Crash::Kill)).await;
+            group.settle().await.unwrap();
+        });
+    }
+}
+
+#[test]
+fn an_old_copy_of_a_lone_leader_does_not_elect_itself() {
+    with_pair(async |mut pair| {
+        leave_alone_for_long(&mut pair).await;
+        let Pair { mut group, leader, follower, .. } = pair;
+        copy_store(&mut group, leader).await;
+        group.start([leader]).await.unwrap();
+        assert_nobody_leads(&group).await;
+        group.start([follower]).await.unwrap();
+        assert_nobody_leads(&group).await;
+    });
+}
+
+#[test]
+fn a_pair_whose_files_were_all_copied_starts() {
+    for was_alone in [false, true] {
+        with_pair(async |mut pair| {
+            if was_alone {
+                leave_alone_for_long(&mut pair).await;
+            }
+            let mut group = pair.group;
+            for id in 0..2 {
+                copy_store(&mut group, id).await;
+            }
+            stop_controllers(&mut group);
+            group.net.lock().controllers.values().for_each(|copy| copy.lock().identity += 1);
+            group.start_controllers();
+            group.start(0..2).await.unwrap();
+            group.until_whole().await.unwrap();
+        });
+    }
+}
+
+#[test]
+fn one_copied_store_waits_for_the_witness_also_on_another_boot() {
+    with_pair(async |mut pair| {
+        leave_alone(&mut pair).await;
+        let Pair { mut group, leader, follower, .. } = pair;
+        stop_controllers(&mut group);
+        group.stop(leader, Some(Crash::Kill)).await;
+        let mut old = group.machines[&follower].after(Crash::PowerCut, &mut group.random);
+        old.identity += 1;
+        // The old files of the leader were like those of the follower.
+        group.machines.insert(leader, old);
+        group.start(0..2).await.unwrap();
+        assert_nobody_leads(&group).await;
+    });
+}
+
+#[test]
+fn the_last_copy_leads_without_a_witness_when_the_operator_gives_the_other_up() {
+    for is_copied in [false, true] {
+        with_pair(async |Pair { mut group, leader, follower, .. }| {
+            stop_controllers(&mut group);
+            group.stop(leader, Some(Crash::Kill)).await;
+            if is_copied {
+                copy_store(&mut group, follower).await;
+                group.start([follower]).await.unwrap();
+            }
+            assert_nobody_leads(&group).await;
+            group.nodes[&follower].member.recover_without([leader].into());
+            group.settle().await.unwrap();
+            group.stop(follower, Some(Crash::Kill)).await;
+            group.start([follower]).await.unwrap();
+            group.settle().await.unwrap();
+        });
+    }
+}
+
+#[test]
+fn one_of_three_members_without_controllers_does_not_take_over() {
+    simulate(0, 3, async |mut group| {
+        group.start(0..3).await.unwrap();
+        group.settle().await.unwrap();
+        for id in [1, 2] {
+            group.stop(id, Some(Crash::Kill)).await;
+        }
+        group.nodes[&0].member.recover_without([1, 2].into());
+        assert_nobody_leads(&group).await;
+    });
 }
 
 #[test]
@@ -162,7 +327,7 @@ fn a_leader_stops_flushing_each_entry_when_the_other_copy_is_back() {
 #[test]
 fn a_whole_pair_needs_no_controller_even_after_a_power_cut() {
     with_pair(async |Pair { mut group, .. }| {
-        CONTROLLERS.into_iter().for_each(|id| group.stop_controller(id, Crash::Kill));
+        stop_controllers(&mut group);
         acknowledge(&mut group).await;
         for id in 0..2 {
             let node = &group.nodes[&id];
@@ -198,7 +363,7 @@ fn absent_witness() -> WitnessAt {
 }
 
 #[test]
-fn a_lone_leader_keeps_its_witness() {
+fn a_lone_leader_takes_no_witness_in_another_controller() {
     with_pair(async |mut pair| {
         leave_alone(&mut pair).await;
         let member = pair.group.leader().unwrap().member.clone();

@@ -168,9 +168,10 @@ impl Admin {
         if let Some(problem) = self.why_full(master, figures).await {
             return Some(problem);
         }
-        match PairHealth::from_figures(figures).map(|pair| pair?.problem()) {
+        let members = group_place(figures).map(|place| place.members).unwrap_or_default();
+        match PairHealth::from_figures(figures).map(|pair| pair?.problem(&members)) {
             Ok(None) => {}
-            Ok(Some(problem)) => return Some(problem.to_owned()),
+            Ok(Some(problem)) => return Some(problem),
             Err(error) => return Some(error.to_string()),
         }
         // Every broker has a topic with its own name.

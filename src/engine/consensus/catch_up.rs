@@ -7,8 +7,11 @@
 //! new, nobody can be elected. Then the member with the most complete log may lead, as soon as all
 //! members answer, except those that an operator has declared lost. If a damaged member still has
 //! committed messages that this log lacks, the group waits for the operator.
+//!
+//! A member of a pair also waits for its witness, which may know of entries that both copies have lost.
+//! It does not if it has its own disk, or if the stores of all members were copied.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -20,7 +23,7 @@ use tokio::time::Instant;
 use super::doubt::{Doubt, Progress};
 use super::member::Member;
 use super::network::addresses::{Locating, progress_of};
-use super::pair::is_witness;
+use super::pair::{is_witness, local_witness};
 use super::peers::{Dial, Peer};
 use super::types::{LogId, MemberId};
 use crate::engine::util::generics::{CollectSorted, join_all};
@@ -53,9 +56,10 @@ pub async fn run<D: Dial>(member: Arc<Member>, dial: D, mut members: BTreeMap<Me
     }
     let (mut peers, mut goal) = (Peers::new(), None);
     let mut waiting_since = began;
+    let mut copied = CopiedStores::default();
     while member.doubt() != Doubt::None {
         peers.retain(|id, (address, _)| members.get(id) == Some(address));
-        for (id, address) in members.iter().filter(|(id, _)| **id != own) {
+        for (id, address) in members.iter().filter(|(id, _)| is_asked(**id, own)) {
             let connect = || (address.clone(), dial.dial(*id, address));
             peers.entry(*id).or_insert_with(connect);
         }
@@ -73,8 +77,9 @@ pub async fn run<D: Dial>(member: Arc<Member>, dial: D, mut members: BTreeMap<Me
         let has_answered = |id: &MemberId| answers.iter().any(|answer| answer.member == *id);
         // An operator who accepts a loss also overrules the witness.
         let is_overruled = |id: MemberId| is_witness(id) && member.is_recovering();
-        let is_spared =
-            |id: MemberId| is_overruled(id) || (is_witness(id) && has_its_disk(&member));
+        copied.note(&members, &answers, own);
+        let needs_no_witness = has_its_disk(&member) || copied.are_all(&member);
+        let is_spared = |id: MemberId| is_overruled(id) || (is_witness(id) && needs_no_witness);
         let is_everyone = peers
             .keys()
             .all(|id| has_answered(id) || member.lost.lock().contains(id) || is_spared(*id));
@@ -109,11 +114,47 @@ pub async fn run<D: Dial>(member: Arc<Member>, dial: D, mut members: BTreeMap<Me
     }
 }
 
+/// The host of a local witness answers for it. The own one is asked, and never answers.
+fn is_asked(id: MemberId, own: MemberId) -> bool {
+    id != own && local_witness::host_of(id).is_none_or(|host| host == own)
+}
+
+/// Finds out whether all stores of a pair were copied, as in a move to new disks. The witness was then
+/// probably copied too, and is gone.
+#[derive(Default)]
+struct CopiedStores {
+    /// The other members that have answered with entries and a lost vote.
+    seen: BTreeSet<MemberId>,
+    /// When the last of them was seen.
+    all_since: Option<Instant>,
+}
+
+impl CopiedStores {
+    fn note(&mut self, members: &BTreeMap<MemberId, String>, answers: &[Progress], own: MemberId) {
+        let is_copy = |other: &&Progress| other.doubt == Doubt::LostVote && other.last.is_some();
+        self.seen.extend(answers.iter().filter(is_copy).map(|other| other.member));
+        let mut others = members.keys().filter(|id| **id != own && !is_witness(**id));
+        if others.all(|id| self.seen.contains(id)) {
+            self.all_since.get_or_insert_with(Instant::now);
+        } else {
+            self.all_since = None;
+        }
+    }
+
+    /// The pause lets a witness that still exists answer, and the others see that this store is a copy.
+    fn are_all(&self, member: &Member) -> bool {
+        let pause = member.timing.scaled(OLD_VOTES);
+        let journal = member.storage.journal.lock();
+        let is_copy = journal.is_vote_lost() && journal.last().is_some();
+        is_copy && self.all_since.is_some_and(|since| since.elapsed() > pause)
+    }
+}
+
 /// Whether this member has at most lost what was not flushed. It then has every entry that it has told a
 /// witness of.
 fn has_its_disk(member: &Member) -> bool {
     let journal = member.storage.journal.lock();
-    journal.loss().is_none() && journal.last().is_some()
+    journal.loss().is_none() && !journal.is_vote_lost() && journal.last().is_some()
 }
 
 /// The number of members that can help to elect one of themselves. A witness counts only at first: it

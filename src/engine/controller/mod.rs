@@ -19,7 +19,9 @@ use tokio::sync::Semaphore;
 use self::registry::BrokerRegistry;
 use self::witnesses::Witnesses;
 use crate::engine::consensus::transport::{GROUP_REQUEST, reply_with};
-use crate::engine::protocol::bodies::pair::{self, ANNOUNCE, Announcement, Standing};
+use crate::engine::protocol::bodies::pair::{
+    self, ANNOUNCE, Announcement, AnnouncementReply, Standing, is_recovery_of,
+};
 use crate::engine::protocol::request::controller::{
     ELECT_MASTER, FORGET_BROKERS, GET_CONFIG, GET_CONTROLLERS, GET_SYNC_STATES, UPDATE_CONFIG,
 };
@@ -184,21 +186,35 @@ impl State {
         }
     }
 
-    /// The first announcement of a member creates the witness for its name.
+    /// The first announcement of a member creates the witness for its name. The first one after a recovery
+    /// replaces that witness, so the controller remembers the recovery.
     fn announce(self: &Arc<Self>, connection: &Arc<Connection>, own: Announcement) -> Answering {
         let name = own.broker_name.clone();
-        let group = match own.standing {
-            Standing::Member { group, .. } => Some(group),
-            Standing::New { .. } => None,
-        };
+        let witness = self.witnesses.of(&name);
+        let mut new_group = None;
+        if let Standing::Member { group, .. } = own.standing {
+            match witness {
+                None => new_group = Some(group),
+                Some(known) if is_recovery_of(group, known.group) => {
+                    self.registry.forget(&name);
+                    new_group = Some(group);
+                }
+                // The number of the witness tells this member that it was left behind.
+                Some(known) if is_recovery_of(known.group, group) => {
+                    let bulletin = AnnouncementReply { witness, ..AnnouncementReply::default() };
+                    return Answering::Now(Reply::with_body(pair::encode(&bulletin)));
+                }
+                Some(_) => {}
+            }
+        }
         let mut bulletin = match self.registry.post(own, connection) {
             Ok(bulletin) => bulletin,
             Err(reason) => return Answering::Now(failed(reason)),
         };
-        bulletin.witness = self.witnesses.of(&name);
+        bulletin.witness = witness;
         bulletin.controllers =
             self.settings.peers.iter().map(|(_, address)| address.clone()).collect();
-        let Some(group) = group.filter(|_| bulletin.witness.is_none()) else {
+        let Some(group) = new_group else {
             return Answering::Now(Reply::with_body(pair::encode(&bulletin)));
         };
         let state = self.clone();

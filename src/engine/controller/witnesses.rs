@@ -13,7 +13,7 @@ use crate::engine::consensus::pair::Witness;
 use crate::engine::consensus::peers::{Request, Response};
 use crate::engine::consensus::transport::decode;
 use crate::engine::protocol::bodies::pair::{
-    GROUP_FIELD, LEASE_FIELD, MEMBER_FIELD, NAME_FIELD, WitnessOf,
+    GROUP_FIELD, LEASE_FIELD, MEMBER_FIELD, NAME_FIELD, WitnessOf, is_recovery_of,
 };
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::Frame;
@@ -79,14 +79,18 @@ impl Witnesses {
         self.all.lock().get(&file_name(broker_name)).map(|slot| slot.of)
     }
 
-    /// Returns the witness for the name, which may exist already. Logs a failure. Blocks.
+    /// Returns the witness for the name, which may exist already. One from before a recovery of `group`
+    /// is replaced. Logs a failure. Blocks.
     pub fn create(&self, broker_name: &str, group: u64) -> Option<WitnessOf> {
         let mut last_error = self.changing.lock();
-        if let Some(known) = self.of(broker_name) {
+        if let Some(known) = self.of(broker_name)
+            && !is_recovery_of(group, known.group)
+        {
             return Some(known);
         }
         let name = file_name(broker_name);
         let path = self.dir.join(&name);
+        self.all.lock().remove(&name);
         let count = self.all.lock().len();
         let created = match count {
             MOST_NAMES.. => Err(io::Error::other(format!("there are {MOST_NAMES} witnesses"))),

@@ -12,6 +12,7 @@ use crate::engine::admin::toolkit::masters::drift::Overdue;
 use crate::engine::protocol::bodies::groups::connections::ConsumerConnection;
 use crate::engine::protocol::bodies::groups::running_info::ConsumerRunningInfo;
 use crate::engine::protocol::bodies::health::HealthReport;
+use crate::engine::protocol::bodies::pair::WaitingBroker;
 use crate::engine::protocol::bodies::policy::PoliciesOnBroker;
 use crate::engine::protocol::bodies::stats::{ConsumeStats, OffsetWrapper};
 use crate::engine::protocol::bodies::survey::{AbsentBroker, SharedName};
@@ -46,6 +47,8 @@ pub(crate) struct ClusterFacts {
     pub is_remembered: bool,
     /// From all name servers, so a name can be repeated.
     pub shared_names: Vec<SharedName>,
+    /// New brokers that have no group yet, by address.
+    pub waiting: BTreeMap<String, WaitingBroker>,
     /// The masters that create no consumer group by themselves, each with the groups that it has.
     pub closed_masters: Vec<(BrokerAt, BTreeSet<GroupName>)>,
     /// The masters of each cluster that has several, or one that has missed a change.

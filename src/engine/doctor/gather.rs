@@ -116,6 +116,7 @@ async fn add_absences(admin: &Admin, facts: &mut ClusterFacts, seen: &[AbsentBro
         facts.stopped_masters.extend(own.stopped_masters);
         facts.retired.extend(own.retired);
         facts.shared_names.extend(own.shared_names);
+        facts.waiting.extend(own.waiting.into_iter().map(|new| (new.address.clone(), new)));
         facts.certificates.extend(own.certificate_expires.map(|time| (address, time)));
     }
     if !facts.is_remembered {

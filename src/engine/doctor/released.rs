@@ -119,7 +119,7 @@ pub mod rules {
         "damage-waits" "messages-lost" "damage-repaired" "lists-open" "tables-damaged"
         "dispatch-behind" "slave-behind" "slave-ahead" "slave-missing" "member-gone"
         "member-abstains" "pair-alone" "pair-no-witness" "pair-shares-machine"
-        "pair-controllers-differ" "group-no-leader"
+        "pair-controllers-differ" "pair-incomplete" "group-no-leader"
         "group-no-majority" "topic-unrouted" "topic-one-broker" "topic-queues-differ" "dead-letters"
         "transaction-stuck" "transaction-undecided" "transaction-given-up" "delay-stuck"
         "group-lost" "group-filtered" "queue-stranded" "group-expiring" "group-holds-disk"

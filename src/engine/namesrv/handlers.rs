@@ -16,6 +16,7 @@ use crate::engine::namesrv::routes::{
 use crate::engine::protocol::bodies::absence::ABSENT_MASTERS;
 use crate::engine::protocol::bodies::data_version::DataVersion;
 use crate::engine::protocol::bodies::json::fastjson::Form;
+use crate::engine::protocol::bodies::pair::{self, REGISTERED_GROUP_FIELD, WaitingBroker};
 use crate::engine::protocol::bodies::register_broker::{RegisterBrokerBody, RegisterBrokerHead};
 use crate::engine::protocol::bodies::route::{BrokerData, TopicRouteData};
 use crate::engine::protocol::bodies::survey::NamesrvSurvey;
@@ -31,7 +32,7 @@ use crate::engine::protocol::headers::route::{
 };
 use crate::engine::protocol::headers::topics::TopicHeader;
 use crate::engine::protocol::message::record::body_crc;
-use crate::engine::protocol::names::check_len;
+use crate::engine::protocol::names::{BrokerName, check_len};
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Reply};
@@ -44,6 +45,8 @@ use crate::engine::util::config_keys::ConfigValue;
 const REGISTER_BODY_SINCE: i32 = 37;
 /// Length in bytes from which reading a registration leaves much free memory in the heap.
 const LONG_BODY: usize = 1 << 20;
+/// Most bytes in the report of a waiting broker.
+const LONGEST_REPORT: usize = 2048;
 /// First client version that requires routes in standard JSON: V4_9_4.
 const STRICT_JSON_SINCE: i32 = 401;
 
@@ -71,6 +74,7 @@ pub fn register_broker(
             Reply::refuse(ResponseCode::SystemError, remark)
         })?),
     };
+    check_group(server, &header.broker_name, request)?;
     let who = Registration {
         cluster: header.cluster_name,
         broker: header.broker_name,
@@ -104,6 +108,35 @@ pub fn register_broker(
         reply.body = order.encode().into();
     }
     Ok(reply)
+}
+
+/// Refuses a broker in controller mode whose group was recovered without it.
+fn check_group(server: &NameServer, name: &BrokerName, request: &Frame) -> Result<(), Reply> {
+    let Some(text) = request.fields().get(REGISTERED_GROUP_FIELD)? else { return Ok(()) };
+    let Ok(number) = text.parse() else {
+        let remark = format!("{REGISTERED_GROUP_FIELD} is no number");
+        return Err(Reply::refuse(ResponseCode::SystemError, remark));
+    };
+    server.pairs.admit(name, number, Instant::now()).map_err(|recovered| {
+        let remark = format!("{name} was recovered without this broker");
+        let refusal = Reply::refuse(ResponseCode::SystemError, remark);
+        refusal.and_fields(pair::recovered_fields(recovered))
+    })
+}
+
+/// NOTE_WAITING_BROKER (51152).
+pub(super) fn note_waiting(
+    server: &NameServer,
+    _: &Arc<Connection>,
+    request: &Frame,
+) -> Result<Reply, Reply> {
+    if request.body().len() > LONGEST_REPORT {
+        let remark = format!("the report is longer than {LONGEST_REPORT} bytes");
+        return Err(Reply::refuse(ResponseCode::SystemError, remark));
+    }
+    let broker: WaitingBroker = pair::decode(request.body())?;
+    server.pairs.note_waiting(broker, Instant::now());
+    Ok(Reply::success())
 }
 
 /// Registers a broker. Brokers do that every 30 s, so their topics are only read if they changed.
@@ -178,6 +211,7 @@ pub(super) fn survey(server: &NameServer, _: &Arc<Connection>, _: &Frame) -> Rep
             retired: server.absences.retired(),
             registered,
             shared_names,
+            waiting: server.pairs.waiting(Instant::now()),
             certificate_expires,
             has_forgotten: server.absences.has_forgotten,
         }
@@ -196,6 +230,7 @@ pub(super) fn forget_broker(
         server.absences.set_drained(&broker_name, true);
     } else {
         server.absences.forget(&broker_name);
+        server.pairs.forget(&broker_name);
     }
     if request.fields().get(IS_RETIRED)?.is_some() {
         server.absences.set_retired(&broker_name, true);

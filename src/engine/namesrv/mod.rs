@@ -13,6 +13,7 @@ mod expiry;
 mod handlers;
 mod http;
 pub mod kv;
+mod pairs;
 mod router;
 pub mod routes;
 
@@ -82,6 +83,7 @@ pub struct NameServer {
     kv: KvConfig,
     /// Locked after `routes`.
     absences: Absences,
+    pairs: pairs::Pairs,
     certificate: Certificate,
     config: RunningConfig<NamesrvConfig>,
 
@@ -119,6 +121,7 @@ impl NameServer {
             answers: Default::default(),
 
             absences: Absences::load(&config),
+            pairs: pairs::Pairs::default(),
             certificate: Certificate::default(),
             kv: KvConfig::load(config.kv_config_path.clone())?,
             config: RunningConfig::new(config),

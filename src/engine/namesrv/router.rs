@@ -39,6 +39,7 @@ fn is_write(code: RequestKind) -> bool {
         RequestKind::RegisterBroker
             | RequestKind::UnregisterBroker
             | RequestKind::ForgetBroker
+            | RequestKind::NoteWaitingBroker
             | RequestKind::QueryDataVersion
             | RequestKind::WipeWritePermOfBroker
             | RequestKind::AddWritePermOfBroker

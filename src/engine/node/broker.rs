@@ -1,7 +1,11 @@
 //! Runs a broker in this process: starts it, writes its run record, and stops it after a signal.
 
-use std::path::{Path, PathBuf};
+use std::convert::Infallible;
+use std::future::pending;
+use std::path::Path;
 use std::sync::Arc;
+
+use tokio::sync::oneshot;
 
 use super::host::signals::StopSignals;
 use super::proxy::{Proxy, process};
@@ -27,13 +31,39 @@ pub struct BrokerNode {
 impl BrokerNode {
     /// Starts the broker and registers it in the run directory.
     pub async fn start(options: &BrokerOptions) -> Result<Self, StartError> {
+        Self::start_reporting(options, |_| {}).await
+    }
+
+    /// Like [`BrokerNode::start`]. If the broker has to wait for its group, `on_wait` gets the banner:
+    /// a script may start the second broker of a pair only after this line.
+    pub(crate) async fn start_reporting(
+        options: &BrokerOptions,
+        on_wait: impl FnOnce(&str),
+    ) -> Result<Self, StartError> {
         let (config, settings, mut warnings) = options.checked()?;
         let mut signals = StopSignals::new().map_err(|error| StartError::Role(error.into()))?;
         refuse_used_store(config.root())?;
         let may_wait_for_group = config.enable_controller_mode;
+        let (wait_begins, wait_has_begun) = oneshot::channel();
+        let launch = Broker::launch(
+            Arc::new(OsDisk),
+            config.clone(),
+            options.config.clone(),
+            None,
+            Some(wait_begins),
+        );
+        let waiting = async {
+            let mut _record = None;
+            if wait_has_begun.await.is_ok() {
+                _record = register(&config, options);
+                on_wait(&banner(&config));
+            }
+            pending::<Infallible>().await
+        };
         let broker = tokio::select! {
             biased;
-            started = start_broker(config, options.config.clone()) => started?,
+            started = launch => started.map_err(explain)?,
+            never = waiting => match never {},
             signal = signals.next(), if may_wait_for_group => {
                 let reason = format!("stopped by {signal} before the broker had joined its group");
                 return Err(StartError::Role(reason.into()));
@@ -42,16 +72,7 @@ impl BrokerNode {
         let proxy = process::beside(&broker).await?;
         joining::begin(&broker);
         let config = broker.settings();
-        let record = run_dir::register(StartedNode {
-            kind: NodeKind::Broker,
-            name: config.broker_name.clone(),
-            broker_id: Some(config.broker_id),
-            address: config.broker_address(),
-            listens: listen_addresses(&config),
-            store: Some(config.root()),
-            config: options.config.as_deref(),
-            console: None,
-        });
+        let record = register(&config, options);
         let banner = vec![banner(&config)];
         let introduction = introduction::lines(&config, &settings);
         warnings.extend(introduction::warnings(&config));
@@ -119,11 +140,18 @@ impl BrokerNode {
     }
 }
 
-async fn start_broker(
-    config: BrokerConfig,
-    file: Option<PathBuf>,
-) -> Result<Arc<Broker>, StartError> {
-    Broker::launch(Arc::new(OsDisk), config, file, None).await.map_err(explain)
+/// Writes the run record.
+fn register(config: &BrokerConfig, options: &BrokerOptions) -> Option<Registration> {
+    run_dir::register(StartedNode {
+        kind: NodeKind::Broker,
+        name: config.broker_name.clone(),
+        broker_id: Some(config.broker_id),
+        address: config.broker_address(),
+        listens: listen_addresses(config),
+        store: Some(config.root()),
+        config: options.config.as_deref(),
+        console: None,
+    })
 }
 
 /// `The broker[broker-a, 127.0.0.1:10911] boot success. ...`

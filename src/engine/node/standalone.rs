@@ -187,8 +187,13 @@ impl Prepared {
             });
             Arc::new(SharedPort { name_server: name_server.router(), broker, http })
         };
-        let broker =
-            Broker::launch(Arc::new(OsDisk), self.broker.clone(), self.file.clone(), Some(&share));
+        let broker = Broker::launch(
+            Arc::new(OsDisk),
+            self.broker.clone(),
+            self.file.clone(),
+            Some(&share),
+            None,
+        );
         let broker = broker.await.map_err(explain)?;
         if let Some(console) = &console {
             broker.console.get_or_init(|| console.clone());

@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use super::archive::{set_boot, unpack, unpack_each};
 use crate::support::connection::Peer;
 use crate::support::waiting::{eventually, until_ok};
-use crate::world::{World, assert_ends};
+use crate::world::World;
 
 /// Number of messages in the two queues of the topic `Orders`.
 const ORDERS: usize = 120;
@@ -240,26 +240,12 @@ fn open_killed_group(release: &str, boot_id: &str) -> Cluster {
     Cluster::start(world, 3)
 }
 
-/// A pair that does not trust its copied files elects a leader only after `cluster recover`.
 fn open_pair(archive: &str, boot_id: Option<&str>) -> Cluster {
     let world = World::for_archive();
     let files = unpack(archive, &world);
     if let Some(boot_id) = boot_id {
         set_boot(&files, boot_id);
     }
-    let mut up = world.command(&["up"]);
-    let up = up.env_remove("RMQ_BASE_PORT").env_remove("RMQ_NAMESRV_PORT").spawn().unwrap();
-    let has_master = |refusal: &str| refusal.contains("needs no recovery");
-    // An earlier recovery would remove the broker that has not started yet.
-    until_ok(|| match world.tried("cluster recover broker-a") {
-        Err(question) if question.contains("All members of broker-a run") => Ok(()),
-        Err(refusal) if has_master(&refusal) => Ok(()),
-        other => Err(format!("{other:?}")),
-    });
-    if let Err(refusal) = world.tried("cluster recover broker-a --yes") {
-        assert!(has_master(&refusal), "{refusal}");
-    }
-    assert_ends(&up.wait_with_output().unwrap(), 0, "");
     Cluster::start(world, 2)
 }
 

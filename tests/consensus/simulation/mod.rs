@@ -149,7 +149,7 @@ impl History {
                 self.check_changes()?;
                 self.step().await?;
                 if is_pair {
-                    self.step_of_controller();
+                    self.step_of_controller().await;
                     self.check_copies()?;
                 }
                 self.group.check()?;
@@ -364,7 +364,7 @@ impl History {
         // A broker hands over if its store refuses messages, which is not a matter of consensus.
         group.machines.values().for_each(|machine| machine.failing.end());
         group.start(members).await?;
-        if sound.contains(&CONTROLLERS[0]) && sound.contains(&CONTROLLERS[1]) {
+        if CONTROLLERS.iter().all(|id| sound.contains(id)) {
             self.recover_without_witness().await;
         }
         Ok(())

@@ -7,12 +7,13 @@ use rand::RngExt;
 use rand::seq::{IndexedRandom, IteratorRandom};
 use rmq::engine::consensus::doubt::Doubt;
 use rmq::engine::consensus::local::LocalLog;
+use rmq::engine::consensus::member::Timing;
 use rmq::engine::consensus::pair::WitnessAt;
 use tokio::time::sleep;
 
 use super::Fault::*;
 use super::{History, run_with};
-use crate::consensus::controllers::{Bug, CONTROLLERS, FILE, controller_at};
+use crate::consensus::controllers::{Bug, CONTROLLERS, FILE, controller_at, host_of};
 use crate::consensus::group::Node;
 use crate::consensus::logs::offset;
 use crate::store::disk::faults::Calls;
@@ -34,7 +35,7 @@ impl History {
         in_sync.iter().find(lacks).map_or(Ok(()), |id| Err(format!("member {id} is not in sync")))
     }
 
-    pub(super) fn step_of_controller(&mut self) {
+    pub(super) async fn step_of_controller(&mut self) {
         let Self { group, controller_backups: backups, .. } = self;
         let id = *CONTROLLERS.choose(&mut group.random).unwrap();
         let member = group.random.random_range(0..group.size);
@@ -77,6 +78,8 @@ impl History {
                     _ => controller.disk = MemDisk::new(false),
                 }
             }
+            // Long enough for a leader that is alone to take a local witness.
+            (11..13, _) => sleep(group.heartbeat.max(Timing::default().heartbeat) * 50).await,
             _ => {}
         }
     }
@@ -103,7 +106,13 @@ impl History {
         let voters = member.raft.metrics().borrow_watched().membership_config.clone();
         let is_changing = voters.membership().get_joint_config().len() > 1;
         let Some(witness) = member.witness().filter(|_| !is_changing) else { return everyone };
-        let number = controller_at(&witness.address).unwrap();
+        let Some(number) = controller_at(&witness.address) else {
+            if host_of(&witness) != Some(id) {
+                return everyone;
+            }
+            CONTROLLERS.into_iter().for_each(|id| group.stop_controller(id, Crash::Kill));
+            return vec![id];
+        };
         let net = group.net.lock();
         let mut controller = net.controllers[&number].lock();
         let may_vote = controller.offer(number) == Some(witness)
@@ -111,7 +120,8 @@ impl History {
         if may_vote { vec![id, number] } else { everyone }
     }
 
-    /// A member that has lost entries waits for its witness. If that is lost too, the operator must act.
+    /// A member that has lost entries waits for its witness. If that is lost too, or ran in this member,
+    /// the operator must act.
     pub(super) async fn recover_without_witness(&self) {
         let group = &self.group;
         // A member that has just started does not know its witness yet.
@@ -121,7 +131,12 @@ impl History {
             let offer = group.net.lock().controllers[&number].lock().offer(number);
             offer != Some(WitnessAt::new(member, address))
         };
-        if group.nodes.values().flat_map(|node| node.member.progress().members).any(is_lost) {
+        let is_host_in_doubt = |(member, address): (u64, String)| {
+            let host = host_of(&WitnessAt::new(member, address));
+            host.is_some_and(|id| group.nodes[&id].member.doubt() != Doubt::None)
+        };
+        let members = || group.nodes.values().flat_map(|node| node.member.progress().members);
+        if members().any(is_lost) || members().any(is_host_in_doubt) {
             let in_doubt = group.nodes.values().filter(|node| node.member.doubt() != Doubt::None);
             in_doubt.for_each(|node| node.member.recover_without([].into()));
         }

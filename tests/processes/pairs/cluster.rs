@@ -20,7 +20,7 @@ pub const QUEUE: (&str, i32) = ("T", 0);
 
 pub struct Cluster {
     home: tempfile::TempDir,
-    namesrv: String,
+    pub namesrv: String,
     pub controller_ports: [u16; 2],
     /// The port of each broker, by the number of its store.
     pub ports: [u16; 4],
@@ -116,7 +116,8 @@ impl Cluster {
         let log = File::create(store.with_extension("log")).unwrap();
         let mut command =
             node_process::broker(self.home.path(), self.ports[broker], &store, &settings);
-        self.brokers.insert(broker, NodeProcess::spawn(command.env("RMQ_LOG", "info").stderr(log)));
+        command.env("RMQ_LOG", "info").stdout(log.try_clone().unwrap()).stderr(log);
+        self.brokers.insert(broker, NodeProcess::spawn(&mut command));
     }
 
     pub fn kill(&mut self, broker: usize) {
@@ -159,6 +160,25 @@ impl Cluster {
         });
     }
 
+    /// The fix that the doctor prints for `rule`, as soon as it has such a finding.
+    pub fn advice(&self, rule: &str) -> String {
+        until_ok(|| {
+            let output = self.command(&format!("doctor --rule {rule} -o json")).output().unwrap();
+            let findings: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
+            findings[0]["fix"].as_str().map(str::to_owned).ok_or(findings.to_string())
+        })
+    }
+
+    /// Runs the command in the advice for `rule` that begins with `start`, and confirms its question.
+    pub fn follow_advice(&self, rule: &str, start: &str) -> Ending {
+        let advice = self.advice(rule);
+        let mut commands = advice.split('`').filter_map(|text| text.strip_prefix("rmq "));
+        let command = commands.find(|command| command.starts_with(start)).expect(&advice);
+        let ending = self.rmq(&format!("{command} --yes"));
+        assert_eq!(ending.code, 0, "{command}: {}", ending.text);
+        ending
+    }
+
     /// Waits until `copies` brokers are in sync, and the group can fail over.
     pub fn until_whole(&self, copies: usize) {
         until_ok(|| {
@@ -173,9 +193,10 @@ impl Cluster {
         self.until_prints(&format!("cluster health --brokers {copies}"), 0, "");
     }
 
-    /// Empty while the broker does not listen.
+    /// Empty while the broker does not listen, or waits for its group.
     pub fn figures(&self, broker: usize) -> BTreeMap<String, String> {
         let answer = self.try_ask(broker, &Request::bare(RequestCode::GetBrokerRuntimeInfo));
+        let answer = answer.filter(|answer| answer.code == 0);
         answer.map(|answer| KvTable::decode(answer.body()).unwrap().table).unwrap_or_default()
     }
 

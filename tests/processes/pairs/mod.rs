@@ -1,6 +1,7 @@
 //! Brokers in controller mode: how they find each other, fail over, and refuse what would be unsafe.
 
 mod cluster;
+mod last_copy;
 
 use std::fs;
 use std::io::{Read, Write};
@@ -137,6 +138,21 @@ fn brokers_that_name_different_controllers_both_wait() {
     assert!(!cluster.store(1).join("abort").exists());
     cluster.start(1, "");
     cluster.until_whole(2);
+}
+
+#[test]
+fn a_first_broker_says_that_it_waits_for_the_second() {
+    let mut cluster = Cluster::new();
+    cluster.start(0, "");
+    let banners = |cluster: &Cluster| cluster.log(0).matches("boot success").count();
+    until("the banner", || banners(&cluster) == 1);
+    cluster.until_prints("ready", 1, "it waits for its group: the first start needs 2 brokers");
+    assert!(cluster.advice("pair-incomplete").contains("the other broker of pair"));
+    cluster.start(1, "");
+    cluster.until_whole(2);
+    cluster.until_prints("ready", 0, "ready");
+    assert!(!cluster.rmq("doctor").text.contains("pair-incomplete"));
+    assert_eq!(banners(&cluster), 1);
 }
 
 #[test]

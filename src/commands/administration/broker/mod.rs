@@ -115,10 +115,15 @@ pub fn serve(cli: &Cli, options: &BrokerOptions) -> CommandResult {
 /// Like [`serve`], with a further line after the banner.
 pub(crate) fn serve_with(cli: &Cli, options: &BrokerOptions, line: Option<&str>) -> CommandResult {
     cli.serve(async {
-        let node = BrokerNode::start(options).await?;
+        let print_banner = |banner: &str| {
+            cli.out.text(banner)?;
+            line.map_or(Ok(()), |line| cli.out.text(line))
+        };
+        let mut printed = None;
+        let on_wait = |banner: &str| printed = Some(print_banner(banner));
+        let node = BrokerNode::start_reporting(options, on_wait).await?;
         warn(cli, node.warnings());
-        cli.out.text(&node.banner().join("\n"))?;
-        line.map_or(Ok(()), |line| cli.out.text(line))?;
+        printed.unwrap_or_else(|| print_banner(&node.banner().join("\n")))?;
         node.introduction().iter().for_each(|line| cli.out.note(line));
         let signal = node.run_unless_failed().await.map_err(CommandError::failed)?;
         tracing::info!(signal, "stopped");

@@ -13,6 +13,8 @@ use crate::commands::output::progress::spinner;
 use crate::commands::output::view::{Column, View};
 use crate::engine::admin::Admin;
 use crate::engine::admin::health::BrokerHealth;
+use crate::engine::admin::servers::BrokerAt;
+use crate::engine::protocol::bodies::route::MASTER_ID;
 
 /// Pause between two checks with `--wait`.
 const LOOK_AGAIN: Duration = Duration::from_millis(200);
@@ -63,6 +65,7 @@ impl Command for ClusterHealth {
         drop(waiting);
         let health = found?;
         cli.out.list(&health.rows)?;
+        health.warnings.iter().for_each(|warning| cli.out.warn(warning));
         match self.problem(&health) {
             None => Ok(()),
             Some(problem) => {
@@ -76,6 +79,8 @@ impl Command for ClusterHealth {
 struct Health {
     rows: Vec<HealthRow>,
     registered: usize,
+    /// Risks of brokers that are healthy.
+    warnings: Vec<String>,
 }
 
 async fn look(admin: &Admin, cluster: Option<&str>) -> CommandResult<Health> {
@@ -87,14 +92,40 @@ async fn look(admin: &Admin, cluster: Option<&str>) -> CommandResult<Health> {
     let absent = Vec::from_iter(view.absent().iter().map(BrokerHealth::from));
     let rows = admin.health_of(view.present()).await?;
     Ok(Health {
+        warnings: shared_machines(admin, &rows).await,
         registered: rows.len(),
         rows: rows.into_iter().chain(absent).map(HealthRow).collect(),
     })
 }
 
+/// Names each machine that has a broker of a pair and its witness.
+async fn shared_machines(admin: &Admin, rows: &[BrokerHealth]) -> Vec<String> {
+    let mut leaders = Vec::new();
+    for row in rows {
+        if row.broker_id == MASTER_ID && row.group.is_some() && row.problem.is_none() {
+            leaders.push(BrokerAt {
+                cluster: row.cluster.clone(),
+                name: row.broker_name.clone(),
+                id: row.broker_id,
+                address: row.address.clone(),
+            });
+        }
+    }
+    let mut warnings = Vec::new();
+    for leader in admin.brokers_with_pairs(leaders).await {
+        if let Some(machine) = leader.pair.and_then(|pair| pair.shared_machine) {
+            let name = leader.row.broker_name;
+            warnings.push(format!(
+                "{name} stops if the machine {machine} fails, which has a broker and the witness"
+            ));
+        }
+    }
+    warnings
+}
+
 impl ClusterHealth {
     /// Returns why the cluster is not healthy, or `None` if it is.
-    fn problem(&self, Health { rows, registered }: &Health) -> Option<String> {
+    fn problem(&self, Health { rows, registered, .. }: &Health) -> Option<String> {
         if *registered < self.brokers {
             return Some(format!("{registered} of {} brokers are registered", self.brokers));
         }

@@ -50,7 +50,9 @@ pub(crate) fn fetch(cli: &Cli, cluster: Option<&str>) -> Rows<BrokerRow> {
             tokio::join!(admin.brokers_with_pairs(view.present()), admin.vanished_nodes());
         let mut rows = Vec::new();
         for Listed { row, pair, .. } in listed {
-            if let Some(problem) = pair.and_then(|pair| pair.problem()) {
+            if let (Some(pair), Some(place)) = (pair, &row.group)
+                && let Some(problem) = pair.problem(&place.members)
+            {
                 cli.out.warn(&format!("{}: {problem}", row.broker_name));
             }
             rows.push(row);

@@ -78,9 +78,10 @@ pub struct NodeReplace {
 /// elect a leader and remove the missing members. Acknowledged messages that only these had on disk
 /// are lost. A majority of the members must run.
 ///
-/// A pair in controller mode waits for a broker that has served alone. If that broker or its store
-/// is lost, this command lets the other one lead, with the vote of the witness. Everything that was
-/// sent or changed while the lost broker was alone is lost.
+/// In controller mode, one running broker is enough, and no controller is needed. Everything that
+/// this broker lacks is lost, such as the messages that the other one has acknowledged alone. A
+/// removed broker that returns stops when it reaches this broker, or a controller or name server
+/// that knows of the recovery. Until then it can acknowledge messages, which are lost too.
 #[derive(Debug, clap::Args)]
 pub struct Recover {
     /// Name of the brokers in the group (brokerName)
@@ -135,16 +136,18 @@ impl Command for Recover {
         let group = BrokerName::from(self.group.as_str());
         let lost = cli.with_admin(async |admin| {
             let listed = admin.members_of_broker(&group).await?;
-            let has_witness =
-                listed.iter().flat_map(|broker| &broker.pair).any(|pair| pair.witness.is_some());
+            let is_pair = listed.iter().any(|broker| broker.pair.is_some());
             let brokers = Vec::from_iter(listed.into_iter().map(|broker| broker.row));
-            let lost = missing_members(&group, &brokers, has_witness)?;
+            let lost = missing_members(&group, &brokers, is_pair)?;
             let names = lost.join(" and ");
-            cli.confirm(&match lost.is_empty() {
-                false if has_witness => format!("Remove {names} from {group}? All messages and settings that {names} has acknowledged while it was alone are lost."),
-                true => format!("All members of {group} run. Continue with the most complete journal? Acknowledged messages and settings that it lacks are lost."),
-                false => format!("Remove {names} from {group}? Acknowledged messages that only {names} had on disk are lost."),
-            })?;
+            if lost.is_empty() {
+                cli.confirm(&format!("All members of {group} run. Continue with the most complete journal? Acknowledged messages and settings that it lacks are lost."))?;
+            } else if is_pair {
+                cli.out.warn(&format!("keep {names} stopped. If it runs, and reaches neither the remaining broker nor a controller or name server that knows of this recovery, it can acknowledge messages that are lost too"));
+                cli.confirm(&format!("Remove {names} from {group}? All messages and settings that {names} has acknowledged while it was alone are lost, as is everything else that the remaining broker lacks."))?;
+            } else {
+                cli.confirm(&format!("Remove {names} from {group}? Acknowledged messages that only {names} had on disk are lost."))?;
+            }
             for running in brokers.iter().filter(|row| row.group.is_some()) {
                 admin.declare_lost(&running.address, &lost).await?;
             }
@@ -152,7 +155,7 @@ impl Command for Recover {
             while members(&admin, &group).await?.1.is_none() {
                 if began.elapsed() > STALLED {
                     return Err(CommandError::failed("the members have not elected a leader")
-                        .hint("see their logs; they must reach each other, and a pair its witness"));
+                        .hint("see their logs; they must reach each other"));
                 }
                 tokio::time::sleep(LOOK_AGAIN).await;
             }
@@ -162,11 +165,11 @@ impl Command for Recover {
     }
 }
 
-/// The members that are not among `brokers`. Fails if the group has a master, or no majority.
+/// The members that are not among `brokers`. Fails if the group has a master, or too few members run.
 fn missing_members(
     group: &BrokerName,
     brokers: &[BrokerRow],
-    has_witness: bool,
+    is_pair: bool,
 ) -> CommandResult<Vec<String>> {
     if brokers.is_empty() {
         return Err(ClientError::NoBroker { broker: group.clone() }.into());
@@ -183,7 +186,8 @@ fn missing_members(
     let all: BTreeSet<&String> = running.iter().flat_map(|place| &place.members).collect_sorted();
     let is_missing = |name: &&String| running.iter().all(|place| place.member != **name);
     let missing: Vec<String> = all.iter().copied().filter(is_missing).cloned().collect();
-    if missing.len() * 2 >= all.len() + usize::from(has_witness) {
+    let is_last_copy = is_pair && running.len() == 1 && !missing.is_empty();
+    if !is_last_copy && missing.len() * 2 >= all.len() {
         return Err(CommandError::failed(format!("no majority of the members of {group} runs"))
             .hint("start more members, or start the most complete one as a single master"));
     }

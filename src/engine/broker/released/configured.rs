@@ -71,7 +71,7 @@ impl Broker {
         config_file: Option<PathBuf>,
         share: Option<SharePort<'_>>,
     ) -> Result<Arc<Self>, StartError> {
-        Self::launch(disk, config.whole(), config_file, share).await
+        Self::launch(disk, config.whole(), config_file, share, None).await
     }
 
     /// A copy of the current configuration.

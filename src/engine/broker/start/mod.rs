@@ -20,7 +20,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::mpsc::UnboundedReceiver;
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
 
 use self::listener::Listener;
@@ -135,11 +135,13 @@ impl Role {
 impl Broker {
     /// Opens the tables and the store, and starts to serve. Changes of the configuration are saved in
     /// `config_file`. With `share`, the broker opens a single port. If it cannot serve, the store is closed again.
+    /// `on_wait` is notified if a new broker in controller mode has to wait for its group.
     pub(crate) async fn launch(
         disk: Arc<dyn Disk>,
         mut config: BrokerConfig,
         config_file: Option<PathBuf>,
         share: Option<SharePort<'_>>,
+        on_wait: Option<oneshot::Sender<()>>,
     ) -> Result<Arc<Self>, StartError> {
         // Before the tables are opened, which can rewrite them.
         check_format(&*disk, config.root())
@@ -167,7 +169,9 @@ impl Broker {
         let broker = Self::open(disk, live_config, wakeups, long_polls, tls)?;
         let unstarted = Unstarted(&broker);
         let enrolment = match group {
-            _ if has_controller => Some(Enrolment::by_controllers(&broker, was_master).await?),
+            _ if has_controller => {
+                Some(Enrolment::by_controllers(&broker, was_master, on_wait).await?)
+            }
             Some(group) => Some(Enrolment::listed(&broker.settings(), group)?),
             None => None,
         };

@@ -240,6 +240,11 @@ impl Journal {
         self.save(State { pair: Some(identity), ..state })
     }
 
+    /// Replaces the identity of a member durably.
+    pub(crate) fn save_pair(&mut self, identity: PairIdentity) -> io::Result<()> {
+        self.save(State { pair: Some(identity), ..self.state.clone() })
+    }
+
     /// The latest terms that have entries, at most `most`, each with the offset in the commit log at
     /// which it begins. The oldest comes first.
     pub(crate) fn term_starts(&self, most: usize) -> io::Result<Vec<(u64, PhysicalOffset)>> {

@@ -6,8 +6,8 @@ mod reconcile;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -19,7 +19,7 @@ use openraft::type_config::alias::{OneshotReceiverOf, SnapshotMetaOf};
 use openraft::vote::leader_id_std::CommittedLeaderId;
 use openraft::{BasicNode, Config, EntryPayload, Membership, Raft, ServerState, SnapshotPolicy};
 use parking_lot::Mutex;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::task::JoinSet;
 
 use self::pending_flush::PendingFlush;
@@ -59,6 +59,10 @@ pub struct Member {
     pub(super) copies: Arc<CopyTracker>,
     /// Whether an operator lets the group continue with what the running members have.
     accepts_loss: AtomicBool,
+    /// Asks this member to become the only voter (`pair/takeover.rs`).
+    pub(super) takeover: Notify,
+    /// Why this member has stopped the Raft library for good.
+    dismissal: OnceLock<String>,
     /// Whether the commit log may end in acknowledged messages whose entries the journal has lost.
     pub(super) has_orphans: AtomicBool,
     /// A leader that lacks entries that this member knows to be committed (`answers.rs`).
@@ -125,6 +129,8 @@ impl Member {
             addresses,
             copies,
             accepts_loss: false.into(),
+            takeover: Notify::new(),
+            dismissal: OnceLock::new(),
             has_orphans,
             refused_leader: Mutex::default(),
             pending_flush: Mutex::default(),
@@ -136,9 +142,21 @@ impl Member {
     pub(crate) async fn until_stopped(&self) -> String {
         let mut metrics = self.raft.server_metrics();
         while metrics.changed().await.is_ok() {}
+        if let Some(reason) = self.dismissal.get() {
+            return reason.clone();
+        }
         let state = self.raft.metrics().borrow_watched().running_state.clone();
         let cause = state.err().map_or_else(|| "a panic".to_owned(), |fatal| fatal.to_string());
         format!("this member has left its group until it is restarted: {cause}")
+    }
+
+    /// Stops this member at once, because its group has continued without it. That counts as a failure.
+    pub(crate) async fn dismiss(&self, reason: String) {
+        self.dismissal.get_or_init(|| reason);
+        self.storage.log.follow(u64::MAX);
+        if let Err(error) = self.raft.shutdown().await {
+            tracing::warn!(%error, "consensus did not stop properly");
+        }
     }
 
     /// Why the Raft library has stopped by itself; `None` while it runs.
@@ -170,8 +188,9 @@ impl Member {
     /// Lets the group continue with what its running members have, without waiting for `lost`.
     #[doc(hidden)]
     pub fn recover_without(&self, lost: BTreeSet<MemberId>) {
-        let is_gone = |id: &MemberId| *id == self.storage.member || lost.contains(id);
-        self.copies.is_last_copy.store(self.voters().iter().all(is_gone), Ordering::Relaxed);
+        if self.is_last_copy(&lost) {
+            self.takeover.notify_one();
+        }
         *self.lost.lock() = lost;
         self.accepts_loss.store(true, Ordering::Relaxed);
     }
@@ -184,7 +203,6 @@ impl Member {
     pub(crate) fn end_recovery(&self) {
         self.lost.lock().clear();
         self.accepts_loss.store(false, Ordering::Relaxed);
-        self.copies.is_last_copy.store(false, Ordering::Relaxed);
     }
 
     /// Sets how long this member waits for another copy as the leader, and whether it then refuses

@@ -14,6 +14,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use crate::engine::consensus::doubt::{Doubt, Progress};
+use crate::engine::consensus::pair::local_witness;
 use crate::engine::consensus::peers::{Dial, Peer, Request, Response};
 use crate::engine::consensus::types::MemberId;
 
@@ -137,6 +138,9 @@ pub(crate) async fn progress_of(
 
 impl<D: Dial> Peer for Located<D> {
     async fn call(&mut self, request: Request, timeout: Duration) -> io::Result<Response> {
+        if let Some(host) = local_witness::host_of(self.member.0) {
+            return local_witness::answer(host, self.addresses.own, &request);
+        }
         self.locate(timeout).await?.call(request, timeout).await
     }
 

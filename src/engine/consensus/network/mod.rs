@@ -111,13 +111,6 @@ impl<P: Peer> Link<P> {
     fn copies_if_witness(&self) -> Option<Arc<CopyTracker>> {
         self.copies.as_ref().filter(|_| is_witness(self.target)).cloned()
     }
-
-    fn candidacy(&self, rpc: VoteRequest<Types>) -> VoteRequest<Types> {
-        match self.copies_if_witness() {
-            Some(copies) => to_witness::candidacy(&copies, rpc),
-            None => rpc,
-        }
-    }
 }
 
 fn accepted(answer: io::Result<Response>) -> Result<Response> {
@@ -217,7 +210,7 @@ impl<P: Peer> RaftNetworkV2<Types> for Link<P> {
         rpc: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>> {
-        match self.call(Request::Vote(self.candidacy(rpc)), option.hard_ttl()).await? {
+        match self.call(Request::Vote(rpc), option.hard_ttl()).await? {
             Response::Vote(answer) => Ok(answer),
             _ => Err(unexpected()),
         }
@@ -228,7 +221,7 @@ impl<P: Peer> RaftNetworkV2<Types> for Link<P> {
         rpc: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>> {
-        match self.call(Request::PreVote(self.candidacy(rpc)), option.hard_ttl()).await? {
+        match self.call(Request::PreVote(rpc), option.hard_ttl()).await? {
             Response::Vote(mut answer) => {
                 // The library takes the committed form of its own vote for a newer vote, and cancels
                 // the round. It has no other use for the flag.

@@ -1,17 +1,15 @@
 //! Tells a witness how far the log reaches, in place of the entries that the Raft library wants to send.
 
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use openraft::entry::RaftEntry;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest};
-use openraft::vote::leader_id_std::CommittedLeaderId;
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 
 use super::{Result, STORE_TIMEOUT, accepted, unexpected, unreachable};
 use crate::engine::consensus::pair::copies::CopyTracker;
 use crate::engine::consensus::peers::{Peer, Request, Response};
 use crate::engine::consensus::types::timing::Timing;
-use crate::engine::consensus::types::{LogId, MemberId, Types};
+use crate::engine::consensus::types::{MemberId, Types};
 
 /// Returns when `witness` has recorded the last entry of `rpc`, or a later one. `heartbeat` is the time
 /// that the library allows for a heartbeat.
@@ -44,14 +42,4 @@ pub(super) async fn report(
         copies.note_recorded(witness, vote, last);
     }
     Ok(answer)
-}
-
-/// The request for the vote of a witness. After an operator has given up the other copies, it claims
-/// a log that is newer than theirs.
-pub(super) fn candidacy(copies: &CopyTracker, mut rpc: VoteRequest<Types>) -> VoteRequest<Types> {
-    if copies.is_last_copy.load(Ordering::Relaxed) {
-        let leader_id = CommittedLeaderId { term: rpc.vote.leader_id.term };
-        rpc.last_log_id = Some(LogId { leader_id, index: 0 });
-    }
-    rpc
 }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use openraft::raft::AppendEntriesResponse;
@@ -31,6 +31,9 @@ const MOST_FAILURES: u8 = 2;
 const REPORT_PAUSE: Duration = Duration::from_secs(1);
 /// A witness that has not answered for this long counts as gone.
 const WITNESS_SILENCE: Duration = Duration::from_secs(2);
+/// Time for which the other copy must be away before the leader takes a local witness. A copy that
+/// returns cannot be elected until that is undone.
+const LONG_ABSENCE: Duration = Duration::from_secs(2);
 
 /// What the configuration says about a leader that lacks its other copies.
 #[derive(Clone, Copy, Debug, Default)]
@@ -44,8 +47,6 @@ pub(crate) struct CopyTracker {
     storage: Arc<Storage>,
     timing: Timing,
     pub(crate) rules: Mutex<AloneRules>,
-    /// Whether an operator has given up all other copies. The witness then votes for this one.
-    pub(crate) is_last_copy: AtomicBool,
     term: Mutex<TermState>,
     /// Wakes the requests to the witness when a copy is away.
     lost_copy: Notify,
@@ -65,6 +66,8 @@ struct OtherCopy {
     confirmed: Option<LogId>,
     /// Whether entries are committed without this copy.
     is_away: bool,
+    /// The last check at which it was not away.
+    present_at: Instant,
     /// When the copy counts as silent, unless it answers before.
     silent_at: Instant,
     failures: u8,
@@ -124,7 +127,6 @@ impl CopyTracker {
             storage,
             timing,
             rules: Mutex::default(),
-            is_last_copy: false.into(),
             term: Mutex::default(),
             lost_copy: Notify::new(),
         }
@@ -147,6 +149,7 @@ impl CopyTracker {
         term.copies.entry(id).or_insert_with(|| OtherCopy {
             confirmed: None,
             is_away: false,
+            present_at: Instant::now(),
             silent_at: Instant::now() + self.timing.heartbeat * FIRST_ANSWER,
             failures: 0,
             rejections: 0,
@@ -318,6 +321,15 @@ impl CopyTracker {
         copies
     }
 
+    /// Whether this leader has one other copy, and has committed without it for some time.
+    pub(super) fn is_alone_for_long(&self, number: u64) -> bool {
+        let others = self.others();
+        let [id] = others.copies[..] else { return false };
+        let Some(mut term) = self.term(number) else { return false };
+        let copy = self.copy(&mut term, id);
+        copy.is_away && copy.present_at.elapsed() > self.timing.scaled(LONG_ABSENCE)
+    }
+
     pub(super) fn contact(&self, number: u64, witness: MemberId) -> Contact {
         let Some(mut term) = self.term(number) else { return Contact::Awaited };
         let witness = term.witness(witness);
@@ -366,6 +378,9 @@ impl CopyTracker {
         let Some(mut term) = self.term(number) else { return };
         for id in &others.copies {
             let copy = self.copy(&mut term, *id);
+            if !copy.is_away {
+                copy.present_at = now;
+            }
             if copy.owed.is_none() && copy.confirmed < last {
                 copy.owed = last.map(|entry| UnconfirmedEntry { entry, since: now });
             }

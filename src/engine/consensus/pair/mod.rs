@@ -6,12 +6,15 @@
 //! - While the other copy keeps up, the witness learns only of entries that this copy has confirmed. An
 //!   entry is then committed by both copies, and either can be elected.
 //! - When the other copy is away, the leader is *alone*, and commits each entry with the witness.
+//!   If that lasts, it takes a *local witness*, and needs no controller until the other copy is back.
 //!
 //! Invariant: an entry is on the disk of the leader before the witness learns of it. Otherwise a power cut
 //! could leave no copy that the witness votes for.
 
 pub(super) mod copies;
 mod flushing;
+pub(crate) mod local_witness;
+mod takeover;
 mod voters;
 mod witness;
 

@@ -7,7 +7,7 @@ use std::io;
 use openraft::async_runtime::WatchReceiver;
 use openraft::{BasicNode, ChangeMembers};
 
-use super::is_witness;
+use super::{is_witness, local_witness};
 use crate::engine::consensus::member::Member;
 use crate::engine::consensus::types::MemberId;
 use crate::engine::util::generics::CollectSorted;
@@ -43,11 +43,12 @@ pub enum Contact {
     Answers,
     /// The leader or the witness is new, and the first answer is not overdue yet.
     Awaited,
-    /// There is no witness, or it has been silent for long.
+    /// No controller is the witness, or it has been silent for long.
     Missing,
 }
 
 impl Member {
+    /// The address is empty if the witness runs in a broker that was alone.
     pub fn witness(&self) -> Option<WitnessAt> {
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow_watched();
@@ -63,13 +64,29 @@ impl Member {
         let contact = |witness: WitnessAt| self.copies.contact(term, witness.member);
         Some(Redundancy {
             in_sync: self.copies.in_sync(term),
-            witness: self.witness().map_or(Contact::Missing, contact),
+            witness: self.witness_in_controller().map_or(Contact::Missing, contact),
         })
     }
 
+    pub(crate) fn witness_in_controller(&self) -> Option<WitnessAt> {
+        self.witness().filter(|witness| local_witness::host_of(witness.member).is_none())
+    }
+
+    /// Whether no other member can lead without this one.
+    pub(crate) fn has_local_witness(&self) -> bool {
+        self.witness() == Some(local_witness::of(self.storage.member))
+    }
+
+    /// Whether this member should replace its witness by a local one, and can do so.
+    fn needs_local_witness(&self) -> bool {
+        let Ok(leader) = self.raft.as_leader() else { return false };
+        self.copies.is_alone_for_long(leader.term())
+            && self.redundancy().is_some_and(|known| known.witness == Contact::Answers)
+    }
+
     /// Lets `caught_up` vote, makes `wanted` the witness if the group then has two copies, and records
-    /// the addresses of members that have moved. Without `wanted`, the present witness stays. Only the
-    /// leader can do this.
+    /// the addresses of members that have moved. Without `wanted`, the present witness stays. A leader
+    /// that is alone takes a local witness instead. Only the leader can do this.
     pub async fn keep_voters(
         &self,
         caught_up: Option<MemberId>,
@@ -83,20 +100,27 @@ impl Member {
         let mut copies: BTreeSet<MemberId> =
             voters.iter().copied().filter(|id| !is_witness(*id)).collect_sorted();
         copies.extend(caught_up);
+        let in_sync = self.redundancy().map(|known| known.in_sync).unwrap_or_default();
+        let is_alone = in_sync.is_empty() && copies.len() > 1 && caught_up.is_none();
+        let witness = if !is_alone {
+            wanted.or_else(|| self.witness())
+        } else if self.needs_local_witness() {
+            Some(local_witness::of(self.storage.member))
+        } else {
+            // Any other change could be neither finished nor undone.
+            return Ok(());
+        };
         let mut next = copies.clone();
         let mut addresses = self.members();
-        if let Some(witness) = wanted.or_else(|| self.witness()).filter(|_| copies.len() == 2) {
+        if copies.len() == 2
+            && let Some(witness) = witness
+        {
             next.insert(witness.member);
             addresses.insert(witness.member, witness.address);
         }
         let recorded = self.recorded_members();
         addresses.retain(|id, address| recorded.get(id) != Some(address));
         if next == *voters && addresses.is_empty() {
-            return Ok(());
-        }
-        // The change could be neither finished nor undone.
-        let in_sync = self.redundancy().map(|known| known.in_sync).unwrap_or_default();
-        if in_sync.is_empty() && copies.len() > 1 && caught_up.is_none() {
             return Ok(());
         }
         tracing::info!(?next, ?addresses, "the voters of the group change");

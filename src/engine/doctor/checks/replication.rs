@@ -4,9 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::bytes;
 use crate::engine::admin::cluster::group_place;
+use crate::engine::admin::view::GroupPlace;
 use crate::engine::doctor::facts::{ClusterFacts, Told};
 use crate::engine::doctor::rule::{Hit, Severity};
 use crate::engine::protocol::bodies::health::{Alone, PairHealth};
+use crate::engine::protocol::bodies::pair::WaitingBroker;
 use crate::engine::protocol::names::BrokerName;
 
 /// A slave that is this many bytes behind does not count for a `SYNC_MASTER`
@@ -98,49 +100,81 @@ pub(in crate::engine::doctor) fn members_abstain(facts: &ClusterFacts) -> Vec<Hi
 /// Calls `check` for each member in controller mode.
 fn of_pairs(
     facts: &ClusterFacts,
-    check: impl Fn(PairHealth) -> Option<(Severity, String)>,
+    check: impl Fn(PairHealth, &GroupPlace) -> Option<(Severity, String)>,
 ) -> Vec<Hit> {
     let hits = facts.health().filter_map(|(broker, health)| {
-        let (severity, found) = check(health.pair?)?;
-        Some(Hit::new(severity, &broker.at.name, found).with("BROKER", &broker.at.name))
+        let place = group_place(&broker.told.as_ref().ok()?.figures.0)?;
+        let (severity, found) = check(health.pair?, &place)?;
+        let hit = Hit::new(severity, &broker.at.name, found).with("BROKER", &broker.at.name);
+        Some(match place.members.iter().find(|member| **member != place.member) {
+            Some(other) => hit.with("MEMBER", place.silent.first().unwrap_or(other)),
+            None => hit,
+        })
     });
     hits.collect()
 }
 
 pub(in crate::engine::doctor) fn alone(facts: &ClusterFacts) -> Vec<Hit> {
-    of_pairs(facts, |pair| {
-        let found = match pair.alone? {
-            Alone::Serves => "the master acknowledges messages that no other broker has",
-            Alone::RefusesSends => "the master refuses sends until the other copy has caught up",
+    of_pairs(facts, |pair, place| {
+        let leader = &place.member;
+        let found = match (pair.alone?, pair.witness) {
+            (Alone::RefusesSends, _) => {
+                "the master refuses sends until the other copy has caught up".to_owned()
+            }
+            (Alone::Serves, None) => format!(
+                "the master acknowledges messages that no other broker has; the pair stops if {leader} fails"
+            ),
+            (Alone::Serves, Some(witness)) => format!(
+                "the master acknowledges messages that no other broker has; the pair stops if {leader} or the controller at {witness} fails"
+            ),
         };
-        let risk =
-            pair.witness.map(|witness| format!(", and stops if the controller at {witness} fails"));
-        Some((Severity::Error, format!("{found}{}", risk.unwrap_or_default())))
+        Some((Severity::Error, found))
     })
 }
 
 pub(in crate::engine::doctor) fn no_witness(facts: &ClusterFacts) -> Vec<Hit> {
-    of_pairs(facts, |pair| {
+    of_pairs(facts, |pair, place| {
+        if !pair.lacks_witness {
+            return None;
+        }
+        let members = place.members.join(", ");
         let found = match &pair.witness {
-            Some(witness) => format!("the witness at {witness} does not answer the master"),
-            None => "no controller has become the witness".to_owned(),
+            Some(witness) => format!(
+                "the witness at {witness} does not answer the master; the pair stops if one of {members} fails"
+            ),
+            None => format!(
+                "no controller has become the witness; the pair stops if one of {members} fails"
+            ),
         };
-        pair.lacks_witness.then_some((Severity::Warning, found))
+        Some((Severity::Warning, found))
     })
 }
 
 pub(in crate::engine::doctor) fn shared_machine(facts: &ClusterFacts) -> Vec<Hit> {
-    of_pairs(facts, |pair| {
+    of_pairs(facts, |pair, _| {
         let found = format!("the pair stops if the machine {} fails", pair.shared_machine?);
         Some((Severity::Warning, found))
     })
 }
 
 pub(in crate::engine::doctor) fn other_controllers(facts: &ClusterFacts) -> Vec<Hit> {
-    of_pairs(facts, |pair| {
+    of_pairs(facts, |pair, _| {
         let found = format!("another member has controllerAddr={}", pair.other_controllers?);
         Some((Severity::Warning, found))
     })
+}
+
+pub(in crate::engine::doctor) fn waiting(facts: &ClusterFacts) -> Vec<Hit> {
+    let mut hits = Vec::new();
+    for WaitingBroker { name, address, reason } in facts.waiting.values() {
+        // The last report of a broker outlasts its wait by a moment.
+        if facts.brokers.iter().any(|broker| broker.at.address == *address) {
+            continue;
+        }
+        let found = format!("the broker at {address} waits: {reason}");
+        hits.push(Hit::new(Severity::Error, name, found).with("BROKER", name));
+    }
+    hits
 }
 
 pub(in crate::engine::doctor) fn no_leader(facts: &ClusterFacts) -> Vec<Hit> {
@@ -164,12 +198,11 @@ fn leaderless(facts: &ClusterFacts, has_majority: bool) -> Vec<Hit> {
     for (leader, _) in facts.masters() {
         groups.remove(&leader.at.name);
     }
-    let witnessed = facts
-        .health()
-        .filter(|(_, health)| health.pair.as_ref().is_some_and(|pair| pair.witness.is_some()));
-    let witnessed = Vec::from_iter(witnessed.map(|(broker, _)| &broker.at.name));
+    // In controller mode, one member is enough for a recovery.
+    let pairs = facts.health().filter(|(_, health)| health.pair.is_some());
+    let pairs = Vec::from_iter(pairs.map(|(broker, _)| &broker.at.name));
     groups.retain(|name, (answering, all)| {
-        (witnessed.contains(name) || answering.len() > *all / 2) == has_majority
+        (pairs.contains(name) || answering.len() > *all / 2) == has_majority
     });
     let hit = |(name, (answering, all)): (&BrokerName, (BTreeSet<String>, usize))| {
         let found = format!("{} of {all} members answer, and none of them leads", answering.len());

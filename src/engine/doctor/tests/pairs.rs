@@ -1,6 +1,17 @@
 //! Findings about two brokers and their witness.
 
 use super::*;
+use crate::engine::protocol::bodies::pair::WaitingBroker;
+
+/// The master of `a` is `n0` of a pair, and has these further figures.
+fn pair(figures: &[(&str, &str)]) -> ClusterFacts {
+    let mut facts = healthy();
+    let place = [("groupMember", "n0"), ("groupTerm", "1"), ("groupMembers", "n0,n1")];
+    for (key, value) in [&place[..], &[("pairWitness", "c:9878")], figures].concat() {
+        figure(&mut facts, 0, key, value);
+    }
+    facts
+}
 
 #[test]
 fn a_pair_that_lacks_something() {
@@ -10,9 +21,42 @@ fn a_pair_that_lacks_something() {
         ("pairSharedMachine", "10.0.0.1", "pair-shares-machine", Warning),
         ("pairOtherControllers", "d:9878", "pair-controllers-differ", Warning),
     ] {
-        let mut facts = healthy();
-        figure(&mut facts, 0, "pairWitness", "c:9878");
-        figure(&mut facts, 0, key, value);
-        finds(&facts, code, severity, "a");
+        finds(&pair(&[(key, value)]), code, severity, "a");
     }
+}
+
+#[test]
+fn the_failure_that_would_stop_a_pair_is_named() {
+    for (figures, named) in [
+        (&[("pairAlone", "serves")][..], "if n0 or the controller at c:9878 fails"),
+        (&[("pairAlone", "serves"), ("pairWitness", "")], "if n0 fails"),
+        (&[("pairWitnessMissing", "true")], "if one of n0, n1 fails"),
+        (&[("pairSharedMachine", "10.0.0.1")], "if the machine 10.0.0.1 fails"),
+    ] {
+        let all = findings(&pair(figures), |_| true);
+        assert!(all.iter().any(|finding| finding.found.ends_with(named)), "{all:?}");
+    }
+}
+
+#[test]
+fn both_findings_about_a_lost_broker_remove_it_first() {
+    let facts = pair(&[("pairAlone", "serves"), ("groupMembersSilent", "n1")]);
+    let all = findings(&facts, |_| true);
+    for code in ["pair-alone", "member-gone"] {
+        let fix = &all.iter().find(|finding| finding.code == code).unwrap().fix;
+        assert!(fix.contains("run `rmq cluster node remove a n1`"), "{fix}");
+    }
+}
+
+#[test]
+fn a_broker_that_waits_for_its_group() {
+    let mut facts = healthy();
+    let registered = facts.brokers[0].at.address.clone();
+    for (name, address) in [("a", registered.as_str()), ("new", "h:1")] {
+        let reason = "why".to_owned();
+        let broker = WaitingBroker { name: name.into(), address: address.into(), reason };
+        facts.waiting.insert(address.into(), broker);
+    }
+    finds(&facts, "pair-incomplete", Error, "new");
+    assert_eq!(found(&facts).len(), 1);
 }

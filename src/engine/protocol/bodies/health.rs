@@ -65,7 +65,7 @@ pub(crate) struct HealthReport {
 /// The health of a group in controller mode, as one of its members knows it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct PairHealth {
-    /// The address of the controller that is the witness.
+    /// The address of the controller that is the witness. A broker that is alone for long needs none.
     pub witness: Option<String>,
     /// The `controllerAddr` of another member that has no controller in common with this one.
     pub other_controllers: Option<String>,
@@ -110,12 +110,22 @@ impl PairHealth {
         }))
     }
 
-    /// What the group cannot do now, in words for operators.
-    pub fn problem(&self) -> Option<&'static str> {
+    /// What the group cannot do now, and which further failure stops it, in words for operators.
+    /// `members` are the names of its brokers.
+    pub fn problem(&self, members: &[String]) -> Option<String> {
+        let fatal = match &self.witness {
+            Some(witness) => format!("it or the controller at {witness}"),
+            None => "it".to_owned(),
+        };
         match self.alone {
-            Some(Alone::Serves) => Some("it is alone: new messages have one copy"),
-            Some(Alone::RefusesSends) => Some("it is alone, and refuses sends"),
-            None if self.lacks_witness => Some("no witness answers, so it cannot fail over"),
+            Some(Alone::Serves) => Some(format!(
+                "it is alone: new messages have one copy, and the pair stops if {fatal} fails"
+            )),
+            Some(Alone::RefusesSends) => Some("it is alone, and refuses sends".to_owned()),
+            None if self.lacks_witness => Some(format!(
+                "no witness answers, so it cannot fail over: the pair stops if {} fails",
+                members.join(" or ")
+            )),
             None => None,
         }
     }

@@ -10,6 +10,8 @@ use serde::{Deserialize, Serialize};
 
 use super::BodyError;
 use super::five::controller::Epoch;
+use crate::engine::protocol::names::BrokerName;
+use crate::engine::protocol::request::ext::FieldList;
 
 /// Request code at a controller: an [`Announcement`], answered with a [`AnnouncementReply`].
 pub const ANNOUNCE: i32 = 51_150;
@@ -23,11 +25,38 @@ pub const MEMBER_FIELD: &str = "member";
 pub const NAME_FIELD: &str = "brokerName";
 /// Only for a witness: milliseconds after a heartbeat in which it votes for nobody.
 pub const LEASE_FIELD: &str = "leaseMillis";
+/// Field of a registration at a name server: the number of the group.
+pub const REGISTERED_GROUP_FIELD: &str = "pairGroup";
+/// Field of a refusal: the number with which the group of the caller has continued without it.
+pub const RECOVERED_GROUP_FIELD: &str = "recoveredGroup";
+
+/// A recovery raises the number of a group by at most this.
+const LARGEST_STEP: u64 = 1 << 16;
+/// Groups whose numbers differ by more are unrelated, because founders draw them at random.
+const LARGEST_DISTANCE: u64 = 1 << 32;
 
 /// Most bytes in one of these bodies.
 const LONGEST: usize = 256 << 10;
 /// Most members of a group, including those that do not vote.
 pub const MOST_MEMBERS: usize = 8;
+
+/// The number of `group` after a recovery. The step is `random`, so that two members that are both
+/// recovered do not get the same number.
+pub fn recovered_group(group: u64, random: u64) -> u64 {
+    group.wrapping_add(1 + random % LARGEST_STEP)
+}
+
+/// Whether `later` has come from `earlier` by recoveries.
+pub fn is_recovery_of(later: u64, earlier: u64) -> bool {
+    (1..=LARGEST_DISTANCE).contains(&later.wrapping_sub(earlier))
+}
+
+/// The fields of the refusal for a member that the group `recovered` has left behind.
+pub fn recovered_fields(recovered: u64) -> FieldList {
+    let mut fields = FieldList::default();
+    fields.set(RECOVERED_GROUP_FIELD, recovered.to_string());
+    fields
+}
 
 pub fn encode(body: &impl Serialize) -> Vec<u8> {
     // These types have no value that JSON lacks.
@@ -153,4 +182,32 @@ pub struct Welcome {
     pub epochs: Vec<Epoch>,
     /// The current term, if no broker has been this member before.
     pub term: Option<u64>,
+}
+
+/// Body of NOTE_WAITING_BROKER (51152): a new broker that has no group yet, and serves no client.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct WaitingBroker {
+    pub name: BrokerName,
+    /// Its address for clients.
+    pub address: String,
+    pub reason: String,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{is_recovery_of, recovered_group};
+
+    #[test]
+    fn only_a_later_number_of_the_same_group_is_a_recovery() {
+        for founded in [0, 1 << 40, u64::MAX] {
+            let first = recovered_group(founded, 0);
+            let second = recovered_group(first, u64::MAX);
+            assert!(is_recovery_of(first, founded));
+            assert!(is_recovery_of(second, founded));
+            assert!(!is_recovery_of(founded, first));
+            assert!(!is_recovery_of(founded, founded));
+            assert!(!is_recovery_of(founded ^ (1 << 50), founded));
+        }
+    }
 }

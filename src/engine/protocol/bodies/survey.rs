@@ -326,6 +326,8 @@ pub struct NamesrvSurvey {
     /// The broker names of which any node is registered.
     pub registered: Vec<BrokerName>,
     pub shared_names: Vec<SharedName>,
+    /// New brokers in controller mode that have no group yet.
+    pub waiting: Vec<super::pair::WaitingBroker>,
     pub certificate_expires: Option<TimestampMs>,
     /// Whether the list of vanished brokers was unreadable at the start.
     pub has_forgotten: bool,

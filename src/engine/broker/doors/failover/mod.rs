@@ -23,12 +23,13 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc::UnboundedSender;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::{JoinHandle, JoinSet};
 
 use self::pair::introductions::WithIntroductions;
 use self::pair::keeper::Keeper;
 use self::pair::meeting::{Seat, take_seat};
+use self::pair::recovery::stop_if_left_behind;
 use self::settings::BrokerSettings;
 use self::thread::{FlushThread, GroupThread};
 use crate::engine::broker::Broker;
@@ -38,7 +39,6 @@ use crate::engine::broker::config::rules::GroupMember;
 use crate::engine::broker::config::start_error::{StartError, listen_address, not_bound};
 use crate::engine::broker::parts::failover::addresses::MemberAddresses;
 use crate::engine::broker::parts::failover::keys::{MemberKeys, SigningDial};
-use crate::engine::broker::parts::failover::pair::Pair;
 use crate::engine::broker::parts::failover::{GroupPlace, HeldRequests, group_timing};
 use crate::engine::consensus::journal::Journal;
 use crate::engine::consensus::leader::Leadership;
@@ -85,9 +85,14 @@ impl Enrolment {
     }
 
     /// Waits until a new broker has founded its group or was let in. `was_master` is the role in its file.
-    pub async fn by_controllers(broker: &Broker, was_master: bool) -> Result<Self, StartError> {
+    pub async fn by_controllers(
+        broker: &Broker,
+        was_master: bool,
+        on_wait: Option<oneshot::Sender<()>>,
+    ) -> Result<Self, StartError> {
         let mut journal = open_journal(&broker.settings()).map_err(failed)?;
-        let seat = take_seat(broker, &mut journal, was_master).await.map_err(failed)?;
+        let seat = take_seat(broker, &mut journal, was_master, on_wait).await.map_err(failed)?;
+        broker.registration.pair.get_or_init(|| seat.pair.clone());
         let group = seat.group(broker.settings().ha_address());
         broker.live_config.set_role(BrokerRole::Slave, group.follower_id());
         Ok(Self { group, journal, seat: Some(seat) })
@@ -190,9 +195,9 @@ impl Joining {
         let keys =
             Arc::new(MemberKeys::open(acl, broker.registration.tls(), &dir).map_err(failed)?);
         settings.keys.get_or_init(|| keys.clone()).refresh();
-        let pair = seat.as_ref().map(|seat| Arc::new(Pair::new(seat.identity.clone())));
+        let pair = seat.as_ref().map(|seat| seat.pair.clone());
         if let Some(pair) = &pair {
-            keys.enter_controller_mode(pair.identity.clone(), timing.lease());
+            keys.enter_controller_mode(pair.clone(), timing.lease());
         }
         let dial = SigningDial(keys.clone());
         let member = Member::start(storage, dial.clone(), timing);
@@ -229,10 +234,11 @@ impl Joining {
             runtime,
             pair,
         };
-        if let Some((seat, pair)) = seat.zip(place.pair.clone()) {
-            place.member.note_address(seat.identity.member, config.ha_address());
+        if let Some(Seat { pair, controllers }) = seat {
+            place.member.note_address(group.id, config.ha_address());
+            tasks.spawn(boxed(stop_if_left_behind(place.member.clone(), pair.clone())));
             place.apply_rules_for_one_copy(&broker.live_config);
-            tasks.spawn(boxed(Keeper::run(broker.clone(), place.clone(), pair, seat.controllers)));
+            tasks.spawn(boxed(Keeper::run(broker.clone(), place.clone(), pair, controllers)));
         }
         tasks.spawn(boxed(preference::run(broker, place.clone())));
         Ok((place, server, tasks))

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 
+use super::pair::recovery::recover;
 use crate::engine::broker::Broker;
 use crate::engine::broker::config::rules::{member_address, member_id};
 use crate::engine::broker::parts::failover::GroupPlace;
@@ -58,10 +59,7 @@ pub fn change_members(broker: &Arc<Broker>, connection: &Arc<Connection>, reques
                 }
                 (None, Some(id)) => group.member.remove(id).await,
                 (None, None) if !is_recovery => Err(io::Error::other("no member is named")),
-                (None, None) => {
-                    group.member.recover_without(lost);
-                    Ok(Step::Done)
-                }
+                (None, None) => recover(&group, lost).map(|()| Step::Done),
             };
             let (is_done, behind_bytes) = match step.map_err(failed)? {
                 Step::Done => (true, None),

@@ -14,8 +14,8 @@ use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
+use super::pair::Pair;
 use crate::engine::broker::acl::Acl;
-use crate::engine::consensus::journal::PairIdentity;
 use crate::engine::consensus::network::dead_leader::until_refused;
 use crate::engine::consensus::network::pace::SMALL_REQUEST;
 use crate::engine::consensus::pair::is_witness;
@@ -82,7 +82,7 @@ impl Keys {
 
 /// In controller mode, each request names its group and its receiver, because addresses change hands.
 struct Addressing {
-    own: PairIdentity,
+    pair: Arc<Pair>,
     lease: Duration,
     /// For witnesses, which know no accounts.
     unsigned: Arc<Client>,
@@ -90,11 +90,12 @@ struct Addressing {
 
 impl Addressing {
     fn fields_for(&self, member: MemberId) -> FieldList {
+        let own = self.pair.identity();
         let mut fields = FieldList::default();
-        fields.set(GROUP_FIELD, self.own.group.to_string());
+        fields.set(GROUP_FIELD, own.group.to_string());
         fields.set(MEMBER_FIELD, member.to_string());
         if is_witness(member) {
-            fields.set(NAME_FIELD, self.own.broker_name.as_str());
+            fields.set(NAME_FIELD, own.broker_name.as_str());
             fields.set(LEASE_FIELD, self.lease.as_millis().to_string());
         }
         fields
@@ -142,11 +143,11 @@ impl MemberKeys {
     /// `lease` is the time after a heartbeat in which a witness votes for nobody.
     pub(in crate::engine::broker) fn enter_controller_mode(
         &self,
-        own: PairIdentity,
+        pair: Arc<Pair>,
         lease: Duration,
     ) {
         let unsigned = Client::secured(Arc::new(NoRequests), None, self.tls.clone());
-        self.addressing.get_or_init(|| Addressing { own, lease, unsigned });
+        self.addressing.get_or_init(|| Addressing { pair, lease, unsigned });
     }
 
     /// Checks that a request of consensus is meant for this member. The error is the reason.
@@ -154,7 +155,8 @@ impl MemberKeys {
         let fields = request.fields();
         let number = |key| fields.get(key).ok().flatten()?.parse::<u64>().ok();
         let named = number(GROUP_FIELD).zip(number(MEMBER_FIELD));
-        let own = self.addressing.get().map(|known| (known.own.group, known.own.member));
+        let own = self.addressing.get().map(|known| known.pair.identity());
+        let own = own.map(|own| (own.group, own.member));
         match request.code != GROUP_REQUEST || named == own {
             true => Ok(()),
             false => Err("the request is for another member, or for another group".to_owned()),

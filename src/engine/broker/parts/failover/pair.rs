@@ -1,14 +1,22 @@
 //! What a member in controller mode has beyond the members of other groups. It is kept in memory.
 
 use std::net::IpAddr;
+use std::sync::Arc;
 
+use arc_swap::ArcSwap;
 use parking_lot::Mutex;
+use tokio::sync::watch;
 
 use crate::engine::consensus::journal::PairIdentity;
 use crate::engine::consensus::pair::WitnessAt;
+use crate::engine::protocol::bodies::pair::{RECOVERED_GROUP_FIELD, is_recovery_of};
+use crate::engine::remoting::frame::Frame;
 
 pub struct Pair {
-    pub identity: PairIdentity,
+    /// As it is saved in the journal.
+    pub identity: ArcSwap<PairIdentity>,
+    /// The server that has reported that the group was recovered without this member.
+    pub left_behind: watch::Sender<Option<String>>,
     /// The witnesses that the controllers have offered in their last answers.
     pub offers: Mutex<Vec<Offer>>,
     /// The `controllerAddr` of another member, if it has no controller in common with this one.
@@ -31,13 +39,42 @@ pub struct Present {
 
 impl Pair {
     pub fn new(identity: PairIdentity) -> Self {
-        let (offers, other_controllers, changing) = Default::default();
-        Self { identity, offers, other_controllers, changing }
+        Self {
+            identity: ArcSwap::from_pointee(identity),
+            left_behind: watch::Sender::default(),
+            offers: Mutex::default(),
+            other_controllers: Mutex::default(),
+            changing: tokio::sync::Mutex::default(),
+        }
+    }
+
+    pub fn identity(&self) -> Arc<PairIdentity> {
+        self.identity.load_full()
+    }
+
+    pub fn group(&self) -> u64 {
+        self.identity.load().group
+    }
+
+    /// Notes that the server at `address` knows a group of this name by the number `group`.
+    pub fn note_group(&self, group: u64, address: &str) {
+        if is_recovery_of(group, self.group()) {
+            self.left_behind.send_replace(Some(address.to_owned()));
+        }
+    }
+
+    /// Notes the number of the group if `answer` has one.
+    pub fn note_answer(&self, answer: &Frame, address: &str) {
+        if let Ok(Some(text)) = answer.fields().get(RECOVERED_GROUP_FIELD)
+            && let Ok(group) = text.parse()
+        {
+            self.note_group(group, address);
+        }
     }
 
     /// The number under which tools know `term`. It continues the epochs of Apache.
     pub fn epoch(&self, term: u64) -> i32 {
-        let inherited = self.identity.epochs.last().map_or(0, |last| last.epoch);
+        let inherited = self.identity().epochs.last().map_or(0, |last| last.epoch);
         inherited.saturating_add(i32::try_from(term).unwrap_or(i32::MAX))
     }
 }

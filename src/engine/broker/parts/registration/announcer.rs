@@ -166,7 +166,11 @@ impl Announcer<'_> {
         };
         let registered = table.data_version;
         let request = self.register_request(&config, table);
-        let answer = accepted(connection.call(&request, timeout).await?)?;
+        let answer = connection.call(&request, timeout).await?;
+        if let Some(pair) = self.registration.pair.get() {
+            pair.note_answer(&answer, server);
+        }
+        let answer = accepted(answer)?;
         self.registration.with_server(server, |known| known.complete = Some(registered));
         if let Some(request) = unregister_follower(&config).filter(|_| unchanged_on.is_none()) {
             connection.call(&request, timeout).await?;

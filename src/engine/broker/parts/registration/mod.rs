@@ -10,7 +10,7 @@
 //! (`name_server_list.rs`).
 
 pub mod announcer;
-pub(super) mod name_lookup;
+pub(in crate::engine::broker) mod name_lookup;
 pub mod name_server_list;
 mod others;
 pub(in crate::engine::broker) mod routes;
@@ -27,8 +27,10 @@ use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 
 use super::catalog::system_topics::PERM_READ_WRITE;
+use crate::engine::broker::parts::failover::pair::Pair;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::data_version::DataVersion;
+use crate::engine::protocol::bodies::pair::REGISTERED_GROUP_FIELD;
 use crate::engine::protocol::bodies::register_broker::RegisterBrokerBody;
 use crate::engine::protocol::bodies::topic_config::{PERM_WRITE, TopicConfig, TopicConfigTable};
 use crate::engine::protocol::headers::register::{
@@ -104,6 +106,8 @@ pub struct Registration {
     /// Notified when an attempt to register has ended.
     attempted: Notify,
     pub(in crate::engine::broker) others: Others,
+    /// Only in controller mode.
+    pub(in crate::engine::broker) pair: OnceLock<Arc<Pair>>,
 }
 
 impl Registration {
@@ -125,6 +129,7 @@ impl Registration {
             read_only: Mutex::default(),
             routes: Routes::default(),
             others,
+            pair: OnceLock::new(),
         }
     }
 
@@ -281,6 +286,9 @@ impl Registration {
             Request::with_header(RequestKind::RegisterBroker, &header).with_body(body);
         if group_address(config).is_some() {
             request.fields.set(IS_GROUP_ADDRESS, "true");
+        }
+        if let Some(pair) = self.pair.get() {
+            request.fields.set(REGISTERED_GROUP_FIELD, pair.group().to_string());
         }
         request
     }

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use super::recovery::left_behind;
 use crate::engine::broker::Broker;
 use crate::engine::broker::config::addresses;
 use crate::engine::broker::parts::failover::GroupPlace;
@@ -13,7 +14,7 @@ use crate::engine::broker::parts::failover::pair::Pair;
 use crate::engine::consensus::peers::{Dial, Peer, Request, Response};
 use crate::engine::consensus::types::MemberId;
 use crate::engine::protocol::bodies::pair::{
-    self, Caller, INTRODUCE, Introduction, MOST_MEMBERS, Welcome,
+    self, Caller, INTRODUCE, Introduction, MOST_MEMBERS, Welcome, is_recovery_of,
 };
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::remoting::connection::{Connection, Router};
@@ -55,16 +56,22 @@ async fn answer(broker: &Broker, peer: IpAddr, request: &Frame) -> Result<Welcom
     };
     allowed.map_err(|reason| Reply::refuse(ResponseCode::NoPermission, reason))?;
     let introduction: Introduction = pair::decode(request.body())?;
-    if introduction.broker_name != pair.identity.broker_name {
+    let own = pair.identity();
+    if introduction.broker_name != own.broker_name {
         // The controller may know an address that another broker has taken since.
-        return Err(not_now(format!("this is a member of {}", pair.identity.broker_name)));
+        return Err(not_now(format!("this is a member of {}", own.broker_name)));
     }
     let host = Host { place, pair, introduction: &introduction };
     match &introduction.caller {
         Caller::New { former_number, epoch, log_end } => {
             host.let_in(*former_number, *epoch, *log_end).await
         }
-        Caller::Member { group, .. } if *group != pair.identity.group => {
+        Caller::Member { group, .. } if is_recovery_of(own.group, *group) => {
+            let refusal = refused(left_behind(&own.broker_name));
+            Err(refusal.and_fields(pair::recovered_fields(own.group)))
+        }
+        Caller::Member { group, .. } if *group != own.group => {
+            pair.note_group(*group, &introduction.address);
             Err(refused("the store of this broker belongs to another group of the same name"))
         }
         Caller::Member { member, has_caught_up, controllers, .. } => {
@@ -93,7 +100,7 @@ struct Host<'a> {
 
 impl Host<'_> {
     fn welcome(&self, member: MemberId, term: Option<u64>) -> Welcome {
-        let identity = &self.pair.identity;
+        let identity = self.pair.identity();
         let members = self.place.member.members();
         Welcome { group: identity.group, member, members, epochs: identity.epochs.clone(), term }
     }
@@ -107,7 +114,7 @@ impl Host<'_> {
     ) -> Result<Welcome, Reply> {
         let member = &self.place.member;
         let address = &self.introduction.address;
-        let founded = self.pair.identity.epochs.last().map(|last| (last.epoch, last.end_offset));
+        let founded = self.pair.identity().epochs.last().map(|last| (last.epoch, last.end_offset));
         if founded.is_some_and(|founded| (epoch, log_end) > founded) {
             return Err(refused(
                 "this store has later messages of Apache than the one with which the group was founded: keep a copy of it, then give this broker an empty one",
@@ -145,7 +152,7 @@ impl Host<'_> {
         if self.introduction.most_voters.is_none_or(|most| count < most) {
             return Ok(());
         }
-        let name = &self.pair.identity.broker_name;
+        let name = &self.pair.identity().broker_name;
         Err(refused(format!(
             "{name} already has {count} brokers ({}). For one more, set totalReplicas={} on the new broker. To replace a lost one, run `rmq cluster node remove {name} MEMBER` first",
             self.place.peers(),

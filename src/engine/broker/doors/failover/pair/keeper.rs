@@ -59,7 +59,7 @@ impl Keeper {
             members: member.members(),
             in_sync: [vec![member.storage.member], redundancy.in_sync].concat(),
         });
-        Standing::Member { group: self.pair.identity.group, member: member.storage.member, leading }
+        Standing::Member { group: self.pair.group(), member: member.storage.member, leading }
     }
 
     async fn announce(&self) -> Infallible {
@@ -81,10 +81,13 @@ impl Keeper {
     }
 
     fn note(&self, answers: &[Answer]) {
-        let group = self.pair.identity.group;
+        let group = self.pair.group();
         let mut offers = Vec::new();
         let mut hints = BTreeSet::new();
         for Answer { controller, ip, bulletin } in answers {
+            if let Some(witness) = bulletin.witness {
+                self.pair.note_group(witness.group, controller);
+            }
             if let Some(witness) = bulletin.witness.filter(|witness| witness.group == group) {
                 self.place.member.note_address(witness.member, controller.clone());
                 let witness = WitnessAt::new(witness.member, controller.clone());
@@ -133,7 +136,7 @@ impl Keeper {
             let next = Instant::now() + PERIOD;
             let had_caught_up = has_caught_up();
             let caller = Caller::Member {
-                group: self.pair.identity.group,
+                group: self.pair.group(),
                 member: member.storage.member,
                 has_caught_up: had_caught_up,
                 controllers: self.broker.settings().controllers().join(";"),
@@ -161,6 +164,8 @@ impl Keeper {
     async fn keep_voters(&self) -> Infallible {
         let member = &self.place.member;
         loop {
+            let next = Instant::now() + PERIOD;
+            let redundancy = member.redundancy();
             self.place.apply_rules_for_one_copy(&self.broker.live_config);
             if self.place.leadership.borrow().is_mine {
                 let _changing = self.pair.changing.lock().await;
@@ -168,7 +173,10 @@ impl Keeper {
                     tracing::warn!(%error, "the voters of the group stay as they are");
                 }
             }
-            tokio::time::sleep(PERIOD).await;
+            // A copy that has returned cannot be elected while the witness is local.
+            while Instant::now() < next && member.redundancy() == redundancy {
+                tokio::time::sleep(CHECK).await;
+            }
         }
     }
 }

@@ -8,24 +8,30 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::founding::{Awaited, Candidate, Step, next_step};
+use super::recovery::left_behind;
+use super::waiting::WaitNotice;
 use super::{JoinError, announcement, introduce};
 use crate::engine::broker::Broker;
 use crate::engine::broker::config::rules::GroupMember;
 use crate::engine::broker::parts::failover::apache_epochs;
 use crate::engine::broker::parts::failover::controllers::Controllers;
 use crate::engine::broker::parts::failover::keys::MemberKeys;
+use crate::engine::broker::parts::failover::pair::Pair;
 use crate::engine::consensus::journal::{Journal, PairIdentity};
 use crate::engine::protocol::bodies::five::controller::Epoch;
-use crate::engine::protocol::bodies::pair::{Caller, MOST_MEMBERS, Rank, Standing, Welcome};
+use crate::engine::protocol::bodies::pair::{
+    Caller, MOST_MEMBERS, Rank, Standing, Welcome, is_recovery_of,
+};
 use crate::engine::store::{GROUP_DIR, GroupLog};
 
 /// Shortest and longest pause between two announcements of a broker that waits.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(10);
 const LONGEST_PAUSE: Duration = Duration::from_millis(300);
-/// Time after which a broker logs why it waits, and the pause until it does so again.
+/// Time after which a broker tells why it waits, and the pause until it logs that again.
 const FIRST_REMINDER: Duration = Duration::from_secs(2);
 const REMINDER: Duration = Duration::from_secs(30);
 
@@ -33,23 +39,26 @@ const OF_DLEDGER: &str = "the store belongs to a group of dLegerPeers: start the
 
 /// The place of a broker in controller mode.
 pub struct Seat {
-    pub identity: PairIdentity,
+    pub pair: Arc<Pair>,
     pub controllers: Controllers,
 }
 
 impl Seat {
     pub fn group(&self, own_address: String) -> GroupMember {
-        let mut members = self.identity.first_members.clone();
-        members.insert(self.identity.member, own_address);
-        GroupMember { id: self.identity.member, members }
+        let identity = self.pair.identity();
+        let mut members = identity.first_members.clone();
+        members.insert(identity.member, own_address);
+        GroupMember { id: identity.member, members }
     }
 }
 
 /// Waits until `broker` has a place, without a time limit. `was_master` is its role in its file.
+/// With `on_wait`, a broker that has to wait opens its port for clients, and reports that there.
 pub async fn take_seat(
     broker: &Broker,
     journal: &mut Journal,
     was_master: bool,
+    on_wait: Option<oneshot::Sender<()>>,
 ) -> io::Result<Seat> {
     let controllers = Controllers::new(broker.registration.tls());
     let identity = match journal.pair() {
@@ -59,14 +68,15 @@ pub async fn take_seat(
         }
         None if !journal.is_vote_lost() => return Err(io::Error::other(OF_DLEDGER)),
         None => {
-            let newcomer = Newcomer::new(broker, journal.is_new()?, was_master)?;
+            let newcomer = Newcomer::new(broker, journal.is_new()?, was_master, on_wait)?;
             newcomer.enrol(&controllers, journal).await?
         }
     };
-    Ok(Seat { identity, controllers })
+    Ok(Seat { pair: Arc::new(Pair::new(identity)), controllers })
 }
 
-/// Fails if the store belongs to another group than the one that has the name.
+/// Fails if the store belongs to another group than the one that has the name, or a recovery has left
+/// it behind.
 async fn check_identity(
     broker: &Broker,
     controllers: &Controllers,
@@ -79,15 +89,29 @@ async fn check_identity(
             known.broker_name
         )));
     }
+    if known.is_left_behind {
+        return Err(io::Error::other(left_behind(&name)));
+    }
     let asking = announcement(broker, Standing::New { rank: None, supports: None });
     let keys = Arc::clone(&broker.settings());
     let mut other = None;
+    let mut is_confirmed = false;
     for answer in controllers.announce(&keys, &asking).await {
         match answer.bulletin.witness {
-            Some(witness) if witness.group == known.group => return Ok(()),
+            Some(witness) if is_recovery_of(witness.group, known.group) => {
+                let controller = answer.controller;
+                let reason = format!("according to {controller}, {}", left_behind(&name));
+                return Err(io::Error::other(reason));
+            }
+            Some(witness) if witness.group == known.group => is_confirmed = true,
+            // This controller has not learned of the last recovery yet.
+            Some(witness) if is_recovery_of(known.group, witness.group) => is_confirmed = true,
             Some(_) => other = Some(answer.controller),
             None => {}
         }
+    }
+    if is_confirmed {
+        return Ok(());
     }
     other.map_or(Ok(()), |controller| {
         Err(io::Error::other(format!(
@@ -108,10 +132,17 @@ struct Newcomer<'b> {
     epochs: Vec<Epoch>,
     former_number: Option<u64>,
     candidate: Candidate,
+    on_wait: Option<oneshot::Sender<()>>,
+    notice: Option<WaitNotice>,
 }
 
 impl<'b> Newcomer<'b> {
-    fn new(broker: &'b Broker, has_new_journal: bool, was_master: bool) -> io::Result<Self> {
+    fn new(
+        broker: &'b Broker,
+        has_new_journal: bool,
+        was_master: bool,
+        on_wait: Option<oneshot::Sender<()>>,
+    ) -> io::Result<Self> {
         let config = broker.settings();
         let log = broker.store.group_log().ok_or(io::ErrorKind::Unsupported)?;
         let epochs = apache_epochs::read(&config.epoch_file(), log.end())?;
@@ -136,7 +167,7 @@ impl<'b> Newcomer<'b> {
         };
         let former_number = apache_epochs::former_number(&config.identity_file())
             .filter(|number| *number < 100 * MOST_MEMBERS as u64);
-        Ok(Self { broker, log, epochs, former_number, candidate })
+        Ok(Self { broker, log, epochs, former_number, candidate, on_wait, notice: None })
     }
 
     async fn enrol(
@@ -144,14 +175,25 @@ impl<'b> Newcomer<'b> {
         controllers: &Controllers,
         journal: &mut Journal,
     ) -> io::Result<PairIdentity> {
-        let Welcome { group, member, members, epochs, term } = self.wait(controllers).await?;
+        let welcome = self.wait(controllers).await;
+        if let Some(notice) = self.notice.take() {
+            notice.close().await;
+        }
+        let Welcome { group, member, members, epochs, term } = welcome?;
         if let Some(from) = apache_epochs::foreign_tail(&self.epochs, &epochs) {
             tracing::warn!(%from, "this store ends in messages of a master that Apache has replaced");
             self.log.cut(from).map_err(io::Error::other)?;
         }
         let config = self.broker.settings();
         let broker_name = config.broker_name.clone();
-        let identity = PairIdentity { broker_name, group, member, first_members: members, epochs };
+        let identity = PairIdentity {
+            broker_name,
+            group,
+            member,
+            first_members: members,
+            epochs,
+            is_left_behind: false,
+        };
         journal.enrol(identity.clone(), term, self.log.end() > self.log.start())?;
         apache_epochs::retire(&self.broker.settings().epoch_file())?;
         Ok(identity)
@@ -193,8 +235,22 @@ impl<'b> Newcomer<'b> {
                 tracing::warn!(reason, "this broker waits for its group, and serves no client yet");
                 reminder += REMINDER;
             }
+            if began.elapsed() >= FIRST_REMINDER {
+                self.publish(reason).await?;
+            }
             tokio::time::sleep((began.elapsed() / 10).clamp(SHORTEST_PAUSE, LONGEST_PAUSE)).await;
         }
+    }
+
+    async fn publish(&mut self, reason: String) -> io::Result<()> {
+        if let Some(notice) = &self.notice {
+            notice.set_reason(reason);
+        } else if let Some(on_wait) = self.on_wait.take() {
+            self.notice = Some(WaitNotice::open(self.broker, reason).await?);
+            // The receiver is gone if the start was cancelled.
+            _ = on_wait.send(());
+        }
+        Ok(())
     }
 
     fn as_caller(&self) -> Caller {

@@ -7,7 +7,9 @@ mod founding;
 pub(super) mod introductions;
 pub(super) mod keeper;
 pub(in crate::engine::broker) mod meeting;
+pub(super) mod recovery;
 pub(in crate::engine::broker) mod reports;
+mod waiting;
 
 use std::time::Duration;
 
@@ -58,6 +60,9 @@ async fn introduce(
     let request = Request::of(RequestKind::Other(INTRODUCE)).with_body(pair::encode(&own));
     let answer = client.call(to, &request, TIMEOUT).await;
     let answer = answer.map_err(|error| JoinError::NotNow(error.to_string()))?;
+    if let Some(pair) = broker.registration.pair.get() {
+        pair.note_answer(&answer, to);
+    }
     let remark = format!("{to}: {}", answer.remark.as_deref().unwrap_or_default());
     match answer.response_code() {
         ResponseCode::Success => {

@@ -19,7 +19,7 @@ const MOST_TERMS: usize = 100;
 pub fn health(broker: &Broker) -> Option<PairHealth> {
     let place = broker.group.get()?;
     let other_controllers = place.pair.as_ref()?.other_controllers.lock().clone();
-    let witness = place.member.witness().map(|witness| witness.address);
+    let witness = place.member.witness_in_controller().map(|witness| witness.address);
     let mut health = PairHealth { witness, other_controllers, ..PairHealth::default() };
     let config = broker.settings();
     let Some(known) = place.member.redundancy().filter(|_| !config.is_slave()) else {
@@ -27,7 +27,8 @@ pub fn health(broker: &Broker) -> Option<PairHealth> {
     };
     let voters = place.member.voters().len();
     health.copies_in_sync = Some(known.in_sync.len() + 1);
-    health.lacks_witness = voters == 2 && known.witness != Contact::Answers;
+    let needs_no_controller = known.in_sync.is_empty() && place.member.has_local_witness();
+    health.lacks_witness = voters == 2 && known.witness != Contact::Answers && !needs_no_controller;
     if voters == 2
         && let Some(witness) = place.member.witness()
     {
@@ -71,7 +72,7 @@ pub fn epochs(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<R
     let terms =
         terms.map_err(|error| Reply::refuse(ResponseCode::SystemError, error.to_string()))?;
     let max_offset = broker.store.max_physical_offset().0;
-    let mut epoch_list = pair.identity.epochs.clone();
+    let mut epoch_list = pair.identity().epochs.clone();
     let mut own: Vec<Epoch> = Vec::new();
     // Term 0 has only the entry that founds the group.
     for (term, start) in terms.into_iter().filter(|(term, _)| *term > 0) {

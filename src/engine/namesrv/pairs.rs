@@ -1,0 +1,107 @@
+//! What a name server remembers of brokers in controller mode, in memory: the latest number of each group,
+//! and the new brokers that wait for a group.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+
+use crate::engine::protocol::bodies::pair::{WaitingBroker, is_recovery_of};
+use crate::engine::protocol::names::BrokerName;
+
+/// Most broker names whose groups are remembered, and most waiting brokers.
+const MOST_ENTRIES: usize = 1024;
+/// A waiting broker that has not reported for this long is forgotten.
+const SILENCE: Duration = Duration::from_secs(3);
+
+#[derive(Debug, Default)]
+pub(super) struct Pairs {
+    groups: Mutex<BTreeMap<BrokerName, KnownGroup>>,
+    /// By address.
+    waiting: Mutex<BTreeMap<String, WaitingReport>>,
+}
+
+#[derive(Debug)]
+struct KnownGroup {
+    number: u64,
+    registered: Instant,
+}
+
+#[derive(Debug)]
+struct WaitingReport {
+    broker: WaitingBroker,
+    at: Instant,
+}
+
+impl Pairs {
+    /// Notes that a member of the group `number` registers. Fails with the later number if that group
+    /// was recovered without this member.
+    pub fn admit(&self, name: &BrokerName, number: u64, now: Instant) -> Result<(), u64> {
+        let mut groups = self.groups.lock();
+        if let Some(known) = groups.get(name)
+            && is_recovery_of(known.number, number)
+        {
+            return Err(known.number);
+        }
+        groups.insert(name.clone(), KnownGroup { number, registered: now });
+        if groups.len() > MOST_ENTRIES
+            && let Some((oldest, _)) = groups.iter().min_by_key(|(_, group)| group.registered)
+        {
+            let oldest = oldest.clone();
+            groups.remove(&oldest);
+        }
+        Ok(())
+    }
+
+    pub fn forget(&self, name: &str) {
+        self.groups.lock().remove(name);
+    }
+
+    pub fn note_waiting(&self, broker: WaitingBroker, now: Instant) {
+        let mut waiting = self.waiting.lock();
+        waiting.retain(|address, report| *address != broker.address && report.is_current(now));
+        if waiting.len() < MOST_ENTRIES {
+            waiting.insert(broker.address.clone(), WaitingReport { broker, at: now });
+        }
+    }
+
+    pub fn waiting(&self, now: Instant) -> Vec<WaitingBroker> {
+        let waiting = self.waiting.lock();
+        let current = waiting.values().filter(|report| report.is_current(now));
+        current.map(|report| report.broker.clone()).collect()
+    }
+}
+
+impl WaitingReport {
+    fn is_current(&self, now: Instant) -> bool {
+        now.saturating_duration_since(self.at) < SILENCE
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Instant, Pairs, SILENCE, WaitingBroker};
+
+    #[test]
+    fn a_member_from_before_a_recovery_is_refused_until_its_name_is_forgotten() {
+        let pairs = Pairs::default();
+        let admit = |name: &str, number| pairs.admit(&name.into(), number, Instant::now());
+        assert_eq!(admit("a", 10), Ok(()));
+        assert_eq!(admit("a", 15), Ok(()));
+        assert_eq!(admit("a", 10), Err(15));
+        assert_eq!(admit("b", 10), Ok(()));
+        pairs.forget("a");
+        assert_eq!(admit("a", 10), Ok(()));
+        assert_eq!(admit("a", 1 << 50), Ok(()), "another group has taken the name");
+    }
+
+    #[test]
+    fn a_broker_that_stops_reporting_waits_no_more() {
+        let pairs = Pairs::default();
+        let now = Instant::now();
+        let broker = WaitingBroker { name: "a".into(), address: "h:1".into(), reason: "r".into() };
+        pairs.note_waiting(broker.clone(), now);
+        assert_eq!(pairs.waiting(now), [broker]);
+        assert_eq!(pairs.waiting(now + SILENCE), []);
+    }
+}
