@@ -187,13 +187,21 @@ pub(crate) async fn carry_out_plan(
     plan: &masters::plan::Plan,
     dry_run: bool,
 ) -> CommandResult {
+    let failures = if dry_run { Vec::new() } else { plan.carry_out(admin).await };
+    report_plan(cli, plan, failures)
+}
+
+/// Shows the changes of `plan` with their `failures`, which are empty after a dry run.
+pub(crate) fn report_plan(
+    cli: &Cli,
+    plan: &masters::plan::Plan,
+    failures: Vec<Option<Failure>>,
+) -> CommandResult {
     let planned = |difference| ApplyRow { difference, result: WOULD_CHANGE, failure: None };
     let mut rows = Vec::from_iter(plan.differences().into_iter().map(planned));
-    if !dry_run {
-        for (row, failure) in rows.iter_mut().zip(plan.carry_out(admin).await) {
-            row.result = if failure.is_some() { "failed" } else { "done" };
-            row.failure = failure;
-        }
+    for (row, failure) in rows.iter_mut().zip(failures) {
+        row.result = if failure.is_some() { "failed" } else { "done" };
+        row.failure = failure;
     }
     if !rows.is_empty() || !cli.out.is_table() {
         cli.out.list(&rows)?;

@@ -8,6 +8,8 @@ use std::time::{Duration, Instant};
 
 use crate::engine::admin::servers::BrokerAt;
 use crate::engine::admin::servers::outcome::Failure;
+use crate::engine::admin::toolkit::masters::opening::{AwaitedGroup, ConsumerWait, DEFAULT_WAIT};
+use crate::engine::admin::toolkit::masters::plan::listed;
 use crate::engine::admin::toolkit::masters::{Detail, Masters};
 use crate::engine::admin::toolkit::transfer::site::is_temporary;
 use crate::engine::admin::{Admin, cluster};
@@ -73,7 +75,10 @@ async fn run(broker: Weak<Broker>) {
                     broker.end_join().await;
                 }
                 Err(NotJoined::Yet(cause)) => {
-                    if began.elapsed() > LONGEST_PAUSE && logged.as_ref() != Some(&cause) {
+                    if broker.is_joining()
+                        && began.elapsed() > LONGEST_PAUSE
+                        && logged.as_ref() != Some(&cause)
+                    {
                         tracing::warn!(cause, "this broker cannot join its cluster yet");
                         logged = Some(cause);
                     }
@@ -108,9 +113,19 @@ async fn attempt(broker: &Broker, waited: Duration) -> Result<(), NotJoined> {
         id: MASTER_ID,
         address: config.broker_address(),
     };
-    let result = join(&admin, broker, own, waited).await;
+    let result = tokio::select! {
+        result = join(&admin, broker, own, waited) => result,
+        () = until_not_joining(broker) => Err(NotJoined::Yet("the join was ended".to_owned())),
+    };
     admin.shutdown().await;
     result
+}
+
+/// Returns when the broker stops, or an operator has finished its join.
+async fn until_not_joining(broker: &Broker) {
+    while broker.is_joining() {
+        tokio::time::sleep(LONGEST_PAUSE).await;
+    }
 }
 
 async fn join(
@@ -148,7 +163,19 @@ async fn join(
     for warning in &plan.warnings {
         tracing::warn!("{warning}");
     }
-    if let Some(failure) = plan.carry_out(admin).await.into_iter().flatten().next() {
+    let wait = ConsumerWait { limit: DEFAULT_WAIT, skipped: Vec::new() };
+    let report = |awaited: &[AwaitedGroup]| {
+        tracing::info!(
+            groups = listed(awaited),
+            "topics stay read-only until consumers read them here"
+        );
+    };
+    let result = plan.carry_out_with_wait(admin, &masters, &wait, report).await;
+    if !result.awaited.is_empty() {
+        let groups = listed(&result.awaited);
+        return Err(NotJoined::Ever(format!("these consumer groups do not read here: {groups}")));
+    }
+    if let Some(failure) = result.failures.into_iter().flatten().next() {
         return Err(failure.into());
     }
     if let changes @ 1.. = plan.differences().len() {

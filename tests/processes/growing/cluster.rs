@@ -1,7 +1,8 @@
 //! A cluster whose masters come and go, and the requests of its clients.
 
 use std::collections::BTreeMap;
-use std::process::{Command, Stdio};
+use std::io::{BufRead, BufReader, Read};
+use std::process::{Child, ChildStderr, Command, Stdio};
 
 use rmq::engine::protocol::headers::messages::pop::{
     AckMessageHeader, PopMessageHeader, PopMessageReply,
@@ -44,6 +45,38 @@ pub struct Ending {
     pub err: String,
 }
 
+/// A command that runs beside the test. Dropping it kills the command.
+pub struct Running {
+    process: Child,
+    notes: BufReader<ChildStderr>,
+    err: String,
+}
+
+impl Running {
+    /// The next line of its standard error; `None` when the command has ended.
+    pub fn next_line(&mut self) -> Option<String> {
+        let mut line = String::new();
+        self.notes.read_line(&mut line).unwrap();
+        self.err += &line;
+        Some(line).filter(|line| !line.is_empty())
+    }
+
+    pub fn finish(mut self) -> Ending {
+        while self.next_line().is_some() {}
+        let mut out = String::new();
+        self.process.stdout.take().unwrap().read_to_string(&mut out).unwrap();
+        let code = self.process.wait().unwrap().code().unwrap();
+        Ending { code, out, err: std::mem::take(&mut self.err) }
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        self.process.kill().unwrap();
+        self.process.wait().unwrap();
+    }
+}
+
 impl Cluster {
     /// Starts the masters `names` with these settings.
     pub fn start(names: &[&str], settings: &str) -> Self {
@@ -62,6 +95,12 @@ impl Cluster {
     }
 
     pub fn add(&mut self, name: &str, settings: &str) {
+        self.launch(name, settings);
+        self.until_writable(name);
+    }
+
+    /// Starts a new broker, and waits only until it listens.
+    pub fn launch(&mut self, name: &str, settings: &str) {
         let common = format!(
             "brokerName={name} namesrvAddr=127.0.0.1:{} mappedFileSizeCommitLog=1048576 \
              mappedFileSizeConsumeQueue=6000 autoCreateTopicEnable=false timerMaxDelaySec=2592000",
@@ -70,16 +109,24 @@ impl Cluster {
         let settings = common.split(' ').chain(settings.split_whitespace()).map(str::to_owned);
         let broker = Broker { port: free_port(), settings: settings.collect(), process: None };
         self.brokers.insert(name.to_owned(), broker);
-        self.resume(name);
+        self.start_process(name);
     }
 
     /// Starts a stopped broker, and waits until it is ready.
     pub fn resume(&mut self, name: &str) {
+        self.start_process(name);
+        self.until_writable(name);
+    }
+
+    pub fn start_process(&mut self, name: &str) {
         let broker = self.brokers.get_mut(name).unwrap();
         let store = self.home.path().join(name);
         let mut start =
             node_process::broker(self.home.path(), broker.port, &store, &broker.settings);
         broker.process = Some(NodeProcess::spawn(&mut start).listening(broker.port));
+    }
+
+    pub fn until_writable(&self, name: &str) {
         let route = request(RequestCode::GetRouteInfoByTopic, &format!("topic={name}"));
         until("the broker is writable in the routes", || {
             let answer = Peer::local(self.port).ask(&route);
@@ -109,6 +156,16 @@ impl Cluster {
         command.args(["--yes", "-n", &format!("127.0.0.1:{}", self.port)]);
         command.stdout(Stdio::piped()).stderr(Stdio::piped());
         command
+    }
+
+    pub fn spawn(&self, line: &str) -> Running {
+        println!("rmq {line} &");
+        let mut process = self.command(line).spawn().unwrap();
+        Running {
+            notes: BufReader::new(process.stderr.take().unwrap()),
+            process,
+            err: String::new(),
+        }
     }
 
     pub fn rmq(&self, line: &str) -> Ending {
@@ -145,6 +202,10 @@ impl Cluster {
         self.rows(&format!("doctor --rule {}", rules.join(" --rule ")))
     }
 
+    pub fn port_of(&self, broker: &str) -> u16 {
+        self.brokers[broker].port
+    }
+
     pub fn peer(&self, broker: &str) -> Peer {
         Peer::local(self.brokers[broker].port)
     }
@@ -171,6 +232,11 @@ impl Cluster {
 
     pub fn queues(&self, broker: &str, topic: &str) -> i32 {
         self.topics(broker)[topic]["readQueueNums"].as_i64().unwrap_or(0) as i32
+    }
+
+    /// Whether producers may send to `topic` on `broker`.
+    pub fn is_open(&self, broker: &str, topic: &str) -> bool {
+        self.topics(broker)[topic]["perm"] == 6
     }
 
     /// Sends a message whose id and body are `label`. `properties` are pairs such as `DELAY=3`.
@@ -294,6 +360,6 @@ impl Cluster {
     }
 }
 
-fn label(message: &ReceivedMessage) -> String {
+pub fn label(message: &ReceivedMessage) -> String {
     message.property("UNIQ_KEY").unwrap().to_owned()
 }

@@ -5,8 +5,11 @@
 //! doubled. The masters agree, or the doctor says that they do not. The test reads the tables of the
 //! brokers itself, and knows nothing of how copies are marked.
 
+mod applications;
 mod cluster;
 mod commands;
+mod joining;
+mod member;
 mod readers;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,6 +20,7 @@ use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 use serde_json::Value;
 
+use self::applications::{Applications, LATE};
 use self::cluster::{AUTO_JOIN, CLOSED, Cluster};
 use crate::support::node_process::NodeProcess;
 use crate::support::requests::create_topic;
@@ -30,7 +34,10 @@ const WEEK_MS: u128 = 7 * 86_400_000;
 /// A name, a weight, and what happens.
 type Event = (&'static str, u32, fn(&mut History));
 
-const EVENTS: [Event; 10] = [
+const EVENTS: [Event; 13] = [
+    ("send to applications", 4, History::send_to_applications),
+    ("consume slowly", 3, History::consume_slowly),
+    ("stop or start broadcast", 1, History::stop_or_start_broadcast),
     ("send", 6, History::send),
     ("pull", 2, History::pull),
     ("pop", 2, History::pop),
@@ -46,6 +53,7 @@ const EVENTS: [Event; 10] = [
 struct History {
     random: StdRng,
     cluster: Cluster,
+    apps: Applications,
     settings: &'static str,
     topics: Vec<String>,
     groups: Vec<String>,
@@ -83,6 +91,7 @@ impl History {
         let mut history = Self {
             random,
             cluster: Cluster::start(&["a", "b"], settings),
+            apps: Applications::new(),
             settings,
             topics: Vec::new(),
             groups: vec![PULLS.to_owned(), POPS.to_owned()],
@@ -96,6 +105,7 @@ impl History {
         history.command(format!("group create {PULLS}"));
         history.command(format!("group create {POPS} --retries 1000"));
         history.create_topic();
+        history.start_applications();
         history
     }
 
@@ -109,7 +119,10 @@ impl History {
             self.stop_or_return();
         }
         self.join();
+        self.send_to_applications();
+        self.consume_slowly();
         self.retire();
+        self.finish_applications();
         for broker in self.cluster.running() {
             for topic in self.topics.clone() {
                 self.got(PULLS, self.cluster.pull(&broker, PULLS, &topic, usize::MAX));
@@ -249,12 +262,31 @@ impl History {
         let name = self.name("broker");
         // With a stopped master, a broker waits for some seconds before it joins by itself.
         if self.stopped.is_none() && self.random.random() {
-            self.cluster.add(&name, &format!("{} {AUTO_JOIN}", self.settings));
+            self.cluster.launch(&name, &format!("{} {AUTO_JOIN}", self.settings));
+            self.meet_joining_broker(&name);
+            self.cluster.until_writable(&name);
         } else {
             self.cluster.add(&name, self.settings);
-            self.cluster.expect(0, &format!("broker join {name}"));
+            self.join_by_command(&name);
         }
         self.check_agreement();
+    }
+
+    fn join_by_command(&mut self, name: &str) {
+        let line = format!("broker join {name}");
+        let is_interrupted = self.random.random_ratio(1, 3);
+        if is_interrupted {
+            let interrupted = self.cluster.spawn(&line);
+            std::thread::park_timeout(Duration::from_millis(self.random.random_range(20..300)));
+            drop(interrupted);
+        }
+        let running = self.cluster.spawn(&line);
+        self.meet_joining_broker(name);
+        let ending = running.finish();
+        assert_eq!(ending.code, 0, "{ending:?}");
+        if !is_interrupted {
+            self.check_join_warnings(&ending.err);
+        }
     }
 
     fn stop_or_return(&mut self) {
@@ -263,10 +295,12 @@ impl History {
                 let name = self.any_broker();
                 self.cluster.stop(&name);
                 self.stopped = Some((name, Vec::new()));
+                self.rebalance();
             }
             return;
         };
         self.cluster.resume(&name);
+        self.rebalance();
         let findings = self.cluster.findings();
         assert!(self.agree() || !findings.is_empty(), "the doctor misses a difference");
         let fixes = findings.iter().filter_map(|own| own["fix"].as_str()?.split('`').nth(1));
@@ -295,7 +329,8 @@ impl History {
         // The groups that never consume are only marked, and do not show how they would read.
         // The others are offline, and only a stopped master may have seen how they read.
         let doubtful = &self.groups[if self.stopped.is_some() { 0 } else { 2 }..];
-        let moves = Vec::from_iter(doubtful.iter().map(|group| format!("--move {group}")));
+        let mut moves = Vec::from_iter(doubtful.iter().map(|group| format!("--move {group}")));
+        moves.extend(self.stopped.is_some().then(|| format!("--move {LATE}")));
         let line = format!("broker retire {name} --idle 1ms --patience 30s {}", moves.join(" "));
         if self.random.random_ratio(1, 3) {
             let interrupted = NodeProcess::spawn(&mut self.cluster.command(&line));
@@ -307,7 +342,7 @@ impl History {
                 self.pop();
             }
         }
-        self.cluster.expect(0, &line);
+        self.retire_as_told(&name, &line);
         self.cluster.remove(&name);
         self.check_agreement();
         if self.stopped.is_none() {

@@ -121,3 +121,44 @@ fn a_late_commit_undoes_no_reset() {
     slow.ask(&commit("g", QUEUE, 3));
     assert_eq!(offset(&cluster), Some(3));
 }
+
+#[test]
+fn a_broadcast_that_only_another_master_has_seen_holds_the_messages() {
+    let cluster = with_messages();
+    cluster.send("b", QUEUE, "4", "");
+    let _member = member(&cluster, "BROADCASTING");
+    let held = json!({"reason": "unread", "messages": 1, "group": "g", "topic": "T"});
+    assert_eq!(cluster.rows("broker drain b --dry-run"), [held]);
+}
+
+#[test]
+fn a_group_that_has_popped_in_order_keeps_its_order() {
+    let cluster = with_messages();
+    let fields = "consumerGroup=g,topic=T,queueId=0,maxMsgNums=1,invisibleTime=60000,pollTime=0,\
+                  bornTime=0,initMode=0,order=true";
+    cluster.ok("a", &request(RequestCode::PopMessage, fields));
+    assert_eq!(
+        cluster.rows("broker retire a --dry-run")[0]["cause"],
+        "the group has consumed in order (see --move)"
+    );
+}
+
+#[test]
+fn a_retirement_says_that_no_heir_has_the_group() {
+    let cluster = Cluster::start(&["a", "b", "c"], "");
+    cluster.all_ok(&["topic create T --queues 1", "group create g --broker c"]);
+    cluster.pull("c", "g", "T", 1);
+    cluster.expect(0, "broker drain c");
+    cluster.send("a", QUEUE, "1", "");
+    assert_eq!(
+        cluster.rows("broker retire a --dry-run")[0]["cause"],
+        "no other master has a retry queue for the group"
+    );
+}
+
+#[test]
+fn unread_trace_records_hold_no_broker() {
+    let cluster = Cluster::start(&["a", "b"], "traceTopicEnable=true");
+    cluster.send("a", ("RMQ_SYS_TRACE_TOPIC", 0), "trace", "");
+    cluster.expect(0, RETIRE);
+}

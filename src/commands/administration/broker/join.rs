@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use super::consumer_wait::{SkipWait, require_readers};
 use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::values::counted;
-use crate::commands::toolkit::apply::{ApplyRow, carry_out_plan};
+use crate::commands::cli::values::{counted, duration};
+use crate::commands::toolkit::apply::{ApplyRow, report_plan};
 use crate::engine::admin::Admin;
 use crate::engine::admin::toolkit::masters::{Detail, Masters};
 use crate::engine::admin::toolkit::transfer::site::Site;
@@ -18,10 +19,11 @@ const QUIET: Duration = Duration::from_secs(1);
 
 /// Add a new master to its cluster
 ///
-/// Gives the broker the accounts, users, limits, consumer groups and topics of the other masters. The
-/// topics come last, so producers use the broker only when consumers can read there. Consumer groups
-/// begin at its first message. A topic that is ordered, or that only some masters have, stays where it is
-/// unless --topic names it. A new broker with autoJoinCluster=true does all this by itself.
+/// Gives the broker the accounts, users, limits, consumer groups and topics of the other masters. Each
+/// topic is read-only on the broker until its online consumers have begun to read there, which can take a
+/// minute. Consumer groups begin at its first message. A topic that is ordered, or that only some masters
+/// have, stays where it is unless --topic names it. After an interruption, run the command again. A new
+/// broker with autoJoinCluster=true does all this by itself.
 #[derive(Debug, clap::Args)]
 pub(crate) struct BrokerJoin {
     /// Names of the new brokers
@@ -30,6 +32,11 @@ pub(crate) struct BrokerJoin {
     /// Also spread this ordered or placed topic; can be repeated
     #[arg(short, long = "topic", value_name = "TOPIC")]
     topics: Vec<String>,
+    /// Longest wait for consumers to read the new queues
+    #[arg(long, value_name = "TIME", default_value = "2m", value_parser = duration)]
+    patience: Duration,
+    #[command(flatten)]
+    wait: SkipWait,
     /// Show the planned changes without applying them
     #[arg(long)]
     dry_run: bool,
@@ -92,7 +99,12 @@ impl BrokerJoin {
         if plan.differences().is_empty() {
             cli.out.note(&format!("Nothing is left to copy to {names}"));
         }
-        carry_out_plan(cli, admin, &plan, self.dry_run).await
+        if self.dry_run {
+            return report_plan(cli, &plan, Vec::new());
+        }
+        let result = self.wait.carry_out(cli, admin, &masters, &plan, self.patience).await;
+        let reported = report_plan(cli, &plan, result.failures);
+        require_readers(&result.awaited).and(reported)
     }
 }
 

@@ -14,6 +14,7 @@ use crate::commands::output::report::abridged;
 use crate::engine::admin::Admin;
 use crate::engine::admin::cluster::log_end;
 use crate::engine::admin::servers::{BrokerAt, Target};
+use crate::engine::admin::toolkit::masters::plan::listed;
 use crate::engine::admin::toolkit::masters::{Detail, Masters};
 use crate::engine::admin::toolkit::transfer::holdings::{Holding, Reason};
 use crate::engine::admin::toolkit::transfer::light::LightContent;
@@ -246,7 +247,25 @@ impl<'l> Leaving<'l> {
         for holding in &self.last_held {
             self.cli.out.warn(&format!("gave up {}", described(holding)));
         }
+        self.warn_of_stopped_members(&masters)?;
         self.cli.out.note(&format!("Broker {name} holds nothing and can be removed"));
+        Ok(())
+    }
+
+    /// Names the broadcasting groups. Their members have no lasting ids, so a stopped one cannot be noticed.
+    fn warn_of_stopped_members(&self, masters: &Masters) -> CommandResult {
+        let mut groups = BTreeSet::new();
+        for (topic, messages) in &masters.named(&self.name)?.stored {
+            if *messages > 0 {
+                groups.extend(masters.broadcasters_of(topic));
+            }
+        }
+        if !groups.is_empty() {
+            self.cli.out.warn(&format!(
+                "only the online members of these broadcasting groups were asked: {}. If a member is stopped, start it and run the command again before you remove the broker",
+                listed(groups)
+            ));
+        }
         Ok(())
     }
 }

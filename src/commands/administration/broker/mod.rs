@@ -14,6 +14,7 @@ pub(crate) mod retire;
 pub mod status;
 pub mod write_perm;
 
+mod consumer_wait;
 pub(crate) mod entries;
 mod give_up;
 mod leaving;

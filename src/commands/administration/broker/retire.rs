@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 
+use super::consumer_wait::{SkipWait, require_readers};
 use super::give_up::GivenUp;
 use super::leaving::{Leaving, subject};
 use crate::commands::cli::command::{Command, JsonForm};
@@ -19,6 +20,7 @@ use crate::engine::admin::toolkit::apply::plan::{Action, Difference};
 use crate::engine::admin::toolkit::masters::join::order_without;
 use crate::engine::admin::toolkit::masters::missed::Missed;
 use crate::engine::admin::toolkit::masters::object::Kind as ObjectKind;
+use crate::engine::admin::toolkit::masters::opening::DEFAULT_WAIT;
 use crate::engine::admin::toolkit::masters::plan::{Plan, listed};
 use crate::engine::admin::toolkit::masters::{Master, Masters};
 use crate::engine::admin::toolkit::retire::obstacle::Obstacle;
@@ -46,6 +48,8 @@ pub(crate) struct BrokerRetire {
     /// Leave up to COUNT unread messages of TOPIC behind; TOPIC@GROUP for a broadcast; can be repeated
     #[arg(long, value_name = "TOPIC=COUNT", value_parser = GivenUp::parse)]
     give_up: Vec<GivenUp>,
+    #[command(flatten)]
+    wait: SkipWait,
     /// Time without a new message before the broker can go; clients ask for routes every 30 s
     #[arg(long, value_name = "TIME", default_value = "35s", value_parser = duration)]
     idle: Duration,
@@ -186,12 +190,15 @@ impl BrokerRetire {
         handover: &Plan,
     ) -> CommandResult {
         let admin = &leaving.site.admin.clone();
+        let result =
+            self.wait.carry_out(cli, admin, &retirement.masters, handover, DEFAULT_WAIT).await;
+        require_readers(&result.awaited)?;
         let mut answers = Answers::default();
-        for (change, failure) in handover.differences().iter().zip(handover.carry_out(admin).await)
-        {
+        for (change, failure) in handover.differences().iter().zip(result.failures) {
             answers.add(&named(change), failure.as_ref());
         }
         answers.conclude("changes of the other masters failed")?;
+        retirement.is_handed_over = true;
         leaving.stop_writes(leaving.writable_nodes().await).await?;
         let mut reported = BTreeSet::new();
         while let Some(held) = leaving.look(self.idle).await? {

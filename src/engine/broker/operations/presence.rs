@@ -15,6 +15,7 @@ use crate::engine::protocol::bodies::groups::connections::ConsumerConnection;
 use crate::engine::protocol::bodies::groups::heartbeat::{
     ConsumerData, MessageModel, ProducerData,
 };
+use crate::engine::protocol::bodies::growing::GroupModes;
 use crate::engine::protocol::bodies::topic_config::TopicConfig;
 use crate::engine::protocol::names::{GroupName, TopicName, retry_topic};
 use crate::engine::remoting::connection::Connection;
@@ -89,6 +90,23 @@ pub fn note_mode<'t>(
     broker.offsets.note_modes(
         known.map(|topic| SeenMode { topic: topic.clone(), mode, group: group.clone() }).collect(),
     );
+}
+
+/// Remembers the `modes` that other masters have seen, and saves them. Blocks.
+pub fn adopt_modes(broker: &Broker, modes: &GroupModes) {
+    if *modes == GroupModes::default() {
+        return;
+    }
+    let lists =
+        [(&modes.broadcast, ReadingMode::Broadcast), (&modes.in_order, ReadingMode::InOrder)];
+    for (readers, mode) in lists {
+        for (topic, groups) in readers {
+            for group in groups {
+                note_mode(broker, group, std::iter::once(topic), mode);
+            }
+        }
+    }
+    broker.offsets.save_behind(&broker.store);
 }
 
 /// Removes a closed connection from all groups. The remaining members are notified if

@@ -7,6 +7,7 @@ use std::time::Instant;
 
 use crate::engine::broker::Broker;
 use crate::engine::broker::operations::lifecycle;
+use crate::engine::broker::operations::progress::first_reads::first_reads;
 use crate::engine::broker::operations::progress::waiting_offsets;
 use crate::engine::broker::operations::timers::recall::add_recall_note;
 use crate::engine::broker::parts::appends::NotPut;
@@ -39,6 +40,7 @@ pub fn reader(broker: &Broker, group: &GroupName, topic: &TopicName) -> Reader {
         had_lock: broker.offsets.modes.groups(topic, ReadingMode::InOrder).contains(group),
         has_left: broker.consumers.has_left(group, topic),
         queues: ids.iter().map(|id| unread_queue(broker, group, topic, *id)).collect(),
+        first_reads: Some(first_reads(broker, group, topic)),
     }
 }
 

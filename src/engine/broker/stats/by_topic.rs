@@ -4,7 +4,7 @@
 //! Nothing is persisted: counting starts at zero with the process. A counter is created when its
 //! first message is counted. A request for an unknown counter does not create the counter.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -78,6 +78,17 @@ impl TopicCounters {
         queue: QueueId,
     ) -> Option<LastPull> {
         found(&self.reads, group, topic)?.lock().get(&queue)?.last_pull
+    }
+
+    /// See [`QueueReads::early_pullers`].
+    pub(in crate::engine::broker) fn early_pullers(
+        &self,
+        group: &str,
+        topic: &str,
+        queue: QueueId,
+    ) -> BTreeSet<u64> {
+        let Some(queues) = found(&self.reads, group, topic) else { return BTreeSet::new() };
+        queues.lock().get(&queue).map(|reads| reads.early_pullers.clone()).unwrap_or_default()
     }
 
     /// The tag expression with which `group` has read past `offset`, if it is known.

@@ -2,12 +2,15 @@
 //!
 //! Nothing is persisted. The record of a queue has a fixed maximum size.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Instant;
 
 use crate::engine::protocol::names::QueueOffset;
 
 const MOST_PASSES: usize = 4;
+/// Most connections that are remembered for a queue without messages.
+const MOST_EARLY_PULLERS: usize = 4096;
 /// Longest tag expression that is remembered, in bytes.
 const LONGEST_TAGS: usize = 128;
 
@@ -30,11 +33,26 @@ struct Pass {
 #[derive(Debug, Default)]
 pub struct QueueReads {
     pub last_pull: Option<LastPull>,
+    /// The connections that have pulled while the queue was read-only and had never had a message.
+    pub early_pullers: BTreeSet<u64>,
     /// The newest one is last.
     passes: Vec<Pass>,
 }
 
 impl QueueReads {
+    pub fn note_pull(&mut self, pull: LastPull, is_writable: bool) {
+        self.last_pull = Some(pull);
+        if is_writable || pull.next > QueueOffset(0) {
+            self.early_pullers.clear();
+            return;
+        }
+        self.early_pullers.insert(pull.connection);
+        if self.early_pullers.len() > MOST_EARLY_PULLERS {
+            // The lowest number is that of the oldest connection.
+            self.early_pullers.pop_first();
+        }
+    }
+
     /// Notes that `offsets` were read with the tag expression `tags`, or with another kind of filter.
     pub fn note(&mut self, offsets: Range<QueueOffset>, tags: Option<&str>) {
         let tags = tags.filter(|tags| tags.len() <= LONGEST_TAGS);

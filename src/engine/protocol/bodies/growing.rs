@@ -6,11 +6,16 @@ use serde::{Deserialize, Serialize};
 
 use super::Body;
 use super::topic_config::TopicConfig;
-use crate::engine::protocol::names::{GroupName, PhysicalOffset, QueueId, QueueOffset, TopicName};
+use crate::engine::protocol::names::{
+    ClientId, GroupName, PhysicalOffset, QueueId, QueueOffset, TopicName,
+};
 use crate::engine::util::clock::TimestampMs;
 
 /// Attribute of `SELF_TEST_TOPIC` on a new broker that has yet to get the settings of its cluster.
 pub const JOINING: &str = "rmq.joining";
+
+/// Field of SET_MESSAGE_REQUEST_MODE (401): the broker stores the mode also if it lacks the topic.
+pub const TOPIC_MAY_BE_ABSENT: &str = "rmqTopicMayBeAbsent";
 
 /// Begins the property `RMQ_ORIGIN` of a moved message that the filter of its group has not seen yet.
 pub const MOVED_UNREAD: &str = "unread:";
@@ -20,6 +25,24 @@ pub const MOVED: &str = "moved:";
 /// The consumer groups of each topic.
 pub type Readers = BTreeMap<TopicName, BTreeSet<GroupName>>;
 
+/// The groups that have read each topic in a way that their offsets do not show.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct GroupModes {
+    pub broadcast: Readers,
+    pub in_order: Readers,
+}
+
+/// When a broker has got a topic. A broker knows that only for the time since its start.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct TopicAge {
+    /// The topic has existed at least since this time.
+    pub since: TimestampMs,
+    /// Whether it was created at that time.
+    pub is_exact: bool,
+}
+
 /// Body of ADD_TOPICS (51134).
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
@@ -27,6 +50,8 @@ pub struct AddedTopics {
     pub topics: Vec<AddedTopic>,
     /// These groups begin at the first message of each queue in which they have no offset.
     pub readers: Readers,
+    /// The broker remembers these modes as if it had seen them.
+    pub modes: GroupModes,
     /// Whether the broker has all settings of its cluster after this request.
     pub ends_join: bool,
 }
@@ -54,6 +79,18 @@ pub struct Reader {
     /// Whether the members broadcast, or subscribe to other topics only.
     pub has_left: bool,
     pub queues: Vec<UnreadQueue>,
+    /// `None` from a broker before 0.1.3.
+    pub first_reads: Option<FirstReads>,
+}
+
+/// How far a group has begun to read a topic that accepts no messages yet.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct FirstReads {
+    /// Whether each queue has been read by at least one member.
+    pub covers_all_queues: bool,
+    /// The members that have each pulled all queues.
+    pub members_in_all_queues: BTreeSet<ClientId>,
 }
 
 /// The messages of a queue that a group has not finished: those in `open`, and all from `next` up to `end`.

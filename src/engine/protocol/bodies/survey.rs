@@ -11,6 +11,7 @@ use crate::engine::protocol::bodies::groups::connections::{Connection, ConsumerC
 use crate::engine::protocol::bodies::groups::heartbeat::{
     ConsumeType, MessageModel, SubscriptionData,
 };
+use crate::engine::protocol::bodies::growing::TopicAge;
 use crate::engine::protocol::bodies::policy::Limit;
 use crate::engine::protocol::bodies::route::MASTER_ID;
 use crate::engine::protocol::bodies::{Body, BodyError};
@@ -263,6 +264,11 @@ pub struct TopicOnBroker {
     /// The groups that have read the topic in broadcast mode.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub broadcast_to: Vec<GroupName>,
+    /// The groups that have read the topic in order.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub in_order_to: Vec<GroupName>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub age: Option<TopicAge>,
 }
 
 /// What has become of a message in a group.

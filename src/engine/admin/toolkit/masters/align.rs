@@ -3,10 +3,10 @@
 //! No change removes a queue, shortens a retention, removes a mark or deletes a message. Where the right
 //! version would need that, the difference stays, and an operator makes the change with its own command.
 
-use super::Masters;
 use super::drift::{Drift, Holder};
 use super::object::{Kind, SECRET};
 use super::plan::{Draft, Plan, Starting, listed};
+use super::{Master, Masters};
 use crate::engine::protocol::names::BrokerName;
 
 /// Who decides between the versions of an object.
@@ -44,6 +44,15 @@ impl Masters {
                 alignment.delete(&drift);
                 continue;
             }
+            if let Some(name) = unopened_holder(&drift)
+                && !matches!(judge, Judge::Like(_))
+            {
+                let command = format!("rmq broker join {name} --topic {}", subject.name);
+                alignment
+                    .left
+                    .push(format!("{subject} is still read-only on {name}; `{command}` opens it"));
+                continue;
+            }
             match right_version(&drift, judge, is_ordered) {
                 Some(source) if source.object.lacks_secret() => {
                     alignment.left.push(format!("{subject}: the brokers do not show its secret"));
@@ -57,6 +66,20 @@ impl Masters {
         let parts = alignment.drafts.into_iter().map(|own| own.finish(self, Starting::WhatIsNew));
         Plan { parts: parts.collect(), warnings: alignment.left, ..Plan::default() }
     }
+}
+
+/// A master whose join has ended before it opened the topic for producers.
+fn unopened_holder<'m>(drift: &Drift<'m>) -> Option<&'m BrokerName> {
+    let is_unopened = |master: &Master| {
+        !drift.was_missed_by(master)
+            && drift.holders.iter().any(|other| master.has_yet_to_open(drift.subject, other.object))
+    };
+    drift
+        .holders
+        .iter()
+        .map(|holder| holder.master)
+        .find(|master| is_unopened(master))
+        .map(Master::name)
 }
 
 fn right_version<'m>(drift: &Drift<'m>, judge: Judge<'_>, is_ordered: bool) -> Option<Holder<'m>> {

@@ -8,7 +8,9 @@ use super::object::{Kind, Object, Subject};
 use super::plan::{Draft, Part, Plan, Starting, listed};
 use super::{Master, Masters, prefer};
 use crate::engine::client::error::{ClientError, Result};
+use crate::engine::protocol::name_rules::SELF_TEST_TOPIC;
 use crate::engine::protocol::names::{BrokerName, TopicName};
+use crate::engine::util::clock::TimestampMs;
 
 /// Why a joining master does not get an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -31,7 +33,7 @@ impl Withheld {
         match self {
             Self::Placed => {
                 format!(
-                    "these topics are on some masters only, and stay there: {}; {request}",
+                    "these topics are on some masters only, and stay there: {}; {request}; if further masters are new, name them all in one command",
                     topics()
                 )
             }
@@ -56,8 +58,8 @@ struct Sources<'m> {
     masters: &'m Masters,
     /// All that do not join.
     others: Vec<&'m Master>,
-    /// Those that decide what the cluster has. An empty master lacks topics by accident, and a drained
-    /// one is about to leave.
+    /// Those that decide what the cluster has. An empty or new master lacks topics by accident, and a
+    /// drained one is about to leave.
     deciding: Vec<&'m Master>,
     drifts: BTreeMap<&'m Subject, Drift<'m>>,
 }
@@ -68,6 +70,7 @@ impl<'m> Sources<'m> {
         others.retain(|master| !master.is_joining && !joiners.contains(master.name()));
         let mut deciding = others.clone();
         prefer(&mut deciding, &Master::has_topics);
+        prefer(&mut deciding, &|master| !masters.is_new(master));
         prefer(&mut deciding, &Master::is_writable);
         let mut drifts = BTreeMap::new();
         for drift in masters.drifts_among(&deciding) {
@@ -91,14 +94,22 @@ impl<'m> Sources<'m> {
             holders.extend(holders_of(&self.others, subject));
         }
         holders.retain(|own| self.masters.missed_by(own.master, subject) != Some(Event::Deleted));
-        let Some(source) = right.or(holders.first().copied()) else { return Ok(None) };
+        let Some(mut source) = right.or(holders.first().copied()) else { return Ok(None) };
+        // Another new master can still be waiting for its consumers.
+        let is_opened =
+            |holder: &&Holder<'_>| source.master.has_yet_to_open(subject, holder.object);
+        if let Some(opened) = holders.iter().find(is_opened) {
+            source = *opened;
+        }
         let old = joiner.get(subject);
         if old.is_some_and(|old| old.is_like(source.object)) {
             return Ok(None);
         }
         match subject.kind {
             _ if !joiner.kinds.contains(&subject.kind) => Err(Withheld::Unsupported),
-            Kind::Topic if old.is_some() => Err(Withheld::Differs),
+            Kind::Topic if old.is_some() && !joiner.has_yet_to_open(subject, source.object) => {
+                Err(Withheld::Differs)
+            }
             Kind::Topic if source.master.mapped.contains(&*subject.name) => Err(Withheld::Static),
             Kind::Topic if is_requested => Ok(Some(source)),
             Kind::Topic if !self.is_everywhere(subject) => Err(Withheld::Placed),
@@ -120,6 +131,7 @@ impl<'m> Sources<'m> {
         self.deciding.iter().all(|master| {
             master.get(subject).is_some()
                 || self.masters.missed_by(master, subject) == Some(Event::Created)
+                || self.masters.is_older(subject, master)
         })
     }
 
@@ -138,7 +150,35 @@ impl<'m> Sources<'m> {
     }
 }
 
+impl Master {
+    /// When the master has started with a new store. `None` if that is unknown.
+    fn first_start(&self) -> Option<TimestampMs> {
+        // A node that has copied its topics from another one can be much younger than its master.
+        let mut topics = self.objects.keys().filter(|subject| subject.kind == Kind::Topic);
+        let age = self.ages.get(SELF_TEST_TOPIC).filter(|age| age.is_exact)?;
+        topics.all(|topic| self.ages.contains_key(topic.name.as_str())).then_some(age.since)
+    }
+}
+
 impl Masters {
+    /// Whether the cluster is known to have had `topic` before `master` has started for the first time.
+    fn is_older(&self, topic: &Subject, master: &Master) -> bool {
+        master.first_start().is_some_and(|start| self.has_existed_before(topic, start))
+    }
+
+    fn has_existed_before(&self, topic: &Subject, time: TimestampMs) -> bool {
+        let mut ages = self.all.iter().filter_map(|holder| holder.ages.get(topic.name.as_str()));
+        topic.kind == Kind::Topic && ages.any(|age| age.since < time)
+    }
+
+    /// Whether `master` was added to a cluster with topics, and has got none of them.
+    fn is_new(&self, master: &Master) -> bool {
+        let Some(start) = master.first_start() else { return false };
+        let mut older = self.subjects();
+        older.retain(|subject| self.has_existed_before(subject, start));
+        !older.is_empty() && older.iter().all(|topic| master.get(topic).is_none())
+    }
+
     /// Whether a master other than `name` has the settings of the cluster.
     pub(crate) fn has_source_for(&self, name: &BrokerName) -> bool {
         self.all.iter().any(|master| master.name() != name && !master.is_joining)
@@ -176,7 +216,7 @@ impl Masters {
 
     /// Adds the new queues of `part` to the order configurations of their topics.
     fn extend_orders(&self, plan: &mut Plan, part: &Part) {
-        for change in part.changes.iter().filter(|change| change.old.is_none()) {
+        for change in part.changes.iter().filter(|change| change.opens_topic()) {
             let name = &change.subject.name;
             if let Some(Object::Topic(topic)) = &change.new
                 && let Some(order) = plan.orders.get(name).or(self.orders.get(name))
@@ -211,6 +251,18 @@ impl Masters {
                     };
                     loads[least] += 1;
                     drafts[least].put(subject, object);
+                }
+                // An earlier handover or join has ended before the consumers came.
+                Kind::Topic
+                    if !holders_of(&heirs, subject)
+                        .iter()
+                        .any(|heir| heir.object.is_writable_topic()) =>
+                {
+                    for draft in &mut drafts {
+                        if draft.master.has_yet_to_open(subject, object) {
+                            draft.put(subject, object);
+                        }
+                    }
                 }
                 Kind::Group => {
                     let is_outdated = self.missed_by(leaving, subject).is_some();

@@ -2,14 +2,17 @@
 //!
 //! Each master has its own topics, consumer groups and rights. [`Masters`] is one reading of them.
 //! `drift.rs` finds the differences, and `source.rs` decides which master is right. `join.rs` and
-//! `align.rs` turn that into a [`plan::Plan`]. The only state is in the name servers: notes about the
-//! changes that a master has missed (`missed.rs`).
+//! `align.rs` turn that into a [`plan::Plan`]. `opening.rs` keeps producers away from new queues until
+//! consumers read them. The only state is in the name servers: notes about the changes that a master has
+//! missed (`missed.rs`).
 
 pub(crate) mod align;
+mod consumers;
 pub(crate) mod drift;
 pub(crate) mod join;
 pub(crate) mod missed;
 pub(crate) mod object;
+pub(crate) mod opening;
 pub(crate) mod plan;
 mod reading;
 pub(super) mod requests;
@@ -23,7 +26,7 @@ use super::transfer::tables::Committed;
 use crate::engine::admin::servers::BrokerAt;
 use crate::engine::client::error::{ClientError, Result};
 use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
-use crate::engine::protocol::bodies::growing::Readers;
+use crate::engine::protocol::bodies::growing::{GroupModes, Readers, TopicAge};
 use crate::engine::protocol::bodies::policy::{is_set_by_broker, kept_by_name};
 use crate::engine::protocol::bodies::topic_config::{PERM_WRITE, TopicConfig, TopicType};
 use crate::engine::protocol::names::{BrokerName, GroupName, TopicName};
@@ -71,6 +74,10 @@ pub(crate) struct Master {
     pub(crate) stored: BTreeMap<TopicName, i64>,
     /// Topics in which a consumer has locked a queue. Empty for a broker of Apache.
     pub(crate) locked: BTreeSet<TopicName>,
+    /// Empty for a broker of Apache.
+    pub(crate) modes: GroupModes,
+    /// Empty for a broker of Apache.
+    pub(crate) ages: BTreeMap<TopicName, TopicAge>,
     /// Static topics of Apache 5, whose queues are assigned to brokers by a table of their own.
     pub(crate) mapped: BTreeSet<TopicName>,
     /// Whether the broker is new, and is fetching the settings of the others (`autoJoinCluster`).
@@ -112,6 +119,14 @@ impl Master {
     pub(crate) fn is_writable(&self) -> bool {
         let bits = self.config.get("brokerPermission").and_then(|bits| bits.parse::<i32>().ok());
         bits.is_none_or(|bits| bits & PERM_WRITE != 0)
+    }
+
+    /// Whether the master has `subject` as a join leaves it until consumers read there: empty, and like
+    /// `wanted` except that it is read-only.
+    fn has_yet_to_open(&self, subject: &Subject, wanted: &Object) -> bool {
+        let Some(own) = self.get(subject) else { return false };
+        let is_empty = self.stored.get(subject.name.as_str()).is_none_or(|count| *count == 0);
+        is_empty && wanted.is_writable_topic() && own.is_like(&wanted.read_only())
     }
 
     fn has_topics(&self) -> bool {
@@ -161,6 +176,11 @@ impl Masters {
 
     pub(crate) fn readers_of(&self, topic: &str) -> impl Iterator<Item = &GroupName> + use<'_> {
         self.readers.get(topic).into_iter().flatten()
+    }
+
+    /// The groups that have read `topic` in broadcast mode, on any master.
+    pub(crate) fn broadcasters_of(&self, topic: &str) -> BTreeSet<&GroupName> {
+        self.all.iter().filter_map(|master| master.modes.broadcast.get(topic)).flatten().collect()
     }
 
     /// The topics in which each group has offsets, or which its mark names.

@@ -14,7 +14,7 @@ use crate::engine::admin::toolkit::apply::rights::{Account, User};
 use crate::engine::protocol::bodies::acl::PlainAccessConfig;
 use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
 use crate::engine::protocol::bodies::policy::{Attributes, KEEP_UNREAD, RETENTION, keeps_less};
-use crate::engine::protocol::bodies::topic_config::{PERM_READ, TopicConfig};
+use crate::engine::protocol::bodies::topic_config::{PERM_READ, PERM_WRITE, TopicConfig};
 use crate::engine::protocol::bodies::users::{AclInfo, UserRecord};
 use crate::engine::util::generics::SortIndirect;
 
@@ -163,6 +163,19 @@ impl Object {
             (Self::Group(own), Self::Group(theirs)) if own == theirs => true,
             _ => self.differences(other).is_empty(),
         }
+    }
+
+    pub(super) fn is_writable_topic(&self) -> bool {
+        matches!(self, Self::Topic(topic) if topic.perm & PERM_WRITE != 0)
+    }
+
+    /// This version, without the permission to write if it is a topic.
+    pub(super) fn read_only(&self) -> Self {
+        let mut version = self.clone();
+        if let Self::Topic(topic) = &mut version {
+            topic.perm &= !PERM_WRITE;
+        }
+        version
     }
 
     /// The value of a setting, as users write it.

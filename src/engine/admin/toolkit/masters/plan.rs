@@ -7,6 +7,7 @@ use super::{Master, Masters};
 use crate::engine::admin::namesrv::ORDER_TOPIC_CONFIG;
 use crate::engine::admin::servers::BrokerAt;
 use crate::engine::admin::toolkit::apply::plan::{Action, Difference};
+use crate::engine::protocol::bodies::growing::Readers;
 use crate::engine::protocol::bodies::topic_config::MAX_QUEUES;
 use crate::engine::protocol::names::{GroupName, QueueId};
 
@@ -23,7 +24,7 @@ pub(crate) struct Plan {
 }
 
 /// The changes of one master, in the order of their kinds.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Part {
     pub(super) master: BrokerAt,
     pub(super) copies: Vec<BrokerAt>,
@@ -32,7 +33,7 @@ pub(super) struct Part {
     pub(super) ends_join: bool,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Change {
     pub(super) subject: Subject,
     pub(super) old: Option<Object>,
@@ -40,6 +41,14 @@ pub(super) struct Change {
     pub(super) new: Option<Object>,
     /// For a topic: the queues in which groups begin at the first message.
     pub(super) starts: BTreeMap<GroupName, Vec<QueueId>>,
+    pub(super) modes: MissingModes,
+}
+
+/// The groups whose way to read a topic other masters remember, and this master does not.
+#[derive(Clone, Debug, Default)]
+pub(super) struct MissingModes {
+    pub(super) broadcast: BTreeSet<GroupName>,
+    pub(super) in_order: BTreeSet<GroupName>,
 }
 
 /// Which groups get an offset in the queues of a master in which they have none.
@@ -86,10 +95,18 @@ impl<'m> Draft<'m> {
                 starts.insert(subject, own);
             }
         }
+        let mut modes = BTreeMap::new();
+        if starting == Starting::AllGroups && master.can_release_messages {
+            modes = self.missing_modes(masters);
+        }
+        for subject in modes.keys() {
+            self.wanted.entry(subject.clone()).or_insert_with(|| master.get(subject).cloned());
+        }
         let changes = self.wanted.into_iter().map(|(subject, new)| Change {
             old: master.get(&subject).cloned(),
             new,
             starts: starts.remove(&subject).unwrap_or_default(),
+            modes: modes.remove(&subject).unwrap_or_default(),
             subject,
         });
         Part {
@@ -98,6 +115,39 @@ impl<'m> Draft<'m> {
             changes: changes.collect(),
             ends_join: false,
         }
+    }
+
+    /// Without these modes, a later retirement would not know of a group that is offline until then.
+    fn missing_modes(&self, masters: &Masters) -> BTreeMap<Subject, MissingModes> {
+        let own = &self.master.modes;
+        let mut missing = BTreeMap::<Subject, MissingModes>::new();
+        for other in &masters.all {
+            for (topic, group) in self.unknown_readers(&other.modes.broadcast, &own.broadcast) {
+                missing.entry(topic).or_default().broadcast.insert(group);
+            }
+            for (topic, group) in self.unknown_readers(&other.modes.in_order, &own.in_order) {
+                missing.entry(topic).or_default().in_order.insert(group);
+            }
+        }
+        missing
+    }
+
+    /// The `readers` that are not `known`, as far as the master will have their topics and groups.
+    fn unknown_readers(&self, readers: &Readers, known: &Readers) -> Vec<(Subject, GroupName)> {
+        let will_have = |subject: &Subject| {
+            self.master.get(subject).is_some() || self.wanted.contains_key(subject)
+        };
+        let mut unknown = Vec::new();
+        for (topic, groups) in readers {
+            let subject = Kind::Topic.named(topic);
+            for group in groups {
+                let is_known = known.get(topic).is_some_and(|known| known.contains(group));
+                if !is_known && will_have(&subject) && will_have(&Kind::Group.named(group)) {
+                    unknown.push((subject.clone(), group.clone()));
+                }
+            }
+        }
+        unknown
     }
 
     fn starts_in(
@@ -138,6 +188,13 @@ impl Change {
         }
     }
 
+    /// Whether producers get new queues by this change.
+    pub(super) fn opens_topic(&self) -> bool {
+        let is_writable =
+            |version: &Option<Object>| version.as_ref().is_some_and(Object::is_writable_topic);
+        is_writable(&self.new) && !is_writable(&self.old)
+    }
+
     fn difference(&self, master: &BrokerAt) -> Difference {
         let action = match (&self.old, &self.new) {
             (_, None) => Action::Delete,
@@ -148,6 +205,10 @@ impl Change {
         let mut settings = described.unwrap_or_default();
         if !self.starts.is_empty() {
             settings.push(format!("offsets for {}", listed(self.starts.keys())));
+        }
+        let MissingModes { broadcast, in_order } = &self.modes;
+        if !broadcast.is_empty() || !in_order.is_empty() {
+            settings.push(format!("reading modes of {}", listed(broadcast.union(in_order))));
         }
         Difference {
             action,
@@ -176,10 +237,10 @@ impl Plan {
         differences
     }
 
-    /// The topics that a master gets.
+    /// The topics in which producers get the queues of a further master.
     pub(crate) fn new_topics(&self) -> BTreeSet<&str> {
         let changes = self.parts.iter().flat_map(|part| &part.changes);
-        let new = changes.filter(|own| own.subject.kind == Kind::Topic && own.old.is_none());
+        let new = changes.filter(|change| change.opens_topic());
         let mut topics = BTreeSet::new();
         topics.extend(new.map(|own| own.subject.name.as_str()));
         topics

@@ -17,9 +17,11 @@ use crate::engine::admin::toolkit::transfer::site::Site;
 use crate::engine::admin::topics::kind::TopicKind;
 use crate::engine::admin::topics::tables::PATIENCE;
 use crate::engine::client::error::{ClientError, Result};
+use crate::engine::client::session::abilities::ServerKind;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::absence::AbsentMaster;
-use crate::engine::protocol::bodies::growing::JOINING;
+use crate::engine::protocol::bodies::groups::assignment::{ReceiveMode, ReceiveModes};
+use crate::engine::protocol::bodies::growing::{GroupModes, JOINING};
 use crate::engine::protocol::bodies::policy::OwnerKind;
 use crate::engine::protocol::bodies::survey::TopicOnBroker;
 use crate::engine::protocol::bodies::topic_config::TopicConfig;
@@ -111,6 +113,8 @@ impl Master {
             committed: BTreeMap::new(),
             stored: BTreeMap::new(),
             locked: BTreeSet::new(),
+            modes: GroupModes::default(),
+            ages: BTreeMap::new(),
             mapped: BTreeSet::new(),
             is_joining: false,
             can_release_messages: false,
@@ -137,11 +141,26 @@ impl Master {
         let site = Site::of_broker(admin.clone(), &master.at);
         master.committed = site.committed(master.name()).await?;
         let survey = admin.survey_of(&master.at, Request::of(RequestKind::SurveyTopics)).await?;
-        for TopicOnBroker { topic, messages, is_locked, .. } in survey.into_iter().flatten() {
-            master.locked.extend(is_locked.then(|| topic.clone()));
-            master.stored.insert(topic, messages);
+        for topic in survey.into_iter().flatten() {
+            master.add_survey(topic);
         }
         Ok(master)
+    }
+
+    fn add_survey(&mut self, survey: TopicOnBroker) {
+        let TopicOnBroker { topic, messages, is_locked, broadcast_to, in_order_to, age, .. } =
+            survey;
+        if is_locked {
+            self.locked.insert(topic.clone());
+        }
+        if !broadcast_to.is_empty() {
+            self.modes.broadcast.insert(topic.clone(), BTreeSet::from_iter(broadcast_to));
+        }
+        if !in_order_to.is_empty() {
+            self.modes.in_order.insert(topic.clone(), BTreeSet::from_iter(in_order_to));
+        }
+        self.ages.extend(age.map(|age| (topic.clone(), age)));
+        self.stored.insert(topic, messages);
     }
 
     /// Reads the topics first. A master that joins gets them last, so no group of theirs is missing.
@@ -165,6 +184,26 @@ impl Master {
         }
         for (name, group) in admin.user_groups(address).await?.subscription_group_table {
             self.objects.insert(Kind::Group.named(&name), Object::Group(group));
+        }
+        if admin.abilities(address).await?.kind == ServerKind::Apache5 {
+            self.read_receive_modes(admin).await?;
+        }
+        Ok(())
+    }
+
+    /// Apache 5 keeps the topics that a group receives by POP outside the settings of the group.
+    async fn read_receive_modes(&mut self, admin: &Admin) -> Result<()> {
+        let request = Request::of(RequestKind::GetAllReceiveModes);
+        let modes: ReceiveModes = admin.body_of(&self.at.address, None, &request, PATIENCE).await?;
+        for (topic, of_topic) in modes.message_request_mode_map {
+            for (name, body) in of_topic {
+                if body.mode == ReceiveMode::Pop
+                    && let Some(Object::Group(group)) =
+                        self.objects.get_mut(&Kind::Group.named(&name))
+                {
+                    group.pop_topics.insert(topic.clone());
+                }
+            }
         }
         Ok(())
     }

@@ -25,7 +25,7 @@ use crate::engine::protocol::bodies::groups::assignment::{ReceiveMode, ReceiveMo
 use crate::engine::protocol::bodies::groups::subscription_group::{
     GroupConfigList, SubscriptionGroupConfig,
 };
-use crate::engine::protocol::bodies::growing::{AddedTopic, AddedTopics};
+use crate::engine::protocol::bodies::growing::{AddedTopic, AddedTopics, TOPIC_MAY_BE_ABSENT};
 use crate::engine::protocol::bodies::policy::OwnerKind;
 use crate::engine::protocol::bodies::topic_config::{PERM_WRITE, TopicConfig};
 use crate::engine::protocol::headers::groups::GroupTopicHeader;
@@ -44,10 +44,14 @@ impl Plan {
     pub(crate) async fn carry_out(&self, admin: &Admin) -> Vec<Option<Failure>> {
         let mut failures = Vec::new();
         for part in &self.parts {
-            let mut run = Run { admin, part, failures: vec![None; part.changes.len()] };
-            run.all().await;
-            failures.extend(run.failures);
+            failures.extend(part.carry_out(admin).await);
         }
+        self.store_orders(admin, &mut failures).await;
+        failures
+    }
+
+    /// Adds an entry to `failures` for each order configuration.
+    pub(super) async fn store_orders(&self, admin: &Admin, failures: &mut Vec<Option<Failure>>) {
         let has_failed = failures.iter().any(Option::is_some);
         for (topic, order) in &self.orders {
             failures.push(match has_failed {
@@ -58,7 +62,22 @@ impl Plan {
                 }
             });
         }
-        failures
+    }
+}
+
+impl Part {
+    /// Returns an entry for each change: why it is not made, or `None`.
+    pub(super) async fn carry_out(&self, admin: &Admin) -> Vec<Option<Failure>> {
+        let mut run = Run { admin, part: self, failures: vec![None; self.changes.len()] };
+        run.all().await;
+        run.failures
+    }
+
+    /// Tells the master to stop joining by itself.
+    pub(super) async fn end_join(&self, admin: &Admin) -> Result<()> {
+        let ending = AddedTopics { ends_join: true, ..AddedTopics::default() };
+        let run = Run { admin, part: self, failures: Vec::new() };
+        run.ask(&self.master, [add_topics(&ending)]).await
     }
 }
 
@@ -82,11 +101,6 @@ impl Run<'_> {
             self.put_topics(topics).await;
         }
         let made = self.positions(|_| true);
-        if self.part.ends_join && made.len() == self.failures.len() {
-            let ending = AddedTopics { ends_join: true, ..AddedTopics::default() };
-            let result = self.ask(&self.part.master, [add_topics(&ending)]).await;
-            self.note(&made, result);
-        }
         let result = self.check(&made).await;
         self.note(&made, result);
     }
@@ -267,7 +281,9 @@ fn topic_rules(change: &Change) -> Vec<Request> {
         let mode =
             if new.pop_topics.contains(topic) { ReceiveMode::Pop } else { ReceiveMode::Pull };
         let body = ReceiveModeBody { consumer_group: group.clone(), mode, topic: topic.clone() };
-        requests.push(Request::of(RequestKind::SetReceiveMode).with_body(body.encode()));
+        let mut request = Request::of(RequestKind::SetReceiveMode).with_body(body.encode());
+        request.fields.set(TOPIC_MAY_BE_ABSENT, "true");
+        requests.push(request);
     }
     requests
 }
@@ -288,8 +304,14 @@ fn topic_list<'c>(changes: impl Iterator<Item = &'c Change>) -> Request {
     let mut body = AddedTopics::default();
     for change in changes {
         body.topics.extend(topic_update(change));
-        let readers = body.readers.entry(change.subject.name.as_str().into()).or_default();
-        readers.extend(change.starts.keys().cloned());
+        let topic = TopicName::from(change.subject.name.as_str());
+        if !change.modes.broadcast.is_empty() {
+            body.modes.broadcast.insert(topic.clone(), change.modes.broadcast.clone());
+        }
+        if !change.modes.in_order.is_empty() {
+            body.modes.in_order.insert(topic.clone(), change.modes.in_order.clone());
+        }
+        body.readers.entry(topic).or_default().extend(change.starts.keys().cloned());
     }
     add_topics(&body)
 }
@@ -314,7 +336,7 @@ fn topic_steps(master: &BrokerAt, change: &Change) -> Vec<Request> {
         )
     };
     let attributes = Some(changes).filter(|changes| !changes.is_empty());
-    if offsets.is_empty() || change.old.is_some() {
+    if offsets.is_empty() || change.old.is_some() || settings.perm & PERM_WRITE == 0 {
         return [request(settings.perm, attributes)].into_iter().chain(offsets).collect();
     }
     let closed = request(settings.perm & !PERM_WRITE, attributes);

@@ -50,6 +50,8 @@ pub(crate) struct Retirement {
     terms: Terms,
     /// Read again before each round.
     pub(crate) masters: Masters,
+    /// Whether the heirs have got the groups of the retiring broker.
+    pub(crate) is_handed_over: bool,
     mover: MessageMover,
     /// The routes without the retiring broker, as far as this round has needed them.
     later_routes: BTreeMap<TopicName, TopicRouteData>,
@@ -69,6 +71,7 @@ impl Retirement {
             name,
             terms,
             masters,
+            is_handed_over: false,
             mover,
             later_routes: BTreeMap::new(),
             moved: BTreeMap::new(),
@@ -189,9 +192,10 @@ impl Retirement {
             reads_retries = reads_retries.or(there.reads_retries);
             was_in_order |= there.had_lock;
         }
-        let lacks_retry_queue = heirs
-            .iter()
-            .all(|heir| heir.group(group).is_some_and(|settings| settings.retry_queue_nums <= 0));
+        let to_hand_over = leaving.group(group).filter(|_| !self.is_handed_over);
+        let lacks_retry_queue = heirs.iter().all(|heir| {
+            heir.group(group).or(to_hand_over).is_none_or(|settings| settings.retry_queue_nums <= 0)
+        });
         let settings =
             leaving.group(group).or_else(|| heirs.iter().find_map(|own| own.group(group)));
         let is_closed = leaving.topic(topic).is_some_and(|topic| topic.perm & PERM_READ == 0);

@@ -52,7 +52,7 @@ pub(super) struct Reading {
     pub(super) is_in_order: bool,
     pub(super) was_in_order: bool,
     pub(super) is_forbidden: bool,
-    /// Whether all other masters have the group, and none with a retry queue.
+    /// Whether no other master has or will get the group with a retry queue.
     pub(super) lacks_retry_queue: bool,
     /// `None` if that is unknown.
     pub(super) reads_retries: Option<bool>,

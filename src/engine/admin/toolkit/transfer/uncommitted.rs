@@ -10,6 +10,7 @@ use crate::engine::client::error::{ClientError, Result};
 use crate::engine::protocol::bodies::groups::connections::ConsumerConnection;
 use crate::engine::protocol::bodies::groups::heartbeat::MessageModel;
 use crate::engine::protocol::bodies::groups::offsets::ConsumerStatusBody;
+use crate::engine::protocol::bodies::growing::Readers;
 use crate::engine::protocol::bodies::lists::GroupList;
 use crate::engine::protocol::bodies::route::MASTER_ID;
 use crate::engine::protocol::bodies::survey::TopicOnBroker;
@@ -37,24 +38,31 @@ pub(super) struct Consumers<'s> {
     site: &'s Site,
     broker: &'s BrokerName,
     /// The groups that have broadcast each topic. Apache remembers none.
-    broadcasts: BTreeMap<TopicName, Vec<GroupName>>,
+    broadcasts: Readers,
     /// The groups that were asked for so far.
     online: BTreeMap<GroupName, Option<ConsumerConnection>>,
 }
 
 impl<'s> Consumers<'s> {
     pub(super) async fn of(site: &'s Site, broker: &'s BrokerName) -> Result<Self> {
-        let survey = |address| async move {
-            let at = BrokerAt {
-                cluster: Default::default(),
-                name: broker.clone(),
-                id: MASTER_ID,
-                address,
+        let mut broadcasts = Readers::new();
+        // A group that is offline may have been seen only by the other masters.
+        for name in &site.brokers() {
+            let survey = |address| async move {
+                let at = BrokerAt {
+                    cluster: Default::default(),
+                    name: name.clone(),
+                    id: MASTER_ID,
+                    address,
+                };
+                site.admin
+                    .survey_of::<TopicOnBroker>(&at, Request::of(RequestKind::SurveyTopics))
+                    .await
             };
-            site.admin.survey_of::<TopicOnBroker>(&at, Request::of(RequestKind::SurveyTopics)).await
-        };
-        let topics = site.patiently(broker, survey).await?.into_iter().flatten();
-        let broadcasts = topics.map(|known| (known.topic, known.broadcast_to)).collect();
+            for known in site.patiently(name, survey).await?.into_iter().flatten() {
+                broadcasts.entry(known.topic).or_default().extend(known.broadcast_to);
+            }
+        }
         Ok(Self { site, broker, broadcasts, online: BTreeMap::new() })
     }
 

@@ -260,9 +260,20 @@ pub fn topics(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<R
             groups.retain(|group| broker.groups.get(group).is_some());
             groups
         };
-        let is_locked = locked.contains(&topic) || !groups(ReadingMode::InOrder).is_empty();
+        let in_order_to = groups(ReadingMode::InOrder);
+        let is_locked = locked.contains(&topic) || !in_order_to.is_empty();
         let broadcast_to = groups(ReadingMode::Broadcast);
-        Ok(TopicOnBroker { topic, queues, messages, in_tps, is_locked, broadcast_to })
+        let age = broker.topics.ages.get(&topic);
+        Ok(TopicOnBroker {
+            topic,
+            queues,
+            messages,
+            in_tps,
+            is_locked,
+            broadcast_to,
+            in_order_to,
+            age,
+        })
     })
 }
 

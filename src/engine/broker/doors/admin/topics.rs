@@ -11,6 +11,7 @@ use super::{check_list_len, check_master, check_queues, not_saved};
 use crate::engine::broker::Broker;
 use crate::engine::broker::doors::failover::settings::{confirm, share};
 use crate::engine::broker::operations::caller::Caller;
+use crate::engine::broker::operations::presence;
 use crate::engine::broker::operations::{lifecycle, light, lite};
 use crate::engine::broker::parts::catalog::Topics;
 use crate::engine::broker::parts::catalog::settings::{Settings, Snapshot};
@@ -119,7 +120,7 @@ pub(in crate::engine::broker) fn add_with_readers(
     request: &Frame,
 ) -> Result<Reply, Reply> {
     check_master(broker)?;
-    let AddedTopics { topics: asked, readers, ends_join } = Body::decode(request.body())?;
+    let AddedTopics { topics: asked, readers, modes, ends_join } = Body::decode(request.body())?;
     check_list_len(asked.len().max(readers.len()))?;
     let caller = Caller::of(&broker.acl, connection, request);
     let mut topics = BTreeMap::new();
@@ -135,6 +136,7 @@ pub(in crate::engine::broker) fn add_with_readers(
     confirm(broker)?;
     tracing::info!(topics = topics.len(), from = %connection.peer(), "topics created or changed");
     let changed = store(broker, topics.into_iter().collect())?;
+    presence::adopt_modes(broker, &modes);
     if ends_join {
         broker.topics.set_joining(false);
     }
@@ -168,7 +170,10 @@ fn store(
         claimed.map_err(|error| Reply::refuse(ResponseCode::SystemError, error.to_string()))?;
     }
     let has_parent = topics.iter().any(|(_, topic)| topic.is_lite());
+    let mut created = Vec::from_iter(topics.iter().map(|(name, _)| name.clone()));
+    created.retain(|name| broker.topics.get(name).is_none());
     let changed = broker.topics.table().try_put(topics).map_err(not_saved)?;
+    broker.topics.ages.note(created.iter(), true);
     drop(folders);
     if has_parent {
         light::index::keep_and_wait(broker);

@@ -30,6 +30,7 @@ use crate::engine::broker::parts::waiting::long_poll::{HeldPull, refuse, refuse_
 use crate::engine::broker::stats::counter::Count;
 use crate::engine::broker::stats::reads::LastPull;
 use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use crate::engine::protocol::bodies::topic_config::{PERM_WRITE, TopicConfig};
 use crate::engine::protocol::headers::messages::pull::{PullMessageHeader, PullMessageReply};
 use crate::engine::protocol::light::is_light_queue;
 use crate::engine::protocol::message::sys_flag;
@@ -152,7 +153,8 @@ fn run(
     };
     let began = Instant::now();
     let pulled = |next| LastPull { connection: connection.id(), time: began, next };
-    let note_no_read = || note_pull(broker, &header, pulled(header.queue_offset), None);
+    let note_no_read =
+        || note_pull(broker, &header, &topic_config, pulled(header.queue_offset), None);
     let meter = for_pulling(broker, &topic_config, &group, account_of(broker, frame).as_deref());
     if meter.has_limits()
         && header.queue_offset < broker.store.max_offset(topic, queue)
@@ -181,7 +183,7 @@ fn run(
     commit();
     meter.charge_records(read.records.iter());
     count(broker, &header, &read, began);
-    note_pull(broker, &header, pulled(read.next_offset), filters.tags());
+    note_pull(broker, &header, &topic_config, pulled(read.next_offset), filters.tags());
     let was_held = attempt == Attempt::Woken;
     let may_wait = !was_held && header.sys_flag & sys_flag::PULL_SUSPEND != 0;
     if may_wait && code == ResponseCode::PullNotFound {
@@ -297,11 +299,17 @@ fn count(broker: &Broker, header: &PullMessageHeader<'_>, read: &ReadResult, beg
 }
 
 /// Remembers who has pulled the queue, how far, and with which tag expression.
-fn note_pull(broker: &Broker, header: &PullMessageHeader<'_>, pull: LastPull, tags: Option<&str>) {
+fn note_pull(
+    broker: &Broker,
+    header: &PullMessageHeader<'_>,
+    settings: &TopicConfig,
+    pull: LastPull,
+    tags: Option<&str>,
+) {
     let PullMessageHeader { consumer_group, topic, queue_id, queue_offset, .. } = header;
     broker.offsets.guards.note_pull((consumer_group, topic, *queue_id), *queue_offset..pull.next);
     broker.stats.by_topic.update_reads(consumer_group, topic, *queue_id, |reads| {
-        reads.last_pull = Some(pull);
+        reads.note_pull(pull, settings.perm & PERM_WRITE != 0);
         reads.note(*queue_offset..pull.next, tags);
     });
 }

@@ -1,5 +1,6 @@
 //! Where consumer groups stand, for every kind of client.
 
+pub mod first_reads;
 pub mod lag;
 pub mod observer;
 

@@ -20,6 +20,7 @@ pub mod starts;
 mod surviving_copy;
 pub mod system_topics;
 pub mod table_file;
+pub(in crate::engine::broker) mod topic_ages;
 pub mod versioned_table;
 pub mod wake;
 
@@ -30,6 +31,7 @@ use std::sync::atomic::AtomicBool;
 use self::settings::{Settings, Snapshot};
 use self::system_topics::{PERM_READ_WRITE, SystemTopics, plain_topic};
 use self::table_file::TableFolder;
+use self::topic_ages::TopicAges;
 use self::versioned_table::{Unsaved, VersionedTable};
 use self::wake::Wake;
 use super::letter_case::{Folders, LetterCase};
@@ -55,6 +57,7 @@ pub struct Topics {
     letter_case: LetterCase,
     /// See `joining.rs`.
     waits_for_join: AtomicBool,
+    pub(in crate::engine::broker) ages: TopicAges,
 }
 
 impl Topics {
@@ -67,7 +70,10 @@ impl Topics {
         let built_in = built_in.into_iter().map(|topic| (topic.topic_name.clone(), topic));
         let table = VersionedTable::open_file(folder.file("topics.json"), built_in)?;
         let letter_case = LetterCase::of_store(config.root());
+        let ages = TopicAges::default();
+        ages.note(table.snapshot().entries.keys(), table.file.was_absent());
         Ok(Self {
+            ages,
             table,
             system: SystemTopics::of(config),
             registration,
@@ -168,6 +174,7 @@ impl Topics {
         }
         let topics = topics.into_iter().map(|topic| (topic.topic_name.clone(), topic));
         let created = self.table.add_new(topics.collect(), Unsaved::Refuse);
+        self.ages.note(created.entries.keys(), true);
         if let Some(first) = created.entries.keys().next() {
             tracing::info!(topic = %first, topics = created.entries.len(), "topics created");
         }
@@ -212,6 +219,7 @@ impl Topics {
 
     /// Removes `topic`. Returns false if it does not exist.
     pub fn remove(&self, topic: &str) -> bool {
+        self.ages.remove(topic);
         self.table.remove(topic)
     }
 

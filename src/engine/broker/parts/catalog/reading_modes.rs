@@ -16,7 +16,7 @@ const MAX_MODES: usize = 15_000;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum ReadingMode {
-    /// A member has locked a queue.
+    /// A member has locked a queue, or has asked for its messages in order.
     InOrder,
     /// Each member has got all messages, and has kept its own offsets.
     Broadcast,

@@ -19,9 +19,11 @@ use crate::engine::broker::filter::message_filter::MessageFilter;
 use crate::engine::broker::operations::journals::cursors;
 use crate::engine::broker::operations::policies::limits;
 use crate::engine::broker::operations::pop::roster::roster;
+use crate::engine::broker::operations::presence::note_mode;
 use crate::engine::broker::operations::progress::begins_at_first;
 use crate::engine::broker::operations::read_checks::{NotServed, check, create_group, read_limits};
 use crate::engine::broker::operations::retry::bury;
+use crate::engine::broker::parts::catalog::reading_modes::ReadingMode;
 use crate::engine::broker::parts::pop::cursor::{Cursor, Delivery, Recipient, Selection};
 use crate::engine::broker::parts::pop::member_filters::{Asking, OpenRequest, Roster};
 use crate::engine::broker::parts::pop::{Pops, Progress};
@@ -34,7 +36,7 @@ use crate::engine::protocol::headers::messages::pull::PullMessageHeader;
 use crate::engine::protocol::light::is_light_queue;
 use crate::engine::protocol::message::sys_flag;
 use crate::engine::protocol::names::{
-    ClientId, QueueId, QueueOffset, pop_retry_topics, retry_topic, topic_of_pop_retries,
+    ClientId, QueueId, QueueOffset, TopicName, pop_retry_topics, retry_topic, topic_of_pop_retries,
 };
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::remoting::connection::Connection;
@@ -152,6 +154,10 @@ pub async fn receive(
         .resets
         .retain(|group, topic| (group, topic) != (subscription.group, subscription.topic));
     let in_order = options.in_order.unwrap_or(group.consume_message_orderly);
+    if in_order && !group.consume_message_orderly {
+        let topic = TopicName::from(subscription.topic);
+        note_mode(broker, &group.group_name, std::iter::once(&topic), ReadingMode::InOrder);
+    }
     let attempt = options.recipient.attempt.filter(|_| in_order);
     let own = broker.pops.of(subscription.topic, subscription.group);
     let is_member = || broker.consumers.is_member(subscription.group, connection.id());

@@ -1,0 +1,120 @@
+//! Finds the consumers that are online, and checks whether they read the new queues of a master.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use crate::engine::admin::servers::BrokerAt;
+use crate::engine::admin::{Admin, for_all};
+use crate::engine::client::error::Result;
+use crate::engine::protocol::bodies::groups::connections::ConsumerConnection;
+use crate::engine::protocol::bodies::groups::heartbeat::MessageModel;
+use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use crate::engine::protocol::bodies::growing::{FirstReads, Reader};
+use crate::engine::protocol::headers::groups::GroupTopicHeader;
+use crate::engine::protocol::names::{ClientId, GroupName, TopicName};
+use crate::engine::protocol::request::kinds::RequestKind;
+use crate::engine::remoting::frame::Request;
+
+/// Time after which a Java client reads a new queue: it fetches routes every 30 s, and rebalances every 20 s.
+const TIME_TO_FIND_QUEUES: Duration = Duration::from_secs(55);
+
+/// The online members of a consumer group that subscribes to a topic.
+#[derive(Debug, Default)]
+pub(super) struct OnlineGroup {
+    broadcasts: bool,
+    members: BTreeSet<ClientId>,
+}
+
+/// The online consumer groups of each topic.
+#[derive(Debug, Default)]
+pub(super) struct Subscribers(BTreeMap<TopicName, BTreeMap<GroupName, OnlineGroup>>);
+
+impl Subscribers {
+    /// Asks `masters` for the members of the groups that `is_wanted` selects.
+    pub(super) async fn read(
+        admin: &Admin,
+        masters: &[BrokerAt],
+        is_wanted: &(dyn Fn(&GroupName) -> bool + Sync),
+    ) -> Result<Self> {
+        let mut subscribers = Self::default();
+        for master in masters {
+            let mut groups = admin.user_groups(&master.address).await?.subscription_group_table;
+            groups.retain(|name, settings| settings.consume_enable && is_wanted(name));
+            let answers = for_all(Vec::from_iter(groups.keys().cloned()), |group| {
+                let admin = admin.clone();
+                let address = master.address.clone();
+                async move { admin.group_connections_at(&group, &address).await }
+            });
+            for (settings, answer) in groups.values().zip(answers.await) {
+                if let Some(online) = answer? {
+                    subscribers.add(settings, &online);
+                }
+            }
+        }
+        Ok(subscribers)
+    }
+
+    fn add(&mut self, settings: &SubscriptionGroupConfig, online: &ConsumerConnection) {
+        for topic in online.subscription_table.keys() {
+            if settings.forbidden_topics.contains(topic) {
+                continue;
+            }
+            let of_topic = self.0.entry(topic.clone()).or_default();
+            let group = of_topic.entry(settings.group_name.clone()).or_default();
+            group.broadcasts |= online.message_model == MessageModel::Broadcasting;
+            group
+                .members
+                .extend(online.connection_set.iter().map(|member| member.client_id.clone()));
+        }
+    }
+
+    pub(super) fn of(&self, topic: &str) -> Option<&BTreeMap<GroupName, OnlineGroup>> {
+        self.0.get(topic)
+    }
+}
+
+/// The queues that a master has had for the time `age`.
+pub(super) struct NewQueues<'q> {
+    pub(super) master: &'q BrokerAt,
+    pub(super) topic: &'q TopicName,
+    pub(super) age: Duration,
+}
+
+impl NewQueues<'_> {
+    pub(super) async fn are_read_by(
+        &self,
+        admin: &Admin,
+        name: &GroupName,
+        group: &OnlineGroup,
+    ) -> Result<bool> {
+        match self.first_reads(admin, name).await? {
+            // Each member keeps its own offsets, and may begin a queue at its end.
+            Some(reads) if group.broadcasts => {
+                Ok(group.members.is_subset(&reads.members_in_all_queues))
+            }
+            Some(reads) => Ok(reads.covers_all_queues),
+            // The broker does not show pulls. Members that are connected have had the time to find the queues.
+            None if self.age < TIME_TO_FIND_QUEUES => Ok(false),
+            None => {
+                let online = admin.group_connections_at(name, &self.master.address).await?;
+                let connected = online.into_iter().flat_map(|online| online.connection_set);
+                let connected = BTreeSet::from_iter(connected.map(|member| member.client_id));
+                Ok(group.members.is_subset(&connected))
+            }
+        }
+    }
+
+    /// `None` from a broker of Apache or of an earlier rmq.
+    async fn first_reads(&self, admin: &Admin, group: &GroupName) -> Result<Option<FirstReads>> {
+        let address = &self.master.address;
+        if !admin.abilities(address).await?.can_release_messages {
+            return Ok(None);
+        }
+        let header =
+            GroupTopicHeader { group: group.clone(), topic: self.topic.clone(), readable: None };
+        let request = Request::with_header(RequestKind::SurveyReader, &header);
+        let reader: Reader =
+            admin.body_of(address, self.master.named(), &request, admin.timeout()).await?;
+        Ok(reader.first_reads)
+    }
+}

@@ -1,0 +1,253 @@
+//! Carries out a [`Plan`] so that producers get new queues only when the online consumers read them.
+//!
+//! A consumer that keeps its own offsets begins a new queue at its end, and would skip what was stored before.
+//! So each topic is created read-only, and opened later. There is no state besides that permission: the next
+//! plan opens the topics that an interrupted one has left read-only.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::time::{Duration, Instant};
+
+use super::consumers::{NewQueues, Subscribers};
+use super::object::{Kind, Object};
+use super::plan::{Change, MissingModes, Part, Plan, listed};
+use super::{Master, Masters};
+use crate::engine::admin::Admin;
+use crate::engine::admin::servers::outcome::Failure;
+use crate::engine::admin::toolkit::transfer::site::is_temporary;
+use crate::engine::client::error::Result;
+use crate::engine::protocol::bodies::topic_config::{PERM_WRITE, TopicConfig};
+use crate::engine::protocol::names::{BrokerName, GroupName, TopicName};
+
+/// Enough for a Java client to fetch the route, to send a heartbeat, and to rebalance.
+pub(crate) const DEFAULT_WAIT: Duration = Duration::from_secs(120);
+/// Pause between two looks at the consumers.
+const POLL: Duration = Duration::from_millis(500);
+
+/// How long to wait for consumers, and for which.
+pub(crate) struct ConsumerWait {
+    pub(crate) limit: Duration,
+    /// Groups that are not waited for.
+    pub(crate) skipped: Vec<GroupName>,
+}
+
+/// A group that is online, and does not read the new queues of a topic yet.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct AwaitedGroup {
+    pub(crate) group: GroupName,
+    topic: TopicName,
+    broker: BrokerName,
+}
+
+impl fmt::Display for AwaitedGroup {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} ({} on {})", self.group, self.topic, self.broker)
+    }
+}
+
+pub(crate) struct PlanResult {
+    /// An entry for each of [`Plan::differences`]: why it is not mended, or `None`.
+    pub(crate) failures: Vec<Option<Failure>>,
+    /// The groups for which topics have stayed read-only.
+    pub(crate) awaited: Vec<AwaitedGroup>,
+}
+
+/// A topic that has yet to be opened on one master.
+struct ClosedTopic {
+    /// Position of its master in [`Plan::parts`].
+    part: usize,
+    /// Position of its entry in [`PlanResult::failures`].
+    row: usize,
+    name: TopicName,
+    /// `None` before the first look at the consumers.
+    awaited: Option<Vec<GroupName>>,
+}
+
+struct Opening<'o> {
+    admin: &'o Admin,
+    plan: &'o Plan,
+    masters: &'o Masters,
+    wait: &'o ConsumerWait,
+    closed: Vec<ClosedTopic>,
+    failures: Vec<Option<Failure>>,
+    /// When the last read-only topic was created.
+    began: Instant,
+}
+
+impl Plan {
+    /// Like [`Plan::carry_out`], but waits for consumers. Calls `report` when the awaited groups change.
+    pub(crate) async fn carry_out_with_wait(
+        &self,
+        admin: &Admin,
+        masters: &Masters,
+        wait: &ConsumerWait,
+        report: impl Fn(&[AwaitedGroup]),
+    ) -> PlanResult {
+        let mut opening = Opening {
+            admin,
+            plan: self,
+            masters,
+            wait,
+            closed: Vec::new(),
+            failures: Vec::new(),
+            began: Instant::now(),
+        };
+        opening.create_read_only().await;
+        let mut awaited = Vec::new();
+        while !opening.closed.is_empty() {
+            let is_last_look = opening.began.elapsed() >= wait.limit;
+            match opening.look().await {
+                Ok(()) => opening.open_those_with_readers().await,
+                Err(error) if is_temporary(&error) && !is_last_look => {}
+                Err(error) => opening.fail_closed(|_| Failure::from(&error)),
+            }
+            let before = std::mem::replace(&mut awaited, opening.awaited());
+            if is_last_look || opening.closed.is_empty() {
+                break;
+            }
+            if awaited != before {
+                report(&awaited);
+            }
+            tokio::time::sleep(POLL).await;
+        }
+        opening.fail_closed(|topic| {
+            let groups = listed(topic.awaited.iter().flatten());
+            Failure::because(format!("it stays read-only until these groups read it: {groups}"))
+        });
+        opening.end_joins().await;
+        self.store_orders(admin, &mut opening.failures).await;
+        PlanResult { failures: opening.failures, awaited }
+    }
+}
+
+impl Opening<'_> {
+    async fn create_read_only(&mut self) {
+        for (position, part) in self.plan.parts.iter().enumerate() {
+            let mut read_only = part.clone();
+            for change in read_only.changes.iter_mut().filter(|change| change.opens_topic()) {
+                change.new = change.new.as_ref().map(Object::read_only);
+            }
+            let failures = read_only.carry_out(self.admin).await;
+            for (change, failure) in part.changes.iter().zip(failures) {
+                if change.opens_topic() && failure.is_none() {
+                    let name = change.subject.name.as_str().into();
+                    let row = self.failures.len();
+                    self.closed.push(ClosedTopic { part: position, row, name, awaited: None });
+                }
+                self.failures.push(failure);
+            }
+        }
+        self.began = Instant::now();
+    }
+
+    /// Updates the awaited groups. A group that starts after the first look finds the new queues at once.
+    async fn look(&mut self) -> Result<()> {
+        let is_first = self.closed.iter().any(|topic| topic.awaited.is_none());
+        let awaited = BTreeSet::from_iter(self.awaited().into_iter().map(|awaited| awaited.group));
+        let is_wanted = |group: &GroupName| is_first || awaited.contains(group);
+        let addresses = Vec::from_iter(self.masters.all.iter().map(|master| master.at.clone()));
+        let subscribers = Subscribers::read(self.admin, &addresses, &is_wanted).await?;
+        let nobody = BTreeMap::new();
+        for topic in &mut self.closed {
+            let online = subscribers.of(&topic.name).unwrap_or(&nobody);
+            let master = &self.plan.parts[topic.part].master;
+            let queues = NewQueues { master, topic: &topic.name, age: self.began.elapsed() };
+            let mut awaited = Vec::new();
+            for (name, group) in online {
+                if !self.wait.skipped.contains(name)
+                    && !queues.are_read_by(self.admin, name, group).await?
+                {
+                    awaited.push(name.clone());
+                }
+            }
+            for group in self.masters.broadcasters_of(&topic.name) {
+                let was_asked_for =
+                    topic.awaited.as_ref().is_none_or(|before| before.contains(group));
+                if was_asked_for && !online.contains_key(group) {
+                    self.admin.warn(format!(
+                        "{group} broadcasts {}, and is offline. Unless its members begin at the first offset, they skip what {} stores before they return",
+                        topic.name, master.name
+                    ));
+                }
+            }
+            topic.awaited = Some(awaited);
+        }
+        Ok(())
+    }
+
+    async fn open_those_with_readers(&mut self) {
+        let is_read = |topic: &mut ClosedTopic| topic.awaited.as_ref().is_some_and(Vec::is_empty);
+        let ready = Vec::from_iter(self.closed.extract_if(.., is_read));
+        for topics in ready.chunk_by(|a, b| a.part == b.part) {
+            if let Err(error) = self.open(&self.plan.parts[topics[0].part], topics).await {
+                for topic in topics {
+                    self.failures[topic.row] = Some(Failure::from(&error));
+                }
+            }
+        }
+    }
+
+    /// Changes only the permission, because an operator can have changed the topics during the wait.
+    async fn open(&mut self, part: &Part, topics: &[ClosedTopic]) -> Result<()> {
+        let mut master = Master::empty(part.master.clone());
+        master.read_catalog(self.admin).await?;
+        let mut changes = Vec::new();
+        let mut rows = Vec::new();
+        for topic in topics {
+            let Some(old) = master.topic(&topic.name) else {
+                self.failures[topic.row] = Some(Failure::because("it was deleted meanwhile"));
+                continue;
+            };
+            changes.push(Change {
+                subject: Kind::Topic.named(&topic.name),
+                old: Some(Object::Topic(old.clone())),
+                new: Some(Object::Topic(TopicConfig {
+                    perm: old.perm | PERM_WRITE,
+                    ..old.clone()
+                })),
+                starts: BTreeMap::new(),
+                modes: MissingModes::default(),
+            });
+            rows.push(topic.row);
+        }
+        let opening = Part { master: master.at, copies: Vec::new(), changes, ends_join: false };
+        for (row, failure) in rows.into_iter().zip(opening.carry_out(self.admin).await) {
+            self.failures[row] = failure;
+        }
+        Ok(())
+    }
+
+    fn awaited(&self) -> Vec<AwaitedGroup> {
+        let mut all = Vec::new();
+        for topic in &self.closed {
+            all.extend(topic.awaited.iter().flatten().map(|group| AwaitedGroup {
+                group: group.clone(),
+                topic: topic.name.clone(),
+                broker: self.plan.parts[topic.part].master.name.clone(),
+            }));
+        }
+        all
+    }
+
+    fn fail_closed(&mut self, failure: impl Fn(&ClosedTopic) -> Failure) {
+        for topic in self.closed.drain(..) {
+            self.failures[topic.row] = Some(failure(&topic));
+        }
+    }
+
+    /// Tells each master that joins by itself to stop, if it has got everything.
+    async fn end_joins(&mut self) {
+        let mut first_row = 0;
+        for part in &self.plan.parts {
+            let failures = &self.failures[first_row..][..part.changes.len()];
+            first_row += part.changes.len();
+            if part.ends_join
+                && failures.iter().all(Option::is_none)
+                && let Err(error) = part.end_join(self.admin).await
+            {
+                self.admin
+                    .warn(format!("{} is still joining by itself: {error}", part.master.name));
+            }
+        }
+    }
+}

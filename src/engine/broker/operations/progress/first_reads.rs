@@ -1,0 +1,33 @@
+//! Finds out whether a consumer group has begun to read the queues that a joining broker has added.
+
+use std::collections::BTreeSet;
+
+use crate::engine::broker::Broker;
+use crate::engine::protocol::bodies::growing::FirstReads;
+use crate::engine::protocol::names::QueueId;
+
+pub fn first_reads(broker: &Broker, group: &str, topic: &str) -> FirstReads {
+    let queues = broker.topics.get(topic).map_or(0, |settings| settings.read_queue_nums);
+    let counters = &broker.stats.by_topic;
+    let mut members = broker.consumers.members(group);
+    let mut are_all_pulled = true;
+    for id in (0..queues).map(QueueId) {
+        are_all_pulled &= counters.last_pull(group, topic, id).is_some();
+        let pullers = counters.early_pullers(group, topic, id);
+        members.retain(|member| pullers.contains(&member.connection.id()));
+    }
+    FirstReads {
+        covers_all_queues: are_all_pulled || shares_all_queues(broker, group, topic),
+        members_in_all_queues: BTreeSet::from_iter(
+            members.into_iter().map(|member| member.client_id),
+        ),
+    }
+}
+
+/// Whether the group has asked for messages in a way that covers all queues: by POP, or for lite topics.
+fn shares_all_queues(broker: &Broker, group: &str, topic: &str) -> bool {
+    if broker.groups.get(group).is_some_and(|settings| settings.is_bound_to(topic)) {
+        return broker.consumers.is_online(group);
+    }
+    broker.pops.get(topic, group).is_some()
+}
