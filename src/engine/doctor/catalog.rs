@@ -179,7 +179,7 @@ pub static RULES: &[ClusterRule] = &[
     rule("pair-alone", replication::alone,
         "The master of a pair has no copy that keeps up",
         "The other broker is down, cut off, slow or still catching up. Until it has caught up, it cannot take over, and the loss of the master's disk loses messages.",
-        "Start the other broker of <BROKER>, and wait with `rmq cluster health --wait 60s`. If it is lost, run `rmq cluster node remove <BROKER> <MEMBER>` and start a new one"),
+        "Start the other broker of <BROKER>, or a new one if it was removed, and wait with `rmq cluster health --wait 60s`. If it is lost, follow the fix of member-gone first"),
     rule("pair-no-witness", replication::no_witness,
         "A pair has no witness that answers",
         "No controller in controllerAddr is running, can be reached, or can write its folder. The pair serves while both brokers run, and stops if one of them fails.",

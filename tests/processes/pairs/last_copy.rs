@@ -43,7 +43,7 @@ fn a_lone_leader_serves_without_controllers_and_hands_over_when_the_other_broker
     assert!(!cluster.rmq("doctor").text.contains("pair-no-witness"));
     cluster.start_controller(1);
     cluster.start(1, "");
-    assert!(cluster.rmq("cluster health --wait 60s --brokers 2").code == 0);
+    assert_eq!(cluster.rmq("cluster health --wait 60s --brokers 2").code, 0);
     cluster.kill(0);
     cluster.send(1, "after");
     cluster.until_serves(1, &["both", "alone", "without", "after"]);
@@ -61,7 +61,7 @@ fn a_lone_leader_that_stops_leaves_a_witness_to_the_broker_that_has_just_returne
 #[test]
 fn a_lost_broker_is_replaced_as_the_doctor_advises() {
     let mut cluster = with_lone_leader();
-    cluster.follow_advice("pair-alone", "cluster node remove");
+    cluster.follow_advice("member-gone", "cluster node remove");
     cluster.start(2, "");
     cluster.until_whole(2);
     cluster.kill(0);

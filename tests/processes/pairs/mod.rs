@@ -295,3 +295,19 @@ async fn brokers_that_a_balancer_connects_to_different_controllers_form_a_pair()
     cluster.kill(0);
     cluster.send(1, "after the failover");
 }
+
+/// Only Linux has the address 127.0.0.2 without further steps.
+#[cfg(target_os = "linux")]
+#[tokio::test(flavor = "multi_thread")]
+async fn a_machine_with_the_witness_and_one_broker_is_named() {
+    let mut cluster = Cluster::new();
+    let port = cluster.ports[1] + 1;
+    let other_machine = SocketAddr::from(([127, 0, 0, 2], port));
+    let _link = Link::new(other_machine, SocketAddr::from(([127, 0, 0, 1], port))).await;
+    cluster.start(0, "");
+    cluster.start(1, "brokerIP2=127.0.0.2");
+    cluster.until_whole(2);
+    for command in ["cluster health", "doctor"] {
+        cluster.until_prints(command, 0, "stops if the machine 127.0.0.1 fails");
+    }
+}

@@ -105,11 +105,7 @@ fn of_pairs(
     let hits = facts.health().filter_map(|(broker, health)| {
         let place = group_place(&broker.told.as_ref().ok()?.figures.0)?;
         let (severity, found) = check(health.pair?, &place)?;
-        let hit = Hit::new(severity, &broker.at.name, found).with("BROKER", &broker.at.name);
-        Some(match place.members.iter().find(|member| **member != place.member) {
-            Some(other) => hit.with("MEMBER", place.silent.first().unwrap_or(other)),
-            None => hit,
-        })
+        Some(Hit::new(severity, &broker.at.name, found).with("BROKER", &broker.at.name))
     });
     hits.collect()
 }

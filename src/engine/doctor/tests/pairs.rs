@@ -39,13 +39,12 @@ fn the_failure_that_would_stop_a_pair_is_named() {
 }
 
 #[test]
-fn both_findings_about_a_lost_broker_remove_it_first() {
+fn one_finding_has_the_steps_to_replace_a_lost_broker() {
     let facts = pair(&[("pairAlone", "serves"), ("groupMembersSilent", "n1")]);
     let all = findings(&facts, |_| true);
-    for code in ["pair-alone", "member-gone"] {
-        let fix = &all.iter().find(|finding| finding.code == code).unwrap().fix;
-        assert!(fix.contains("run `rmq cluster node remove a n1`"), "{fix}");
-    }
+    let fix = |code| &all.iter().find(|finding| finding.code == code).unwrap().fix;
+    assert!(fix("member-gone").contains("run `rmq cluster node remove a n1`, and then add"));
+    assert!(fix("pair-alone").contains("follow the fix of member-gone first"));
 }
 
 #[test]
