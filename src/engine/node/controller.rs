@@ -97,6 +97,7 @@ impl ControllerNode {
 #[cfg(test)]
 mod tests {
     use super::{NamesrvConfig, settings};
+    use crate::engine::node::NamesrvOptions;
     use crate::engine::util::properties::parse;
 
     fn port_and_folder(text: &str) -> Result<(u16, String), String> {
@@ -117,6 +118,17 @@ mod tests {
             assert_eq!(port_and_folder(text), Ok((2, "/c/rmq-n1".to_owned())));
         }
         assert_eq!(port_and_folder(""), Ok((9878, "/c/rmq-n0".to_owned())));
+    }
+
+    #[test]
+    fn the_port_of_a_name_server_is_not_ignored_in_silence() {
+        let warnings = |port: &str| {
+            let settings = vec![("listenPort".to_owned(), port.to_owned())];
+            let options = NamesrvOptions { settings, ..NamesrvOptions::default() };
+            options.load_controller().unwrap().warnings
+        };
+        assert!(warnings("9999")[0].to_string().contains("listens on 9878"));
+        assert!(warnings("9878").is_empty());
     }
 
     #[test]

@@ -82,8 +82,15 @@ impl NamesrvOptions {
 
     /// The configuration of a controller that runs without a name server. `port` is then its own.
     pub(crate) fn load_controller(&self) -> Result<ControllerConfig, StartError> {
-        let (config, warnings) = self.checked()?;
-        controller::settings(&config, self.port).map_err(StartError::UnknownKeys)?;
+        let (config, mut warnings) = self.checked()?;
+        let own = controller::settings(&config, self.port).map_err(StartError::UnknownKeys)?;
+        let port = own.listen.port();
+        if ![port, NamesrvConfig::default().listen_port].contains(&config.listen_port) {
+            warnings.push(Warning::Other(format!(
+                "listenPort has no effect on a controller, which listens on {port}: use --port or controllerDLegerPeers"
+            )));
+            settings::refuse_warnings(self.strict, &warnings)?;
+        }
         Ok(ControllerConfig { config, file: self.config.clone(), port: self.port, warnings })
     }
 }
