@@ -138,6 +138,22 @@ fn a_copy_that_returns_to_a_lone_leader_can_take_over_again() {
 }
 
 #[test]
+fn a_copy_that_has_just_returned_gets_a_witness_before_it_leads() {
+    with_pair(async |mut pair| {
+        leave_alone_for_long(&mut pair).await;
+        let Pair { mut group, leader, follower, .. } = pair;
+        let member = group.nodes[&leader].member.clone();
+        group.start([follower]).await.unwrap();
+        while member.most_complete_follower(None).is_none() {
+            sleep(Duration::from_millis(1)).await;
+        }
+        member.hand_over(None).await.unwrap();
+        group.stop(leader, None).await;
+        group.settle().await.unwrap();
+    });
+}
+
+#[test]
 fn an_old_copy_of_a_lone_leader_does_not_elect_itself() {
     with_pair(async |mut pair| {
         leave_alone_for_long(&mut pair).await;

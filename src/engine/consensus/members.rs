@@ -124,6 +124,8 @@ impl Member {
         let next = next.ok_or_else(|| {
             not_now("the next leader does not answer, or lacks more than a few messages")
         })?;
+        // The next leader must be able to continue when this member stops.
+        self.wait_for_witness_in_controller().await;
         self.note_transfer(self.progress().term);
         let handing_over = async {
             let settings = Change::Settings(self.storage.settings.encode(Scope::Progress).await);

@@ -4,7 +4,6 @@ use std::fs;
 
 use super::cluster::Cluster;
 use crate::support::ports::free_port;
-use crate::support::waiting::until;
 
 const LEFT_BEHIND: &str = "pair was recovered without this broker";
 
@@ -47,15 +46,6 @@ fn a_lone_leader_serves_without_controllers_and_hands_over_when_the_other_broker
     cluster.kill(0);
     cluster.send(1, "after");
     cluster.until_serves(1, &["both", "alone", "without", "after"]);
-}
-
-#[test]
-fn a_lone_leader_that_stops_leaves_a_witness_to_the_broker_that_has_just_returned() {
-    let mut cluster = with_lone_leader();
-    cluster.start(1, "");
-    until("the other broker answers", || cluster.figures(0)["groupMembersSilent"].is_empty());
-    cluster.stop(0);
-    cluster.send(1, "after");
 }
 
 #[test]

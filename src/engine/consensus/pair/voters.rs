@@ -3,14 +3,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
 use openraft::{BasicNode, ChangeMembers};
+use tokio::time::Instant;
 
 use super::{is_witness, local_witness};
 use crate::engine::consensus::member::Member;
 use crate::engine::consensus::types::MemberId;
 use crate::engine::util::generics::CollectSorted;
+
+/// Time within which a leader replaces its local witness after the other copy has returned.
+const WITNESS_CHANGE: Duration = Duration::from_secs(2);
 
 /// A witness, with the address of the controller that runs it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -74,7 +79,15 @@ impl Member {
 
     /// Whether no other member can lead without this one.
     pub(crate) fn has_local_witness(&self) -> bool {
-        self.witness() == Some(local_witness::of(self.storage.member))
+        self.all_voters().contains(&local_witness::of(self.storage.member).member)
+    }
+
+    /// Waits a moment while this leader has a local witness. Without a controller, that stays.
+    pub(in crate::engine::consensus) async fn wait_for_witness_in_controller(&self) {
+        let end = Instant::now() + self.timing.scaled(WITNESS_CHANGE);
+        while self.has_local_witness() && Instant::now() < end {
+            tokio::time::sleep(self.timing.heartbeat / 4).await;
+        }
     }
 
     /// Whether this member should replace its witness by a local one, and can do so.

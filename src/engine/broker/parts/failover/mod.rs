@@ -16,7 +16,6 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
-use tokio::time::timeout;
 
 use self::addresses::MemberAddresses;
 use self::changes::Changes;
@@ -29,11 +28,6 @@ use crate::engine::consensus::leader::Leadership;
 use crate::engine::consensus::member::{Member, Timing};
 use crate::engine::consensus::pair::{Contact, WitnessAt};
 use crate::engine::util::generics::boxed;
-
-/// Longest time that a stopping leader waits until a controller has replaced its local witness.
-const WITNESS_CHANGE: Duration = Duration::from_secs(2);
-/// Pause between two checks whether that has happened.
-const WITNESS_CHECK: Duration = Duration::from_millis(10);
 
 /// The member that serves clients as the master.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -95,16 +89,6 @@ impl GroupPlace {
         let present = self.member.witness().map(|witness| Present { witness, answers });
         let offers = self.pair.as_ref()?.offers.lock();
         better_witness(present.as_ref(), &offers, |ip| self.addresses.has(ip))
-    }
-
-    /// Waits while the other copy is back, and this leader is about to give up its local witness.
-    async fn until_controller_votes(&self) {
-        while self.member.has_local_witness()
-            && self.member.silent_members().is_empty()
-            && self.better_witness().is_some()
-        {
-            tokio::time::sleep(WITNESS_CHECK).await;
-        }
     }
 
     /// Tells a member in controller mode what to do while its other copy is away.
@@ -171,8 +155,6 @@ async fn leave(place: GroupPlace) -> bool {
     if !member.raft.is_leader() || member.members().len() < 2 {
         return false;
     }
-    // After this member has stopped, its local witness is gone too.
-    drop(timeout(member.timing.scaled(WITNESS_CHANGE), place.until_controller_votes()).await);
     // This member stops anyway, so any follower is better than none.
     let (fit, _) = place.fit_followers(|_| true).await;
     let result = member.hand_over((!fit.is_empty()).then_some(&fit)).await;
