@@ -368,6 +368,18 @@ impl Consumers {
         self.with_members(group, |members| members.get(connection).is_some()) == Some(true)
     }
 
+    /// Whether the member of `group` on `connection` is a remoting client that subscribes to `topic`.
+    pub(in crate::engine::broker) fn pulls_topic(
+        &self,
+        group: &str,
+        topic: &str,
+        connection: u64,
+    ) -> bool {
+        let pulls = |profile: &Profile| !profile.data.is_grpc && profile.filter(topic).is_some();
+        self.with_members(group, |members| members.profile(connection).is_some_and(pulls))
+            == Some(true)
+    }
+
     /// The filter of each member of `group` for `topic`.
     pub(in crate::engine::broker) fn filters(&self, group: &str, topic: &str) -> Vec<MemberFilter> {
         let of_member = |(connection, profile): (u64, &Profile)| MemberFilter {

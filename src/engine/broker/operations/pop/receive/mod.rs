@@ -4,7 +4,8 @@
 //! A message that is not acknowledged in time is delivered again from its own queue, and after too
 //! many deliveries it becomes a dead letter. A consumer also receives the messages for its topic
 //! from the retry topic of the group: resent dead letters, and retries of consumers that pull.
-//! Retries that Apache 5 has left in its retry topics are delivered from there.
+//! A member that pulls the retry topic itself gets them only in that way. Retries that Apache 5 has
+//! left in its retry topics are delivered from there.
 
 mod take;
 
@@ -172,6 +173,7 @@ pub async fn receive(
         own,
         retries: broker.pops.of(&retry_topic(subscription.group), subscription.group),
         inherited: inherited(broker, subscription),
+        connection: connection.id(),
         only: subscription.only,
         starts_at_first: options.starts_at_first,
         max: options.max.clamp(1, MAX_MESSAGES),
@@ -325,6 +327,7 @@ struct Request {
     inherited: Vec<Arc<Progress>>,
     group: Arc<SubscriptionGroupConfig>,
     filter: MessageFilter,
+    connection: u64,
     only: Option<QueueId>,
     starts_at_first: bool,
     max: i32,
@@ -364,7 +367,7 @@ impl Request {
     async fn look(self: &Arc<Self>) -> Looked<Receipt> {
         let mut next_visible = None;
         for retries in std::iter::once(&self.retries).chain(&self.inherited) {
-            if !self.has_retries(retries) {
+            if !self.has_retries(retries) || self.is_pulled_by_member(retries) {
                 continue;
             }
             // A group that got only retries would begin in the topic after the messages of this time.
@@ -399,6 +402,11 @@ impl Request {
             committed < broker.store.max_offset(&retries.topic, id)
         };
         retries.topic != self.own.topic && self.queues(retries).any(is_behind)
+    }
+
+    /// A push consumer of the remoting client pulls the retry topic also in POP mode.
+    fn is_pulled_by_member(&self, retries: &Progress) -> bool {
+        self.broker.consumers.pulls_topic(&retries.group, &retries.topic, self.connection)
     }
 
     /// Gives the group its offsets in the topic, and takes no message.
