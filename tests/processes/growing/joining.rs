@@ -2,7 +2,7 @@
 
 use rmq::engine::protocol::request::table::RequestCode;
 use rmq::engine::remoting::frame::Request;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::cluster::{AUTO_JOIN, Cluster};
 use super::member::Member;
@@ -150,19 +150,23 @@ fn two_new_brokers_get_the_old_topics_one_after_the_other() {
 }
 
 #[test]
-fn a_new_broker_gets_the_consume_mode_also_for_topics_that_stay_elsewhere() {
+fn a_new_broker_gets_the_consume_mode_with_each_topic() {
     let mut cluster = Cluster::start(&["a", "b"], "");
     cluster.all_ok(&[
         "topic create T --queues 1",
         "topic create Placed --broker a",
         "group create g",
     ]);
-    for topic in ["T", "Placed"] {
+    for (broker, topic) in [("a", "T"), ("b", "T"), ("a", "Placed")] {
         let mode = json!({"consumerGroup": "g", "topic": topic, "mode": "POP"});
-        cluster.ok("a", &Request::bare(RequestCode::SetReceiveMode).with_body(mode.to_string()));
+        cluster.ok(broker, &Request::bare(RequestCode::SetReceiveMode).with_body(mode.to_string()));
     }
     cluster.add("c", "");
     cluster.expect(0, "broker join c");
+    assert_eq!(cluster.groups("c")["g"]["popTopics"], json!(["T"]));
+    assert_eq!(cluster.findings(), [Value::Null; 0]);
+    assert!(cluster.expect(0, "broker join c").err.contains("Nothing is left to copy"));
+    cluster.expect(0, "broker join c --topic Placed");
     assert_eq!(cluster.groups("c")["g"]["popTopics"], json!(["Placed", "T"]));
 }
 

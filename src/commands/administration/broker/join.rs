@@ -45,12 +45,22 @@ pub(crate) struct BrokerJoin {
 impl Command for BrokerJoin {
     const EXAMPLES: &'static [&'static str] =
         &["rmq broker join broker-a --dry-run", "rmq broker join broker-a --topic TopicTest"];
-    const EXITS: &'static [Kind] =
-        &[Kind::Failed, Kind::NotFound, Kind::Partial, Kind::Unreachable, Kind::Refused];
+    const EXITS: &'static [Kind] = &[
+        Kind::Failed,
+        Kind::NotFound,
+        Kind::Partial,
+        Kind::Unreachable,
+        Kind::Refused,
+        Kind::Interrupted,
+    ];
     const JSON: &'static [JsonForm] = &[JsonForm::rows::<ApplyRow>("")];
 
     fn run(self, cli: &Cli) -> CommandResult {
-        cli.with_admin(async |admin| self.join(cli, &admin).await)?;
+        let joined = cli.with_admin(async |admin| self.join(cli, &admin).await);
+        joined.map_err(|error| match error.kind {
+            Kind::Interrupted if !self.dry_run => error.hint("to continue, run the command again"),
+            _ => error,
+        })?;
         if self.dry_run {
             cli.out.only_warn_of_gaps();
         }

@@ -14,9 +14,6 @@ use crate::engine::util::clock::TimestampMs;
 /// Attribute of `SELF_TEST_TOPIC` on a new broker that has yet to get the settings of its cluster.
 pub const JOINING: &str = "rmq.joining";
 
-/// Field of SET_MESSAGE_REQUEST_MODE (401): the broker stores the mode also if it lacks the topic.
-pub const TOPIC_MAY_BE_ABSENT: &str = "rmqTopicMayBeAbsent";
-
 /// Begins the property `RMQ_ORIGIN` of a moved message that the filter of its group has not seen yet.
 pub const MOVED_UNREAD: &str = "unread:";
 /// Begins that property of any other moved message.

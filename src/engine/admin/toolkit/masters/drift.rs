@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use super::missed::{Event, Missed, Purge};
-use super::object::{Kind, Object, Subject};
+use super::object::{Kind, Object, POP_TOPICS, Subject};
 use super::{Master, Masters};
 use crate::engine::admin::Admin;
 use crate::engine::client::error::{Result, none_on};
@@ -79,6 +79,16 @@ pub(super) fn holders_of<'m>(masters: &[&'m Master], subject: &Subject) -> Vec<H
     masters.iter().filter_map(holder).collect()
 }
 
+/// Whether `group` has the same consume mode on all `holders` that have the topic.
+fn agree_on_pop(holders: &[Holder<'_>], group: &str) -> bool {
+    let groups = holders.iter().filter_map(|holder| holder.master.group(group));
+    groups.flat_map(|settings| &settings.pop_topics).all(|topic| {
+        let pops =
+            |master: &Master| master.group(group).is_some_and(|own| own.pop_topics.contains(topic));
+        holders.iter().all(|holder| holder.master.topic(topic).is_none() || pops(holder.master))
+    })
+}
+
 impl Masters {
     /// The differences between the masters that are not joining.
     pub(crate) fn drifts(&self) -> Vec<Drift<'_>> {
@@ -102,6 +112,9 @@ impl Masters {
         let mut keys = BTreeSet::new();
         for other in others.iter().filter(|other| !other.object.is_like(first.object)) {
             keys.extend(other.object.differences(first.object));
+        }
+        if keys.contains(POP_TOPICS) && agree_on_pop(&holders, &subject.name) {
+            keys.remove(POP_TOPICS);
         }
         let event = |master: &Master| self.missed_by(master, subject);
         let is_deleted = holders.iter().all(|own| event(own.master) == Some(Event::Deleted));

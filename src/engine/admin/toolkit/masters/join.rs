@@ -114,7 +114,9 @@ impl<'m> Sources<'m> {
             Kind::Topic if is_requested => Ok(Some(source)),
             Kind::Topic if !self.is_everywhere(subject) => Err(Withheld::Placed),
             Kind::Topic if is_ordered => Err(Withheld::Ordered),
-            Kind::Group if old.is_some_and(|old| !old.is_default_group()) => Err(Withheld::Differs),
+            Kind::Group if old.is_some_and(|old| !may_replace_group(old, source.object)) => {
+                Err(Withheld::Differs)
+            }
             // Clients need them, even if the other masters differ in a setting.
             Kind::Topic | Kind::Group => Ok(Some(source)),
             _ if drift.is_some() && right.is_none() => Err(Withheld::Disputed),
@@ -151,19 +153,23 @@ impl<'m> Sources<'m> {
 }
 
 impl Master {
-    /// When the master has started with a new store. `None` if that is unknown.
+    /// When the node has started with a new store. `None` if that is unknown.
     fn first_start(&self) -> Option<TimestampMs> {
-        // A node that has copied its topics from another one can be much younger than its master.
+        self.ages.get(SELF_TEST_TOPIC).filter(|age| age.is_exact).map(|age| age.since)
+    }
+
+    /// Whether the node has got topics as a slave or follower. It can then be much younger than its master.
+    fn has_copied_topics(&self) -> bool {
         let mut topics = self.objects.keys().filter(|subject| subject.kind == Kind::Topic);
-        let age = self.ages.get(SELF_TEST_TOPIC).filter(|age| age.is_exact)?;
-        topics.all(|topic| self.ages.contains_key(topic.name.as_str())).then_some(age.since)
+        topics.any(|topic| !self.ages.contains_key(topic.name.as_str()))
     }
 }
 
 impl Masters {
     /// Whether the cluster is known to have had `topic` before `master` has started for the first time.
     fn is_older(&self, topic: &Subject, master: &Master) -> bool {
-        master.first_start().is_some_and(|start| self.has_existed_before(topic, start))
+        let Some(start) = master.first_start() else { return false };
+        self.has_existed_before(topic, start) && !master.has_copied_topics()
     }
 
     fn has_existed_before(&self, topic: &Subject, time: TimestampMs) -> bool {
@@ -176,7 +182,8 @@ impl Masters {
         let Some(start) = master.first_start() else { return false };
         let mut older = self.subjects();
         older.retain(|subject| self.has_existed_before(subject, start));
-        !older.is_empty() && older.iter().all(|topic| master.get(topic).is_none())
+        let lacks_all = !older.is_empty() && older.iter().all(|topic| master.get(topic).is_none());
+        lacks_all && !master.has_copied_topics()
     }
 
     /// Whether a master other than `name` has the settings of the cluster.
@@ -269,7 +276,11 @@ impl Masters {
                     let newer = holders_of(&heirs, subject).first().map(|own| own.object);
                     let object = newer.filter(|_| is_outdated).unwrap_or(object);
                     for draft in &mut drafts {
-                        if draft.master.get(subject).is_none_or(|old| old.is_default_group()) {
+                        if draft
+                            .master
+                            .get(subject)
+                            .is_none_or(|old| may_replace_group(old, object))
+                        {
                             draft.put(subject, object);
                         }
                     }
@@ -292,6 +303,11 @@ impl Masters {
         }
         plan
     }
+}
+
+/// Whether a master loses no setting of its own if its group `old` becomes `new`.
+fn may_replace_group(old: &Object, new: &Object) -> bool {
+    old.is_default_group() || old.lacks_only_topic_rules(new)
 }
 
 /// An order configuration, such as `broker-a:4;broker-b:4`, without `broker`. `None` if it lacks that name.

@@ -20,6 +20,8 @@ use crate::engine::util::generics::SortIndirect;
 
 /// The setting whose value is never shown.
 pub(crate) const SECRET: &str = "secret";
+/// The setting with the topics that a group receives by POP.
+pub(super) const POP_TOPICS: &str = "popTopics";
 /// The name of the only white list.
 const WHITE_LIST: &str = "-";
 
@@ -122,7 +124,7 @@ impl Object {
             Self::Group(group) => {
                 settings = keys(&Group::of(group));
                 settings.insert("forbiddenTopics".to_owned(), json!(group.forbidden_topics));
-                settings.insert("popTopics".to_owned(), json!(group.pop_topics));
+                settings.insert(POP_TOPICS.to_owned(), json!(group.pop_topics));
             }
             Self::Topic(topic) => {
                 settings = keys(&Topic::of(topic));
@@ -187,6 +189,16 @@ impl Object {
     pub(super) fn is_default_group(&self) -> bool {
         self.default_version()
             .is_some_and(|default| matches!(self, Self::Group(_)) && self.is_like(&default))
+    }
+
+    /// Whether this is a group that becomes `complete` by further rules for single topics. They take
+    /// requests of their own, which an interrupted command can have left out.
+    pub(super) fn lacks_only_topic_rules(&self, complete: &Self) -> bool {
+        let (Self::Group(own), Self::Group(other)) = (self, complete) else { return false };
+        let mut completed = own.clone();
+        completed.pop_topics.extend(other.pop_topics.iter().cloned());
+        completed.forbidden_topics.extend(other.forbidden_topics.iter().cloned());
+        Self::Group(completed).is_like(complete)
     }
 
     fn default_version(&self) -> Option<Self> {

@@ -23,6 +23,8 @@ use crate::engine::protocol::names::{BrokerName, GroupName, TopicName};
 pub(crate) const DEFAULT_WAIT: Duration = Duration::from_secs(120);
 /// Pause between two looks at the consumers.
 const POLL: Duration = Duration::from_millis(500);
+/// Time between two reports of the awaited groups.
+const REPORT_PAUSE: Duration = Duration::from_secs(20);
 
 /// How long to wait for consumers, and for which.
 pub(crate) struct ConsumerWait {
@@ -32,7 +34,7 @@ pub(crate) struct ConsumerWait {
 }
 
 /// A group that is online, and does not read the new queues of a topic yet.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Debug)]
 pub(crate) struct AwaitedGroup {
     pub(crate) group: GroupName,
     topic: TopicName,
@@ -75,7 +77,7 @@ struct Opening<'o> {
 }
 
 impl Plan {
-    /// Like [`Plan::carry_out`], but waits for consumers. Calls `report` when the awaited groups change.
+    /// Like [`Plan::carry_out`], but waits for consumers. Calls `report` with them now and then.
     pub(crate) async fn carry_out_with_wait(
         &self,
         admin: &Admin,
@@ -93,7 +95,7 @@ impl Plan {
             began: Instant::now(),
         };
         opening.create_read_only().await;
-        let mut awaited = Vec::new();
+        let mut next_report = Instant::now();
         while !opening.closed.is_empty() {
             let is_last_look = opening.began.elapsed() >= wait.limit;
             match opening.look().await {
@@ -101,15 +103,17 @@ impl Plan {
                 Err(error) if is_temporary(&error) && !is_last_look => {}
                 Err(error) => opening.fail_closed(|_| Failure::from(&error)),
             }
-            let before = std::mem::replace(&mut awaited, opening.awaited());
             if is_last_look || opening.closed.is_empty() {
                 break;
             }
-            if awaited != before {
+            let awaited = opening.awaited();
+            if !awaited.is_empty() && Instant::now() >= next_report {
                 report(&awaited);
+                next_report = Instant::now() + REPORT_PAUSE;
             }
             tokio::time::sleep(POLL).await;
         }
+        let awaited = opening.awaited();
         opening.fail_closed(|topic| {
             let groups = listed(topic.awaited.iter().flatten());
             Failure::because(format!("it stays read-only until these groups read it: {groups}"))

@@ -84,6 +84,7 @@ impl<'m> Draft<'m> {
 
     /// Adds the offsets with which no group skips a message on this master.
     pub(super) fn finish(mut self, masters: &Masters, starting: Starting) -> Part {
+        self.drop_pop_without_topic();
         let master = self.master;
         let mut starts = BTreeMap::new();
         for topic in masters.readers.keys() {
@@ -115,6 +116,23 @@ impl<'m> Draft<'m> {
             changes: changes.collect(),
             ends_join: false,
         }
+    }
+
+    /// A broker refuses the POP mode for a topic that it lacks, and does not need it.
+    fn drop_pop_without_topic(&mut self) {
+        let master = self.master;
+        let changed = BTreeSet::from_iter(self.wanted.keys().cloned());
+        self.wanted.retain(|subject, new| {
+            let Some(Object::Group(group)) = new else { return true };
+            let old = master.group(&subject.name);
+            group.pop_topics.retain(|topic| {
+                master.topic(topic).is_some()
+                    || changed.contains(&Kind::Topic.named(topic))
+                    || old.is_some_and(|old| old.pop_topics.contains(topic))
+            });
+            let new = Object::Group(group.clone());
+            master.get(subject).is_none_or(|old| !old.is_like(&new))
+        });
     }
 
     /// Without these modes, a later retirement would not know of a group that is offline until then.

@@ -25,7 +25,7 @@ use crate::engine::protocol::bodies::groups::assignment::{ReceiveMode, ReceiveMo
 use crate::engine::protocol::bodies::groups::subscription_group::{
     GroupConfigList, SubscriptionGroupConfig,
 };
-use crate::engine::protocol::bodies::growing::{AddedTopic, AddedTopics, TOPIC_MAY_BE_ABSENT};
+use crate::engine::protocol::bodies::growing::{AddedTopic, AddedTopics};
 use crate::engine::protocol::bodies::policy::OwnerKind;
 use crate::engine::protocol::bodies::topic_config::{PERM_WRITE, TopicConfig};
 use crate::engine::protocol::headers::groups::GroupTopicHeader;
@@ -100,6 +100,10 @@ impl Run<'_> {
         for topics in self.positions(|kind| kind == Kind::Topic).chunks(LIST_LEN) {
             self.put_topics(topics).await;
         }
+        for at in self.positions(|kind| kind == Kind::Group) {
+            let result = self.ask(&self.part.master, receive_modes(&self.part.changes[at])).await;
+            self.note(&[at], result);
+        }
         let made = self.positions(|_| true);
         let result = self.check(&made).await;
         self.note(&made, result);
@@ -160,7 +164,7 @@ impl Run<'_> {
         for (at, group) in positions.iter().zip(&list.group_config_list) {
             let code = RequestKind::UpdateAndCreateSubscriptionGroup;
             let single = (!are_stored).then(|| Request::of(code).with_body(group.encode()));
-            let requests = single.into_iter().chain(topic_rules(&changes[*at]));
+            let requests = single.into_iter().chain(prohibitions(&changes[*at]));
             let result = self.ask(master, Vec::from_iter(requests)).await;
             self.note(&[*at], result);
         }
@@ -266,8 +270,8 @@ fn group_update(change: &Change) -> Option<SubscriptionGroupConfig> {
     Some(SubscriptionGroupConfig { attributes, group_retry_policy, ..new.clone() })
 }
 
-/// The requests for the topics that a group must not read, and for those that its members share.
-fn topic_rules(change: &Change) -> Vec<Request> {
+/// The requests for the topics that a group must not read.
+fn prohibitions(change: &Change) -> Vec<Request> {
     let Some(new) = group_of(change.new.as_ref()) else { return Vec::new() };
     let old = group_of(change.old.as_ref()).cloned().unwrap_or_default();
     let group = &new.group_name;
@@ -277,13 +281,20 @@ fn topic_rules(change: &Change) -> Vec<Request> {
         let header = GroupTopicHeader { group: group.clone(), topic: topic.clone(), readable };
         requests.push(Request::with_header(RequestKind::UpdateGroupForbidden, &header));
     }
+    requests
+}
+
+/// The requests for the topics that a group receives by POP. Brokers accept them only for topics that exist.
+fn receive_modes(change: &Change) -> Vec<Request> {
+    let Some(new) = group_of(change.new.as_ref()) else { return Vec::new() };
+    let old = group_of(change.old.as_ref()).cloned().unwrap_or_default();
+    let group = &new.group_name;
+    let mut requests = Vec::new();
     for topic in new.pop_topics.symmetric_difference(&old.pop_topics) {
         let mode =
             if new.pop_topics.contains(topic) { ReceiveMode::Pop } else { ReceiveMode::Pull };
         let body = ReceiveModeBody { consumer_group: group.clone(), mode, topic: topic.clone() };
-        let mut request = Request::of(RequestKind::SetReceiveMode).with_body(body.encode());
-        request.fields.set(TOPIC_MAY_BE_ABSENT, "true");
-        requests.push(request);
+        requests.push(Request::of(RequestKind::SetReceiveMode).with_body(body.encode()));
     }
     requests
 }

@@ -17,18 +17,13 @@ use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::groups::assignment::{
     AssignmentReply, QueueAssignment, ReceiveMode, ReceiveModeBody,
 };
-use crate::engine::protocol::bodies::growing::TOPIC_MAY_BE_ABSENT;
 use crate::engine::protocol::bodies::topic_config::{MAX_QUEUES, PERM_READ};
 use crate::engine::protocol::headers::messages::pop::ALL_QUEUES;
-use crate::engine::protocol::name_rules::check_topic;
 use crate::engine::protocol::names::{ClientId, GroupName, MessageQueue, QueueId, TopicName};
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Reply};
 use crate::engine::util::generics::{SortIndirect, spawn};
-
-/// A group with this many modes gets further ones only for topics that exist.
-const MOST_MODES_WITHOUT_TOPIC: usize = 1000;
 
 /// QUERY_ASSIGNMENT (400).
 pub fn query(broker: &Arc<Broker>, connection: &Arc<Connection>, request: Frame) {
@@ -125,13 +120,9 @@ pub fn set(broker: &Broker, connection: &Arc<Connection>, request: &Frame) -> Re
     let refuse = |remark: &'static str| Reply::refuse(ResponseCode::SystemError, remark);
     let group = broker.groups.get_or_create(&broker.settings(), &consumer_group);
     let mut group = (*group.ok_or_else(|| refuse("the group does not exist"))?).clone();
-    // A joining broker gets the modes of a group before its topics, and never gets some of those.
-    let may_lack_topic = request.fields().get(TOPIC_MAY_BE_ABSENT)?.is_some()
-        && check_topic(&topic).is_ok()
-        && group.pop_topics.len() < MOST_MODES_WITHOUT_TOPIC;
     match mode {
         ReceiveMode::Pull => drop(group.pop_topics.remove(&topic)),
-        ReceiveMode::Pop if broker.topics.get(&topic).is_none() && !may_lack_topic => {
+        ReceiveMode::Pop if broker.topics.get(&topic).is_none() => {
             return Err(refuse("the topic does not exist"));
         }
         ReceiveMode::Pop => drop(group.pop_topics.insert(topic.clone())),
