@@ -205,16 +205,23 @@ impl History {
     pub fn retire_as_told(&mut self, broker: &str, line: &str) {
         self.rebalance();
         let mut line = line.to_owned();
-        for _ in 0..4 {
+        for _ in 0..5 {
             let mut running = self.cluster.spawn(&line);
             while let Some(note) = running.next_line() {
                 self.follow_note(broker, &note);
             }
             let ending = running.finish();
             if ending.code == 0 {
+                assert!(self.stopped.is_none(), "a stopped master may know further groups");
                 return self.after_retirement(broker, &line);
             }
-            assert!(ending.code == 4 && ending.err.contains("--give-up"), "{ending:?}");
+            assert_eq!(ending.code, 4, "{ending:?}");
+            if ending.err.contains("for the groups of an absent master") {
+                assert!(self.stopped.is_some(), "{ending:?}");
+                self.stop_or_return();
+                continue;
+            }
+            assert!(ending.err.contains("--give-up"), "{ending:?}");
             line += &self.follow_refusal(broker, &ending.err);
         }
         panic!("the advice of `rmq {line}` does not help");
@@ -237,8 +244,7 @@ impl History {
             let topic = name.split('@').next().unwrap();
             if self.random.random() {
                 options += &format!(" --give-up {word}");
-                let origins = &self.apps.origins;
-                self.owed.retain(|(_, label), own| own != topic || origins[label] != broker);
+                self.give_up(broker, topic);
             } else if topic == LATE_TOPIC {
                 self.read_late(broker);
             } else {
@@ -246,6 +252,14 @@ impl History {
             }
         }
         options
+    }
+
+    /// The messages can still arrive, if a master that returns knows their group.
+    fn give_up(&mut self, broker: &str, topic: &str) {
+        let origins = &self.apps.origins;
+        let is_given_up = |label: &String| label.starts_with(topic) && origins[label] == broker;
+        self.repeatable.extend(origins.keys().filter(|label| is_given_up(label)).cloned());
+        self.owed.retain(|(_, label), _| !is_given_up(label));
     }
 
     fn after_retirement(&mut self, broker: &str, line: &str) {

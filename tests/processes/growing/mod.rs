@@ -283,7 +283,13 @@ impl History {
         let running = self.cluster.spawn(&line);
         self.meet_joining_broker(name);
         let ending = running.finish();
-        assert_eq!(ending.code, 0, "{ending:?}");
+        match &self.stopped {
+            Some((stopped, _)) => {
+                let is_named = ending.err.contains(&format!("  {stopped} at "));
+                assert!(ending.code == 4 && is_named, "{ending:?}");
+            }
+            None => assert_eq!(ending.code, 0, "{ending:?}"),
+        }
         if !is_interrupted {
             self.check_join_warnings(&ending.err);
         }
@@ -345,9 +351,7 @@ impl History {
         self.retire_as_told(&name, &line);
         self.cluster.remove(&name);
         self.check_agreement();
-        if self.stopped.is_none() {
-            self.check_waiting();
-        }
+        self.check_waiting();
     }
 
     fn agree(&self) -> bool {

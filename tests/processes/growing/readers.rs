@@ -5,6 +5,7 @@ use rmq::engine::remoting::frame::Request;
 use serde_json::json;
 
 use super::cluster::Cluster;
+use super::member::Member;
 use crate::support::connection::Peer;
 use crate::support::node_process::NodeProcess;
 use crate::support::requests::{commit, committed, field, pull, request};
@@ -12,6 +13,8 @@ use crate::support::waiting::until;
 
 const QUEUE: (&str, i32) = ("T", 0);
 const RETIRE: &str = "broker retire a --idle 1ms --patience 60s";
+const POP: &str = "consumerGroup=g,topic=T,queueId=0,maxMsgNums=1,invisibleTime=60000,pollTime=0,\
+                   bornTime=0,initMode=0";
 
 /// Two masters with the group `g`, and three messages on `a`.
 fn with_messages() -> Cluster {
@@ -134,9 +137,7 @@ fn a_broadcast_that_only_another_master_has_seen_holds_the_messages() {
 #[test]
 fn a_group_that_has_popped_in_order_keeps_its_order() {
     let cluster = with_messages();
-    let fields = "consumerGroup=g,topic=T,queueId=0,maxMsgNums=1,invisibleTime=60000,pollTime=0,\
-                  bornTime=0,initMode=0,order=true";
-    cluster.ok("a", &request(RequestCode::PopMessage, fields));
+    cluster.ok("a", &request(RequestCode::PopMessage, &format!("{POP},order=true")));
     assert_eq!(
         cluster.rows("broker retire a --dry-run")[0]["cause"],
         "the group has consumed in order (see --move)"
@@ -161,4 +162,38 @@ fn unread_trace_records_hold_no_broker() {
     let cluster = Cluster::start(&["a", "b"], "traceTopicEnable=true");
     cluster.send("a", ("RMQ_SYS_TRACE_TOPIC", 0), "trace", "");
     cluster.expect(0, RETIRE);
+}
+
+#[test]
+fn giving_up_a_broadcast_does_not_give_up_the_shared_backlog_of_the_same_group() {
+    let cluster = with_messages();
+    cluster.ok("a", &commit("g", QUEUE, 0));
+    assert_eq!(cluster.pull("a", "g", "T", 1), ["1"]);
+    let mut visitor = Member::broadcasting("g", "visitor", "T");
+    visitor.connect(&cluster);
+    visitor.leave(&cluster);
+    cluster.expect(0, &format!("{RETIRE} --give-up T@g=3 --move g"));
+    assert_eq!(cluster.pull("b", "g", "T", 9), ["2", "3"]);
+}
+
+#[test]
+fn a_drain_names_the_groups_whose_order_it_can_break() {
+    let cluster = with_messages();
+    cluster.expect(0, "group create g --update --in-order true");
+    cluster.ok("a", &commit("g", QUEUE, 0));
+    let warning = cluster.expect(0, "broker drain a").err;
+    assert!(warning.contains("ordered topics get other queues: T (read by g)"), "{warning}");
+}
+
+#[test]
+fn a_member_that_pulls_its_retry_topic_does_not_get_moved_messages_by_pop_too() {
+    let cluster = Cluster::start(&["a", "b"], "notifyConsumerIdsChangedEnable=false");
+    cluster.all_ok(&["topic create T --queues 1", "group create g"]);
+    cluster.pop_all("b", "g", ("T", "*"));
+    cluster.send("b", QUEUE, "moved", "");
+    cluster.expect(0, "broker retire b --idle 1ms");
+    let mut popping = member(&cluster, "CLUSTERING");
+    let answer = popping.ask(&request(RequestCode::PopMessage, POP));
+    assert!(answer.body().is_empty(), "{:?}", answer.remark);
+    assert_eq!(cluster.pull("a", "g", "T", 9), ["moved"]);
 }

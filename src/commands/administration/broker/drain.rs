@@ -12,6 +12,7 @@ use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::values::{duration, or_dash};
 use crate::commands::output::changes::conclude_outcomes;
 use crate::commands::output::view::{AnyRow, Column, View};
+use crate::engine::admin::toolkit::masters::{Detail, Masters};
 use crate::engine::admin::toolkit::transfer::holdings::Holding;
 use crate::engine::client::error::Result;
 use crate::engine::protocol::names::TopicName;
@@ -73,6 +74,10 @@ impl Command for BrokerDrain {
             if !self.dry_run {
                 let writable = leaving.writable_nodes().await;
                 if !writable.is_empty() {
+                    let masters =
+                        Masters::around(&leaving.site.admin, &leaving.name, Detail::Settings)
+                            .await?;
+                    leaving.warn_of_order(&masters)?;
                     cli.confirm(&format!("Stop producers from sending to broker {name}?"))?;
                 }
                 leaving.stop_writes(writable).await?;

@@ -14,6 +14,7 @@ use crate::commands::output::report::abridged;
 use crate::engine::admin::Admin;
 use crate::engine::admin::cluster::log_end;
 use crate::engine::admin::servers::{BrokerAt, Target};
+use crate::engine::admin::toolkit::masters::object::Kind as ObjectKind;
 use crate::engine::admin::toolkit::masters::plan::listed;
 use crate::engine::admin::toolkit::masters::{Detail, Masters};
 use crate::engine::admin::toolkit::transfer::holdings::{Holding, Reason};
@@ -88,6 +89,27 @@ impl<'l> Leaving<'l> {
             is_writable(permission.map(|(_, bits)| bits.as_str()))
         });
         rows.into_iter().map(|row| row.address).collect()
+    }
+
+    /// Names the topics and groups whose order breaks if producers are running when the writes stop.
+    pub(super) fn warn_of_order(&self, masters: &Masters) -> CommandResult {
+        let master = masters.named(&self.name)?;
+        let mut ordered = Vec::new();
+        for subject in master.objects.keys() {
+            if subject.kind == ObjectKind::Topic && masters.is_ordered(&subject.name) {
+                let groups = listed(masters.readers_of(&subject.name));
+                let readers =
+                    if groups.is_empty() { groups } else { format!(" (read by {groups})") };
+                ordered.push(format!("{}{readers}", subject.name));
+            }
+        }
+        if !ordered.is_empty() && master.is_writable() {
+            self.cli.out.warn(&format!(
+                "these ordered topics get other queues: {}. To keep their order, stop their producers until their consumers have finished and this command has ended",
+                listed(ordered)
+            ));
+        }
+        Ok(())
     }
 
     pub(super) async fn stop_writes(&self, writable: Vec<String>) -> CommandResult {

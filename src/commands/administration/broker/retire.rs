@@ -19,7 +19,6 @@ use crate::engine::admin::namesrv::ORDER_TOPIC_CONFIG;
 use crate::engine::admin::toolkit::apply::plan::{Action, Difference};
 use crate::engine::admin::toolkit::masters::join::order_without;
 use crate::engine::admin::toolkit::masters::missed::Missed;
-use crate::engine::admin::toolkit::masters::object::Kind as ObjectKind;
 use crate::engine::admin::toolkit::masters::opening::DEFAULT_WAIT;
 use crate::engine::admin::toolkit::masters::plan::{Plan, listed};
 use crate::engine::admin::toolkit::masters::{Master, Masters};
@@ -135,15 +134,7 @@ impl BrokerRetire {
         if !given.is_empty() {
             cli.out.note(&format!("The other masters get: {}", listed(given.iter().map(named))));
         }
-        let topics = master.objects.keys().filter(|subject| subject.kind == ObjectKind::Topic);
-        let ordered =
-            Vec::from_iter(topics.map(|own| &own.name).filter(|own| masters.is_ordered(own)));
-        if !ordered.is_empty() && master.is_writable() {
-            cli.out.warn(&format!(
-                "these ordered topics get other queues: {}. To keep their order, stop their producers until their consumers have finished and this command has ended",
-                listed(ordered)
-            ));
-        }
+        leaving.warn_of_order(masters)?;
         cli.out.note(&format!(
             "Afterwards, the consumed messages of {} cannot be replayed or found, and its delayed messages cannot be recalled by their handles",
             leaving.name

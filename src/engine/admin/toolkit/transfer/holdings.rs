@@ -227,6 +227,14 @@ impl Site {
                 held.push(of(Reason::Unread, stored, None));
             }
         }
+        let mut readers = Vec::from_iter(readers);
+        // An offline group that has used both ways can return with either.
+        let has_also_shared = |(group, reader): &&(GroupName, ReaderKind)| {
+            matches!(reader, ReaderKind::OfflineBroadcast) && groups.contains_key(group)
+        };
+        let sharing =
+            Vec::from_iter(readers.iter().filter(has_also_shared).map(|(group, _)| group.clone()));
+        readers.extend(sharing.into_iter().map(|group| (group, ReaderKind::Sharing)));
         for (group, reader) in readers {
             held.push(match reader {
                 ReaderKind::Sharing => {
