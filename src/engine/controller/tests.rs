@@ -291,8 +291,17 @@ async fn a_witness_does_not_answer_for_another_witness_or_group() {
 #[tokio::test(start_paused = true)]
 async fn a_witness_is_neither_replaced_nor_run_twice() {
     let controller = PairController::new();
-    assert_eq!(controller.state.witnesses.create(NAME, GROUP + 1), Some(controller.witness));
+    let unrelated = GROUP + (1 << 40);
+    assert_eq!(controller.state.witnesses.create(NAME, unrelated), Some(controller.witness));
     assert!(Witnesses::open(controller.dir.path().into()).is_err());
+}
+
+#[tokio::test]
+async fn only_a_later_recovery_replaces_a_witness() {
+    let controller = PairController::new();
+    let recovered = controller.state.witnesses.create(NAME, GROUP + 1).unwrap();
+    assert_eq!(recovered.group, GROUP + 1);
+    assert_eq!(controller.state.witnesses.create(NAME, GROUP), Some(recovered));
 }
 
 #[tokio::test(start_paused = true)]
