@@ -1,5 +1,6 @@
 """A master joins and another one is retired under Java clients of each kind. Then a broker of Apache joins its cluster."""
 import argparse
+import atexit
 import collections
 import dataclasses
 import json
@@ -84,6 +85,7 @@ class Applications:
     def __init__(self, names, endpoint):
         java = nodes.compiled(nodes.CACHE / f"clients-{nodes.FIVE}", nodes.HERE / "Growing.java")
         self.process = subprocess.Popen([*java, "Growing", str(names), str(endpoint)], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+        atexit.register(self.process.kill)
         self.done = threading.Semaphore(0)
         self.numbers = collections.defaultdict(dict)
         self.received = collections.defaultdict(list)
