@@ -200,14 +200,22 @@ impl History {
         }
     }
 
-    /// Runs a change of the whole cluster, which must name a stopped master.
+    /// Runs a change of the whole cluster. It must name a stopped master, unless it only changes a topic
+    /// that this master has never had.
     fn command(&mut self, line: String) {
         let Some((name, missed)) = &mut self.stopped else {
             self.cluster.expect(0, &line);
             return;
         };
-        let ending = self.cluster.expect(4, &line);
-        assert!(ending.err.contains(&format!("has not reached {name}")), "{}", ending.err);
+        let mut new_topics =
+            missed.iter().filter_map(|line| line.strip_prefix("topic create ")?.split(' ').next());
+        let names_new_topic = new_topics.any(|topic| line.split(' ').any(|word| word == topic));
+        if names_new_topic && !line.starts_with("group ") {
+            self.cluster.expect(0, &line);
+        } else {
+            let ending = self.cluster.expect(4, &line);
+            assert!(ending.err.contains(&format!("has not reached {name}")), "{}", ending.err);
+        }
         missed.push(line);
     }
 
