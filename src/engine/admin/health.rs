@@ -70,10 +70,24 @@ impl From<&AbsentMaster> for BrokerHealth {
 
 type Figures = BTreeMap<String, String>;
 
+/// The health of a broker, with details that only rmq's commands use.
+pub(crate) struct CheckedBroker {
+    pub(crate) row: BrokerHealth,
+    /// The members of its group, in the form of `dLegerPeers`.
+    peers: String,
+    /// For the leader of a pair: a machine that has a broker and the witness.
+    pub(crate) shared_machine: Option<String>,
+}
+
 impl Admin {
     /// Checks each of `brokers`. Keeps their order. A broker that does not answer is a row with
     /// this problem, not an error, and so is a member of a group that no name server knows.
     pub async fn health_of(&self, brokers: Vec<BrokerAt>) -> Result<Vec<BrokerHealth>> {
+        Ok(self.check_brokers(brokers).await.into_iter().map(|checked| checked.row).collect())
+    }
+
+    /// Like [`Admin::health_of`], with the details.
+    pub(crate) async fn check_brokers(&self, brokers: Vec<BrokerAt>) -> Vec<CheckedBroker> {
         let masters: BTreeMap<BrokerName, Option<i64>> =
             for_all(brokers.iter().filter(|broker| broker.is_master()).cloned(), |broker| {
                 let admin = self.clone();
@@ -91,36 +105,35 @@ impl Admin {
         });
         let mut checked = rows.await;
         let silent: Vec<_> =
-            checked.iter().flat_map(|(row, peers)| silent_members(row, peers)).collect();
+            checked.iter().flat_map(|broker| silent_members(&broker.row, &broker.peers)).collect();
         for member in silent {
             let of_group = |row: &BrokerHealth| row.broker_name == member.broker_name;
-            match checked
-                .iter_mut()
-                .find(|(row, _)| of_group(row) && row.broker_id == member.broker_id)
-            {
-                Some((row, _)) => row.problem = row.problem.take().or(member.problem),
+            let mut rows = checked.iter_mut().map(|broker| &mut broker.row);
+            match rows.find(|row| of_group(row) && row.broker_id == member.broker_id) {
+                Some(row) => row.problem = row.problem.take().or(member.problem),
                 None => {
-                    let before = checked
-                        .iter()
-                        .rposition(|(row, _)| of_group(row) && row.broker_id < member.broker_id);
-                    checked.insert(before.map_or(0, |at| at + 1), (member, String::new()));
+                    let before = checked.iter().rposition(|CheckedBroker { row, .. }| {
+                        of_group(row) && row.broker_id < member.broker_id
+                    });
+                    let silent =
+                        CheckedBroker { row: member, peers: String::new(), shared_machine: None };
+                    checked.insert(before.map_or(0, |at| at + 1), silent);
                 }
             }
         }
-        Ok(checked.into_iter().map(|(row, _)| row).collect())
+        checked
     }
 
     /// Checks one broker. `master` is the end of its master's commit log. It is `None` if there is
-    /// no master, and `Some(None)` if the master does not answer. Also returns the members of its group, in
-    /// the form of `dLegerPeers`.
-    async fn health(
-        &self,
-        broker: BrokerAt,
-        master: Option<Option<i64>>,
-    ) -> (BrokerHealth, String) {
+    /// no master, and `Some(None)` if the master does not answer.
+    async fn health(&self, broker: BrokerAt, master: Option<Option<i64>>) -> CheckedBroker {
         let figures = self.broker_runtime(&broker.address, None).await;
         let group = figures.as_ref().ok().and_then(group_place);
         let peers = figures.as_ref().ok().and_then(|figures| figures.get("groupPeers").cloned());
+        // An invalid figure is the problem of the row.
+        let pair =
+            figures.as_ref().ok().and_then(|figures| PairHealth::from_figures(figures).ok()?);
+        let shared_machine = pair.and_then(|pair| pair.shared_machine);
         let (behind_bytes, problem) = match figures {
             Err(error) => (None, Some(error.to_string())),
             Ok(figures) if broker.is_master() => {
@@ -147,7 +160,7 @@ impl Admin {
             group,
             problem,
         };
-        (row, peers.unwrap_or_default())
+        CheckedBroker { row, peers: peers.unwrap_or_default(), shared_machine }
     }
 
     /// Returns the number of bytes that the slave lacks up to `end`. Waits at most [`STEP`] for the

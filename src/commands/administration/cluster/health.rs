@@ -12,8 +12,7 @@ use crate::commands::cli::values::{duration, or_dash};
 use crate::commands::output::progress::spinner;
 use crate::commands::output::view::{Column, View};
 use crate::engine::admin::Admin;
-use crate::engine::admin::health::BrokerHealth;
-use crate::engine::admin::servers::BrokerAt;
+use crate::engine::admin::health::{BrokerHealth, CheckedBroker};
 use crate::engine::protocol::bodies::route::MASTER_ID;
 
 /// Pause between two checks with `--wait`.
@@ -90,37 +89,23 @@ async fn look(admin: &Admin, cluster: Option<&str>) -> CommandResult<Health> {
         view = view.in_cluster(cluster)?;
     }
     let absent = Vec::from_iter(view.absent().iter().map(BrokerHealth::from));
-    let rows = admin.health_of(view.present()).await?;
-    Ok(Health {
-        warnings: shared_machines(admin, &rows).await,
-        registered: rows.len(),
-        rows: rows.into_iter().chain(absent).map(HealthRow).collect(),
-    })
+    let checked = admin.check_brokers(view.present()).await;
+    let warnings = checked.iter().filter_map(shared_machine_warning).collect();
+    let registered = checked.len();
+    let rows = checked.into_iter().map(|broker| broker.row).chain(absent);
+    Ok(Health { rows: rows.map(HealthRow).collect(), registered, warnings })
 }
 
-/// Names each machine that has a broker of a pair and its witness.
-async fn shared_machines(admin: &Admin, rows: &[BrokerHealth]) -> Vec<String> {
-    let mut leaders = Vec::new();
-    for row in rows {
-        if row.broker_id == MASTER_ID && row.group.is_some() && row.problem.is_none() {
-            leaders.push(BrokerAt {
-                cluster: row.cluster.clone(),
-                name: row.broker_name.clone(),
-                id: row.broker_id,
-                address: row.address.clone(),
-            });
-        }
+/// Names the machine that has a broker of a healthy pair and its witness.
+fn shared_machine_warning(
+    CheckedBroker { row, shared_machine, .. }: &CheckedBroker,
+) -> Option<String> {
+    if row.broker_id != MASTER_ID || row.problem.is_some() {
+        return None;
     }
-    let mut warnings = Vec::new();
-    for leader in admin.brokers_with_pairs(leaders).await {
-        if let Some(machine) = leader.pair.and_then(|pair| pair.shared_machine) {
-            let name = leader.row.broker_name;
-            warnings.push(format!(
-                "{name} stops if the machine {machine} fails, which has a broker and the witness"
-            ));
-        }
-    }
-    warnings
+    let name = &row.broker_name;
+    let machine = shared_machine.as_ref()?;
+    Some(format!("{name} stops if the machine {machine} fails, which has a broker and the witness"))
 }
 
 impl ClusterHealth {

@@ -5,6 +5,7 @@ mod pending_flush;
 mod reconcile;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -188,11 +189,23 @@ impl Member {
     /// Lets the group continue with what its running members have, without waiting for `lost`.
     #[doc(hidden)]
     pub fn recover_without(&self, lost: BTreeSet<MemberId>) {
+        let Ok(()) = self.recover_after::<Infallible>(lost, || Ok(()));
+    }
+
+    /// Like [`Member::recover_without`]. If this member takes over as the last copy of a pair, it first
+    /// calls `before_takeover`.
+    pub(crate) fn recover_after<E>(
+        &self,
+        lost: BTreeSet<MemberId>,
+        before_takeover: impl FnOnce() -> Result<(), E>,
+    ) -> Result<(), E> {
         if self.is_last_copy(&lost) {
+            before_takeover()?;
             self.takeover.notify_one();
         }
         *self.lost.lock() = lost;
         self.accepts_loss.store(true, Ordering::Relaxed);
+        Ok(())
     }
 
     pub(super) fn is_recovering(&self) -> bool {

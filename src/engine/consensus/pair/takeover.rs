@@ -18,7 +18,7 @@ use crate::engine::util::generics::CollectSorted;
 
 impl Member {
     /// Whether this member of a pair is the only one that can lead without the members `lost`.
-    pub(crate) fn is_last_copy(&self, lost: &BTreeSet<MemberId>) -> bool {
+    pub(in crate::engine::consensus) fn is_last_copy(&self, lost: &BTreeSet<MemberId>) -> bool {
         let is_pair = self.witness().is_some() || self.storage.journal.lock().pair().is_some();
         if !is_pair {
             return false;

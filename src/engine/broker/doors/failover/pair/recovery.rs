@@ -17,14 +17,11 @@ use crate::engine::protocol::bodies::pair::recovered_group;
 
 /// Lets the group continue without the members `lost`.
 pub fn recover(place: &GroupPlace, lost: BTreeSet<MemberId>) -> io::Result<()> {
-    if let Some(pair) = &place.pair
-        && place.member.is_last_copy(&lost)
-    {
+    place.member.recover_after(lost, || {
+        let Some(pair) = &place.pair else { return Ok(()) };
         let group = recovered_group(pair.group(), rand::random());
-        save(&place.member, pair, PairIdentity { group, ..PairIdentity::clone(&pair.identity()) })?;
-    }
-    place.member.recover_without(lost);
-    Ok(())
+        save(&place.member, pair, PairIdentity { group, ..PairIdentity::clone(&pair.identity()) })
+    })
 }
 
 /// Waits until the group is known to have been recovered without `member`, and then stops it.
