@@ -11,6 +11,10 @@ pub const IS_PROGRESS: &str = "isProgress";
 /// With this field, QUERY_MESSAGE (12) can return more than `maxMsgsNumBatch` messages. In the answer, it says
 /// whether further ones match.
 pub const HAS_MORE: &str = "hasMore";
+/// With this field, UPDATE_BROKER_CONFIG (25) never takes `brokerIP1` and `listenPort` as an address to announce.
+pub(crate) const AT_NEXT_START: &str = "atNextStart";
+/// With this field, GET_SUBSCRIPTIONGROUP_CONFIG (352) does not create a missing group.
+pub(crate) const EXISTING_ONLY: &str = "existingOnly";
 
 /// With this field, FORGET_BROKER (51127) also applies to the next stop of a master that is read-only.
 pub const IS_RETIRED: &str = "isRetired";
@@ -18,10 +22,18 @@ pub const IS_RETIRED: &str = "isRetired";
 pub const IS_DRAINED: &str = "isDrained";
 
 header! {
-    /// The surveys that have pages (51121, 51128, 51132, 51133).
+    /// The surveys that have pages (51121, 51128, 51132, 51133, 51137 to 51139).
     SurveyHeader {
         /// The last name of the previous answer.
         after: Option<String> = "after",
+    }
+}
+
+header! {
+    /// SURVEY_KEY (51139).
+    SurveyKeyHeader {
+        /// A key or the unique id of a message.
+        key: String = "key",
     }
 }
 

@@ -21,6 +21,7 @@ use crate::engine::protocol::bodies::groups::subscription_group::{
 use crate::engine::protocol::bodies::lists::GroupsToDelete;
 use crate::engine::protocol::bodies::policy::{ACCOUNT_LIMITS, OwnerKind, is_policy};
 use crate::engine::protocol::headers::groups::{DeleteSubscriptionGroupHeader, GroupHeader};
+use crate::engine::protocol::headers::own::EXISTING_ONLY;
 use crate::engine::protocol::names::{GroupName, check_len};
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::remoting::connection::Connection;
@@ -224,7 +225,12 @@ pub fn all(broker: &Broker, _: &Arc<Connection>, _: &Frame) -> Reply {
 /// GET_SUBSCRIPTIONGROUP_CONFIG (352) of RocketMQ 5.
 pub fn get(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
     let GroupHeader { group } = request.header()?;
-    let settings = broker.groups.get_or_create(&broker.settings(), &group).ok_or_else(|| {
+    let settings = if matches!(request.fields().get(EXISTING_ONLY), Ok(Some(_))) {
+        broker.groups.get(&group)
+    } else {
+        broker.groups.get_or_create(&broker.settings(), &group)
+    };
+    let settings = settings.ok_or_else(|| {
         let remark = format!("No group in this broker. group: {group}");
         Reply::refuse(ResponseCode::SubscriptionGroupNotExist, remark)
     })?;

@@ -7,10 +7,11 @@ use prost_types::Duration;
 
 use super::caller::Call;
 use super::forward;
-use super::lite::member::bound_group;
+use super::lite::member::check_bound;
 use super::receive::{duration, ms};
 use super::routes::names::{full_name, plain_name, topic_and_group, topic_name};
 use super::status::{ok, refused, status};
+use crate::engine::broker::Broker;
 use crate::engine::broker::acl::Actions;
 use crate::engine::broker::operations::blocking::blocking;
 use crate::engine::broker::operations::pop::receive::LONGEST_INVISIBLE_MS;
@@ -19,6 +20,7 @@ use crate::engine::protocol::bodies::groups::heartbeat::{
     ConsumeType, ConsumerData, EXPRESSION_SQL92, HeartbeatData, ProducerData, SubscriptionData,
 };
 use crate::engine::protocol::bodies::groups::retry_policy::{GroupRetryPolicy, RetryPolicyType};
+use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
 use crate::engine::protocol::delay_level::DelayLevels;
 use crate::engine::protocol::grpc::calls::{
     HeartbeatRequest, NotifyClientTerminationRequest, StatusResponse,
@@ -38,10 +40,11 @@ fn lite_quota(
     call: &Call,
     kind: ClientType,
     consumer: &ConsumerData,
+    group: Option<Arc<SubscriptionGroupConfig>>,
 ) -> Result<Option<i32>, Status> {
     let name = &consumer.group_name;
     if !matches!(kind, ClientType::LitePushConsumer | ClientType::LiteSimpleConsumer) {
-        return match call.broker.groups.get(name).filter(|group| group.lite_parent().is_some()) {
+        return match group.filter(|group| group.lite_parent().is_some()) {
             Some(_) => Err(status(
                 Code::IllegalConsumerGroup,
                 format!("{name} is a lite group, whose members are lite consumers"),
@@ -52,8 +55,26 @@ fn lite_quota(
     let [wanted] = &consumer.subscription_data_set[..] else {
         return Err(status(Code::IllegalTopic, "a lite consumer has one parent topic"));
     };
-    let group = bound_group(call, &wanted.topic, name)?;
+    let group = check_bound(call, &wanted.topic, name, group)?;
     Ok(Some(group.lite_quota().try_into().unwrap_or(i32::MAX)))
+}
+
+/// The settings of the group `name`. A slave asks its master, because its own copy is up to 10 s old, and
+/// clients keep their settings for minutes.
+async fn current_group(broker: &Broker, name: &GroupName) -> Option<Arc<SubscriptionGroupConfig>> {
+    let others = &broker.registration.others;
+    let master = broker.registration.master().borrow().clone();
+    if broker.settings().is_slave()
+        && broker.group.get().is_none()
+        && let Some(master) = master
+        && others.liveness.may_answer(&master)
+    {
+        let account = broker.acl.as_ref().and_then(|acl| acl.own_credentials());
+        if let Ok(settings) = Box::pin(others.group(&master, name, account)).await {
+            return Some(settings);
+        }
+    }
+    broker.groups.get(name)
 }
 
 /// Completes the settings of a client, and registers it.
@@ -69,8 +90,12 @@ pub async fn accept(call: &Call, mut settings: Settings) -> Result<Settings, Sta
     };
     let groups = Arc::new(groups_of(call, &settings).await?);
     check_rights(call, &groups)?;
-    let quota =
-        groups.consumer_data_set.first().map_or(Ok(None), |own| lite_quota(call, kind, own))?;
+    let mut group = None;
+    let mut quota = None;
+    if let Some(consumer) = groups.consumer_data_set.first() {
+        group = current_group(broker, &consumer.group_name).await;
+        quota = lite_quota(call, kind, consumer, group.clone())?;
+    }
     register(call, groups.clone()).await?;
     match &mut settings.pub_sub {
         Some(Role::Publishing(publishing)) => {
@@ -90,7 +115,8 @@ pub async fn accept(call: &Call, mut settings: Settings) -> Result<Settings, Sta
         Some(Role::Subscription(subscription)) => {
             let name = groups.consumer_data_set.first().map(|data| data.group_name.clone());
             let name = name.unwrap_or_default();
-            let group = broker.groups.get(&name).ok_or_else(|| {
+            // The registration can have created the group.
+            let group = group.or_else(|| broker.groups.get(&name)).ok_or_else(|| {
                 status(Code::ConsumerGroupNotFound, format!("the group {name} does not exist"))
             })?;
             // Otherwise an SDK would consume the messages of one lite topic at the same time.

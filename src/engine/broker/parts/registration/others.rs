@@ -7,11 +7,13 @@ use futures_util::FutureExt;
 use tokio::time::timeout;
 
 use crate::engine::broker::config::keys::BrokerConfig;
+use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
 use crate::engine::protocol::bodies::lists::GroupList;
 use crate::engine::protocol::bodies::route::{BrokerData, TopicRouteData};
 use crate::engine::protocol::bodies::stats::ConsumeStats;
 use crate::engine::protocol::bodies::topic_config::TopicConfig;
-use crate::engine::protocol::headers::groups::GetConsumeStatsHeader;
+use crate::engine::protocol::headers::groups::{GetConsumeStatsHeader, GroupHeader};
+use crate::engine::protocol::headers::own::EXISTING_ONLY;
 use crate::engine::protocol::headers::topics::TopicHeader;
 use crate::engine::protocol::names::{BrokerName, GroupName, TopicName};
 use crate::engine::protocol::request::kinds::RequestKind;
@@ -68,6 +70,21 @@ impl Others {
             .boxed()
         };
         self.topics.get((broker.broker_name.clone(), topic.into()), None, fetch).await
+    }
+
+    /// The settings of `group` on the broker at `address`. Not cached. Fails also if the group is missing.
+    pub async fn group(
+        &self,
+        address: &str,
+        group: &GroupName,
+        account: Option<Credentials>,
+    ) -> Result<Arc<SubscriptionGroupConfig>, NoAnswer> {
+        let header = GroupHeader { group: group.clone() };
+        let mut request = Request::with_header(RequestKind::GetGroupConfig, &header);
+        request.fields.set(EXISTING_ONLY, true.to_string());
+        let client = Client::between_nodes(account, self.tls.clone());
+        let answer = client.call(address, &request, PATIENCE).await.or(Err(NoAnswer))?;
+        decoded(&answer)?.ok_or(NoAnswer)
     }
 
     /// The groups that have offsets in `topic` on the broker at `address`. Not cached.

@@ -33,8 +33,17 @@ pub fn bound_group(
     parent: &str,
     group: &str,
 ) -> Result<Arc<SubscriptionGroupConfig>, Status> {
-    let Some(settings) = call.broker.groups.get(group).filter(|own| own.lite_parent().is_some())
-    else {
+    check_bound(call, parent, group, call.broker.groups.get(group))
+}
+
+/// Like [`bound_group`], for `settings` that the caller has looked up.
+pub fn check_bound(
+    call: &Call,
+    parent: &str,
+    group: &str,
+    settings: Option<Arc<SubscriptionGroupConfig>>,
+) -> Result<Arc<SubscriptionGroupConfig>, Status> {
+    let Some(settings) = settings.filter(|own| own.lite_parent().is_some()) else {
         let reason =
             format!("{group} is no lite group: create one with `rmq group create --lite {parent}`");
         return Err(status(Code::IllegalConsumerGroup, reason));
