@@ -5,15 +5,18 @@ use std::net::{Shutdown, TcpStream};
 use std::time::Duration;
 
 use nix::sys::signal::Signal;
+use rmq::engine::protocol::bodies::Body;
+use rmq::engine::protocol::bodies::route::TopicRouteData;
 use rmq::engine::protocol::grpc::definition::{Code, Message, MessageType, Role};
 use rmq::engine::protocol::grpc::service::{
-    Command, QueryRouteRequest, QueryRouteResponse, StatusResponse, TelemetryCommand,
+    Command, QueryRouteRequest, QueryRouteResponse, SendMessageRequest, SendMessageResponse,
+    StatusResponse, TelemetryCommand,
 };
 use rmq::engine::protocol::request::table::RequestCode;
 use rmq::engine::remoting::frame::Request;
 
 use super::application::{Part, message_with, send, subscription, synchronize};
-use super::cluster::{Cluster, Entrance, LITE_GROUP, PARENT, Shape};
+use super::cluster::{Cluster, Entrance, GROUP, LITE_GROUP, PARENT, Shape, TOPIC};
 use crate::support::connection::Peer;
 use crate::support::grpc_client::{Client, code, resource};
 use crate::support::lite_calls::{Action, Start};
@@ -232,5 +235,65 @@ async fn the_route_of_a_parent_begins_with_the_broker_that_was_asked() {
             .ask("QueryRoute", QueryRouteRequest { topic: resource(PARENT), endpoints: None })
             .await;
         assert_eq!(route.message_queues.remove(0).broker.unwrap().name, node.name);
+    }
+}
+
+/// Whether the broker on `port` tells `part` to keep the order. `None` if it refuses the consumer.
+async fn is_told_to_keep_order(part: Part, port: u16) -> Option<bool> {
+    let client = part.connect(port).await.unwrap();
+    let answer = part.introduce(&client).await?.message().await.ok()??;
+    let Some(Command::Settings(settings)) = answer.command else { panic!("{answer:?}") };
+    let Some(Role::Subscription(wanted)) = settings.pub_sub else { panic!("{settings:?}") };
+    wanted.fifo
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_slave_tells_consumers_the_settings_that_its_master_has_now() {
+    let mut cluster = Cluster::start(Shape::OneBroker, Entrance::Broker);
+    for group in [GROUP, LITE_GROUP] {
+        cluster.rmq(&format!("group delete {group} --yes"));
+    }
+    cluster.add("broker-a", "brokerId=1 brokerRole=SLAVE");
+    cluster.until_whole();
+    let slave = cluster.nodes[1].port;
+    // After its first copy of the tables, the slave pauses for 10 s.
+    let topics = Request::bare(RequestCode::GetAllTopicConfig);
+    until("the slave has the tables", || {
+        String::from_utf8_lossy(Peer::local(slave).ask(&topics).body()).contains(PARENT)
+    });
+
+    assert_eq!(is_told_to_keep_order(Part::LiteConsumer, slave).await, None);
+    assert!(!cluster.rmq("group list").contains(LITE_GROUP));
+
+    cluster.rmq(&format!("group create {LITE_GROUP} --lite {PARENT}"));
+    cluster.rmq(&format!("group create {GROUP} --in-order true"));
+    assert_eq!(is_told_to_keep_order(Part::LiteConsumer, slave).await, Some(true));
+    assert_eq!(is_told_to_keep_order(Part::Consumer, slave).await, Some(true));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_order_configuration_keeps_message_groups_on_a_broker_that_is_down() {
+    let mut cluster = Cluster::start(Shape::TwoMasters, Entrance::GrpcServerPort);
+    cluster.rmq("namesrv-config set orderMessageEnable=true --yes");
+    let order = format!("namespace=ORDER_TOPIC_CONFIG,key={TOPIC},value=broker-a:2;broker-b:2");
+    Peer::local(cluster.namesrv).ask(&request(RequestCode::PutKvConfig, &order));
+    let produce = |name: &str| format!("produce {TOPIC} m --message-group {name}");
+    let stays_reachable = NAMES.map(|name| cluster.rmq(&produce(name)).contains("broker-a"));
+    assert!(stays_reachable.contains(&true) && stays_reachable.contains(&false));
+
+    cluster.kill(1);
+    until("the route lacks the broker", || {
+        let route = request(RequestCode::GetRouteInfoByTopic, &format!("topic={TOPIC}"));
+        let answer = Peer::local(cluster.namesrv).ask(&route);
+        TopicRouteData::decode(answer.body()).unwrap().broker_datas.len() == 1
+    });
+    assert_eq!(NAMES.map(|name| cluster.try_rmq(&produce(name)).is_ok()), stays_reachable);
+    let client = Part::Producer.connect(cluster.nodes[0].entrance).await.unwrap();
+    for (name, is_reachable) in NAMES.into_iter().zip(stays_reachable) {
+        let messages =
+            vec![message_with("m", |system| system.message_group = Some(name.to_owned()))];
+        let answer: SendMessageResponse =
+            client.ask("SendMessage", SendMessageRequest { messages }).await;
+        assert_eq!(code(answer.status) == Code::Ok, is_reachable, "{name}");
     }
 }

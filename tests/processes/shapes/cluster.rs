@@ -55,7 +55,7 @@ pub struct Cluster {
     pub nodes: Vec<Node>,
     /// The name server, the controller and the proxy.
     services: Vec<NodeProcess>,
-    namesrv: u16,
+    pub namesrv: u16,
     proxy: u16,
     home: tempfile::TempDir,
 }
@@ -177,7 +177,7 @@ impl Cluster {
         self.try_rmq(line).unwrap()
     }
 
-    fn try_rmq(&self, line: &str) -> Result<String, String> {
+    pub fn try_rmq(&self, line: &str) -> Result<String, String> {
         let output = self.command(line).output().unwrap();
         let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
         if output.status.success() { Ok(text) } else { Err(format!("{line}: {text}")) }

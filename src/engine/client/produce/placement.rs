@@ -20,7 +20,7 @@ pub(crate) fn queue_of_key(
     key: &str,
 ) -> Option<MessageQueue> {
     let (broker, id) = route.queue_for(key)?;
-    Some(MessageQueue { topic: topic.clone(), broker_name: broker.clone(), queue_id: QueueId(id) })
+    Some(MessageQueue { topic: topic.clone(), broker_name: broker, queue_id: QueueId(id) })
 }
 
 /// Places `message` by its lite topic or message group, unless the user has `named` a queue.

@@ -98,7 +98,8 @@ impl Aim {
             }
             let key = self.order_key.clone().unwrap_or_else(|| rand::random::<u64>().to_string());
             let first = route.broker_datas.first().map(|broker| &broker.broker_name);
-            if let Some(name) = route.queue_for(&key).map(|(name, _)| name).or(first)
+            let chosen = route.queue_for(&key).and_then(|(name, _)| route.broker(&name));
+            if let Some(name) = chosen.map(|broker| &broker.broker_name).or(first)
                 && let Some(place) = directory.named(name, attempt).await
             {
                 return Some(place);

@@ -81,15 +81,16 @@ pub struct TopicRouteData {
 impl TopicRouteData {
     /// The broker and the queue in which Apache's proxy in cluster mode places the message group `key`.
     /// Unlike there, a broker counts while it has no master, so that a failover moves no message group.
-    pub(crate) fn queue_for(&self, key: &str) -> Option<(&BrokerName, i32)> {
+    /// A broker of the order configuration counts even if the route lacks it.
+    pub(crate) fn queue_for(&self, key: &str) -> Option<(BrokerName, i32)> {
         let configured = self.order_topic_conf.iter().flat_map(|text| text.split(';'));
         let mut brokers = Vec::from_iter(configured.filter_map(|part| {
             let (name, queues) = part.split_once(':')?;
-            Some((&self.broker(name)?.broker_name, queues.parse().ok()?))
+            Some((name, queues.parse().ok()?))
         }));
         if brokers.is_empty() {
             let writable = self.queue_datas.iter().filter(|data| data.perm & PERM_WRITE != 0);
-            brokers.extend(writable.map(|data| (&data.broker_name, data.write_queue_nums)));
+            brokers.extend(writable.map(|data| (data.broker_name.as_str(), data.write_queue_nums)));
         }
         brokers.retain(|(_, queues)| *queues > 0);
         brokers.order();
@@ -97,7 +98,7 @@ impl TopicRouteData {
             jump_hash(key, brokers.iter().map(|(_, queues)| *queues).fold(0, i32::saturating_add));
         for (name, queues) in brokers {
             if index < queues {
-                return Some((name, index));
+                return Some((name.into(), index));
             }
             index -= queues;
         }

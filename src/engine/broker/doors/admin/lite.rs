@@ -136,7 +136,7 @@ pub fn topic(broker: &Arc<Broker>, _: &Arc<Connection>, request: &Frame) -> Resu
         subscriber.extend(clients.map(|client_id| Subscriber { client_id, group: group.clone() }));
     }
     let route = route_of(broker.clone(), parent_topic.clone())?;
-    let chosen = route.and_then(|route| Some(route.queue_for(&lite_topic)?.0.clone()));
+    let chosen = route.and_then(|route| Some(route.queue_for(&lite_topic)?.0));
     let sharding_to_broker = chosen.is_none_or(|chosen| *chosen == *broker.settings().broker_name);
     let info = LiteTopic { lite_topic, parent_topic, sharding_to_broker, subscriber, topic_offset };
     Ok(Reply::with_body(info.encode()))

@@ -111,7 +111,7 @@ async fn send_ordered(
     let mut by_broker = BTreeMap::<_, Vec<usize>>::new();
     let first_key = messages.iter().find_map(Message::order_key).unwrap_or_default();
     for (number, message) in messages.iter().enumerate() {
-        let other = placement.other_broker(message.order_key().unwrap_or(first_key));
+        let other = placement.other_broker(message.order_key().unwrap_or(first_key))?;
         by_broker.entry(other).or_default().push(number);
     }
     if by_broker.keys().all(Option::is_none) {

@@ -109,15 +109,25 @@ impl Placement {
         })
     }
 
-    /// The broker that should store the messages; `None` for this one.
-    pub fn other_broker(&self, key: &str) -> Option<BrokerName> {
-        let (own, route) = self.among.as_ref().filter(|_| !self.is_placed)?;
-
-        let chosen = match self.rule {
-            Rule::Apache => route.queue_for(key)?.0,
-            Rule::Early => route.writable_broker_for(key)?,
+    /// The broker that should store the messages; `None` for this one. Fails if the order configuration chooses
+    /// a broker that is down.
+    pub fn other_broker(&self, key: &str) -> Result<Option<BrokerName>, Status> {
+        let Some((own, route)) = self.among.as_ref().filter(|_| !self.is_placed) else {
+            return Ok(None);
         };
-        (chosen != own).then(|| chosen.clone())
+        let chosen = match self.rule {
+            Rule::Apache => route.queue_for(key).map(|(broker, _)| broker),
+            Rule::Early => route.writable_broker_for(key).cloned(),
+        };
+        match chosen {
+            Some(other) if other == *own => Ok(None),
+            Some(other) if route.broker(&other).is_none() => {
+                let reason =
+                    format!("{other} is down, and the order configuration keeps `{key}` there");
+                Err(status(Code::ProxyTimeout, reason))
+            }
+            other => Ok(other),
+        }
     }
 
     /// The queue of a message group on this broker.
@@ -127,7 +137,7 @@ impl Placement {
             return (string_hash(group) % queues).abs();
         }
         let in_route = self.among.as_ref().and_then(|(own, route)| {
-            route.queue_for(group).filter(|(broker, queue)| *broker == own && *queue < queues)
+            route.queue_for(group).filter(|(broker, queue)| broker == own && *queue < queues)
         });
         in_route.map_or_else(|| jump_hash(group, queues), |(_, queue)| queue)
     }

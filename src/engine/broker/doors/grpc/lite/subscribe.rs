@@ -87,7 +87,7 @@ impl LiteConsumer {
         let mut moved = BTreeSet::new();
         if let Ok(Change::Add(Some(_))) = change_of(request) {
             moved.extend(
-                request.names.iter().filter_map(|name| others.get(route.queue_for(name)?.0)),
+                request.names.iter().filter_map(|name| others.get(&route.queue_for(name)?.0)),
             );
         }
         for broker in &moved {
