@@ -89,7 +89,7 @@ def parse_options():
     parser.add_argument("--entrances", nargs="+", choices=ENTRANCES, default=ENTRANCES)
     parser.add_argument("--conditions", nargs="+", choices=CONDITIONS, default=DEFAULT_CONDITIONS, help="[default: all but frozen]")
     parser.add_argument("--sdks", nargs="+", choices=names, default=names)
-    parser.add_argument("--jobs", type=int, default=4, help="clusters that run at a time [default: %(default)s]")
+    parser.add_argument("--jobs", type=int, default=2, help="clusters that run at a time [default: %(default)s]")
     return parser.parse_args()
 
 

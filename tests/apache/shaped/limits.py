@@ -1,12 +1,16 @@
-"""Findings that an SDK causes, and that no server can prevent. They are printed, but do not fail the test."""
+"""Findings that the manual names as limits, and that Apache has too. They are printed, but do not fail the test."""
 import re
 
+MASTER_FAILS_WITHOUT_PROXY = r"(2m-2s|pairs) (broker|grpc-port) (down|kill)"
 # Each pattern matches `SHAPE ENTRANCE CONDITION SDK: FINDING`.
 LIMITS = {
     r"single (broker|grpc-port) down (go|python): unchecked": "the SDK reopens a broken telemetry stream only every 5 minutes",
+    rf"{MASTER_FAILS_WITHOUT_PROXY} python: send-failed": "the SDK uses the address of the failed master until its next route",
+    rf"{MASTER_FAILS_WITHOUT_PROXY} go: (late|(send|subscribe)-(slow|failed))": "all calls of the SDK wait while it dials the failed master",
+    r"pairs \S+ down \S+: (split|order)": "a broker without any copy leaves the route, and its keys move",
 }
 
 
 def reason(finding):
-    """Returns why the SDK causes the finding, or None."""
+    """Returns why the finding is expected, or None."""
     return next((text for pattern, text in LIMITS.items() if re.fullmatch(pattern, finding)), None)
