@@ -132,6 +132,7 @@ pub struct Broker {
     new_topics: Arc<NewTopics>,
     /// Pulls that wait for a message.
     long_polls: Arc<LongPolls>,
+    keeping_up: parts::waiting::gathering::KeepingUp,
     /// Memory for requests that wait for the answer of another client.
     relayed: Room,
     /// Memory for answers that wait for a rate limit.

@@ -72,7 +72,7 @@ config_keys! {
     // Consumers
     "longPollingEnable" long_polling_enable: bool = true, None, Live, "Hold a pull until a message comes or its time is up.";
     "shortPollingTimeMills" short_polling_time_mills: i64 = 1000, Milliseconds, Live, "How long a pull is held when long polling is off.";
-    "gatherMessagesMillis" gather_messages_millis: u64 = 1, Milliseconds, Live, "Pause of a waiting consumer that finds only a few messages in a busy queue, so that it gets more at once. At most 100; 0 for none (rmq only).";
+    "gatherMessagesMillis" gather_messages_millis: u64 = 1, Milliseconds, Live, "Pause of a waiting consumer that keeps finding only a few messages in a busy queue, so that it gets more at once. At most 100; 0 for none (rmq only).";
     "notifyConsumerIdsChangedEnable" notify_consumer_ids_changed_enable: bool = true, None, Live, "Tell a group's members when one comes or goes.";
     "slaveReadEnable" slave_read_enable: bool = false, None, Live, "Send consumers that are far behind to a slave.";
     "disableConsumeIfConsumerReadSlowly" disable_consume_if_consumer_read_slowly: bool = false, None, Never, "Switch off a group that is too far behind.";

@@ -244,6 +244,7 @@ impl Broker {
             acknowledged: Arc::default(),
             live_config,
             long_polls,
+            keeping_up: Default::default(),
             relayed: Room::new(limits::RELAYED),
             held_answers: Room::new(limits::HELD_ANSWERS),
             oneway_backlogs: OnewayBacklogs::new(limits::HELD_ONEWAY_SENDS),

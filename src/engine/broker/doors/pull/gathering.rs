@@ -27,7 +27,8 @@ pub fn put_off(
         wanted: limits.max_messages.min(limits.memory_count) as i64,
         waiting: broker.store.max_offset(&header.topic, header.queue_id).since(header.queue_offset),
     };
-    let Some(pause) = arriving.pause(broker.settings().gather_messages_millis) else {
+    let setting_ms = broker.settings().gather_messages_millis;
+    let Some(pause) = broker.keeping_up.pause(&header.consumer_group, arriving, setting_ms) else {
         return false;
     };
     let frame = frame.without_body();

@@ -358,8 +358,9 @@ impl Request {
                 return None;
             }
         }
-        let pause =
-            Arriving { wanted, waiting }.pause(self.broker.settings().gather_messages_millis)?;
+        let setting_ms = self.broker.settings().gather_messages_millis;
+        let arriving = Arriving { wanted, waiting };
+        let pause = self.broker.keeping_up.pause(&self.group.group_name, arriving, setting_ms)?;
         (Instant::now() + pause < deadline).then_some(pause)
     }
 
