@@ -15,7 +15,7 @@ use crate::engine::protocol::bodies::lists::KvTable;
 use crate::engine::protocol::bodies::stats::ConsumeStatsList;
 use crate::engine::protocol::headers::clients::ProducerGroupHeader;
 use crate::engine::protocol::headers::groups::GetBrokerConsumeStatsHeader;
-use crate::engine::protocol::headers::own::ALL_DAMAGE_FIGURES;
+use crate::engine::protocol::headers::own::{ALL_DAMAGE_FIGURES, AT_NEXT_START};
 use crate::engine::protocol::names::GroupName;
 use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::remoting::frame::Request;
@@ -129,7 +129,9 @@ impl Admin {
         key: &str,
         value: &str,
     ) -> Vec<Outcome> {
-        self.change_each(brokers, setting_change(key, value)).await
+        let mut request = setting_change(key, value);
+        request.fields.set(AT_NEXT_START, true.to_string());
+        self.change_each(brokers, request).await
     }
 
     /// Tells each of `brokers` to delete old files or queues.

@@ -171,6 +171,7 @@ fn settings(body: &[u8], answer: &Frame, shown_by: RequestKind) -> Vec<Effect> {
     for setting in properties::parse(&String::from_utf8_lossy(body)) {
         if is_listed("at the next start: ", &setting.key)
             || is_listed("not used by rmq: ", &setting.key)
+            || is_listed("only announced: ", &setting.key)
         {
             continue;
         }

@@ -21,7 +21,7 @@ use super::{BrokerRole, drained};
 use crate::engine::protocol::bodies::data_version::DataVersion;
 use crate::engine::util::config_keys::running::{ChangedKeys, Current, RunningConfig};
 use crate::engine::util::config_keys::{SetError, apache};
-use crate::engine::util::properties::Property;
+use crate::engine::util::properties::{self, Property};
 
 pub use super::released::CurrentConfig;
 
@@ -190,6 +190,37 @@ impl LiveConfig {
         change.apply();
         self.version.send_modify(|version| *version = version.next());
         Ok(Changed { keys, saved_in })
+    }
+
+    /// Replaces `brokerIP1` and `listenPort` in `given` by a value of `advertise`, and returns the replaced keys.
+    ///
+    /// Apache's broker announces these two at once, and keeps its sockets. Containers use that for a mapped port.
+    /// A broker with a file instead keeps the values for its next start.
+    pub(crate) fn announce_instead(
+        &self,
+        given: &mut Vec<Property>,
+    ) -> Result<Vec<String>, ChangeError> {
+        const HOST: &str = "brokerIP1";
+        const PORT: &str = "listenPort";
+        self.refuse_fixed(given)?;
+        let config = self.in_use();
+        let address = config.broker_address();
+        let has_rules = config.advertise.as_ref().is_some_and(|rules| rules.as_str() != address);
+        let is_address = |setting: &Property| [HOST, PORT].contains(&setting.key.as_str());
+        if self.file.is_some() || has_rules || !given.iter().any(is_address) {
+            return Ok(Vec::new());
+        }
+        let (old_host, old_port) = address.rsplit_once(':').unwrap_or_default();
+        let host = properties::value(given, HOST).unwrap_or(old_host);
+        let port = properties::value(given, PORT).unwrap_or(old_port);
+        let advertise =
+            Property { key: "advertise".to_owned(), value: format!("{host}:{port}"), line: 1 };
+        let replaced = given
+            .extract_if(.., |setting| is_address(setting))
+            .map(|setting| setting.key)
+            .collect();
+        given.insert(0, advertise);
+        Ok(replaced)
     }
 
     /// Changes the role of a broker in a group. Does not change the file.

@@ -9,6 +9,7 @@ use crate::engine::broker::config::live::ChangeError;
 use crate::engine::broker::config::startable;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::headers::admin::GetBrokerConfigReply;
+use crate::engine::protocol::headers::own::AT_NEXT_START;
 use crate::engine::protocol::request::availability::{
     ABILITIES, RELEASE_MESSAGES, REPORT_LIGHT_QUEUES, RESEND_LITE, with_abilities,
 };
@@ -36,15 +37,13 @@ pub fn update(
     connection: &Arc<Connection>,
     request: &Frame,
 ) -> Result<Reply, Reply> {
-    let given = properties::parse(&String::from_utf8_lossy(request.body()));
+    let mut given = properties::parse(&String::from_utf8_lossy(request.body()));
+    let mut announced = Vec::new();
+    if request.fields().get(AT_NEXT_START)?.is_none() {
+        announced = broker.live_config.announce_instead(&mut given).map_err(refusal)?;
+    }
     let apply = |config: &BrokerConfig| broker.store.reconfigure(&config.store_config());
-    let changed = broker.live_config.update(&given, startable::check, apply).map_err(|error| {
-        let code = match error {
-            ChangeError::Fixed(_) => ResponseCode::NoPermission,
-            _ => ResponseCode::SystemError,
-        };
-        Reply::refuse(code, error.to_string())
-    })?;
+    let changed = broker.live_config.update(&given, startable::check, apply).map_err(refusal)?;
     tracing::info!(%changed, peer = %connection.peer(), "configuration changed");
     let is_changed = |key| changed.keys.live.iter().any(|changed| changed == key);
     if is_changed("brokerPermission") || is_changed("advertise") {
@@ -53,5 +52,17 @@ pub fn update(
     if is_changed("autoCreateTopicEnable") {
         broker.topics.create_built_in(&broker.settings());
     }
-    Ok(Reply { remark: Some(changed.to_string().into()), ..Reply::success() })
+    let mut remark = changed.to_string();
+    if !announced.is_empty() {
+        remark = format!("only announced: {}; {remark}", announced.join(", "));
+    }
+    Ok(Reply { remark: Some(remark.into()), ..Reply::success() })
+}
+
+fn refusal(error: ChangeError) -> Reply {
+    let code = match error {
+        ChangeError::Fixed(_) => ResponseCode::NoPermission,
+        _ => ResponseCode::SystemError,
+    };
+    Reply::refuse(code, error.to_string())
 }
