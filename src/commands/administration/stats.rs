@@ -9,7 +9,6 @@ use crate::commands::cli::values::or_dash;
 use crate::commands::output::report::{Report, Rows};
 use crate::commands::output::view::{Column, View};
 use crate::engine::admin::Answers;
-use crate::engine::admin::topics::kind::TopicKind;
 use crate::engine::admin::view::TopicTraffic;
 use crate::engine::protocol::names::{GroupName, TopicName};
 
@@ -45,17 +44,15 @@ impl Command for Stats {
 }
 
 pub(crate) fn fetch(cli: &Cli, only: Option<&str>, with_internal: bool) -> Rows<FlowRow> {
-    let (mut topics, brokers) = cli.inquire(async |admin| {
-        Ok((admin.traffic(only).await?, admin.for_side_question().view().await?.present()))
+    let topics = cli.inquire(async |admin| match only {
+        Some(_) => Ok(admin.traffic(only).await?),
+        None => Ok(admin.all_traffic(with_internal).await?),
     })?;
     if let (Some(topic), true) = (only, topics.is_empty()) {
         let headline =
             format!("topic `{topic}` does not exist, or is a retry or dead-letter topic");
         return Err(CommandError::not_found(headline).hint("rmq topic list"));
     }
-    topics.retain(|(topic, _)| {
-        only.is_some() || with_internal || TopicKind::of(topic, &brokers) == TopicKind::User
-    });
     let mut rows = Vec::new();
     let mut answers = Answers::default();
     for (topic, traffic) in topics {

@@ -2,9 +2,11 @@
 //! to start and where to stop.
 //!
 //! Each queue has a task that pulls messages. All tasks send their batches to one channel, in order
-//! within each queue. Only a few batches are decompressed ahead, which limits the memory.
+//! within each queue. Only a few batches are decompressed ahead, which limits the memory. Stored messages
+//! are pulled in advance (`client/session/read_ahead.rs`).
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
@@ -16,6 +18,7 @@ use crate::engine::admin::messages::cursor::ended_early;
 use crate::engine::client::consume::pull::{PullConsumer, PullResult};
 use crate::engine::client::consume::subscription::Filter;
 use crate::engine::client::error::{ClientError, Result};
+use crate::engine::client::session::read_ahead::ReadAhead;
 use crate::engine::protocol::message::received::ReceivedMessage;
 use crate::engine::protocol::names::{MessageQueue, QueueId, QueueOffset, TopicName};
 use crate::engine::util::clock::TimestampMs;
@@ -77,7 +80,25 @@ pub struct Reader {
     batches: mpsc::Receiver<Result<Waiting>>,
     /// Is closed when each task has dropped its sender.
     positioned: mpsc::Receiver<()>,
+    shared: Arc<SharedByQueues>,
     _tasks: JoinSet<()>,
+}
+
+/// How the stored messages of a queue are requested.
+#[derive(Clone, Copy)]
+pub(super) enum Pulls {
+    OneAtATime,
+    InAdvance,
+}
+
+/// The state that the tasks of all queues share.
+struct SharedByQueues {
+    pulls: Pulls,
+    /// Has a permit for each decompressed batch that may wait.
+    room: Arc<Semaphore>,
+    /// Number of offsets in the queues that have an end.
+    total_offsets: AtomicU64,
+    read_offsets: AtomicU64,
 }
 
 /// The part of a queue that is read.
@@ -92,20 +113,31 @@ struct Span {
 }
 
 impl Reader {
-    /// Finds the queues and starts to pull.
+    /// Finds the queues and starts to pull. Each queue has one pull in flight, as in Apache's clients.
     pub async fn start(consumer: Arc<PullConsumer>, reading: &Reading) -> Result<Self> {
-        Self::start_with(&Admin::on_session(consumer.session().clone()), consumer, reading).await
+        let admin = Admin::on_session(consumer.session().clone());
+        let queues = Self::selected_queues(&admin, &consumer, reading).await?;
+        Ok(Self::of_queues(&consumer, reading, queues, Pulls::OneAtATime))
     }
 
-    /// Like [`Reader::start`]. The brokers whose queues are missing become gaps of `admin`.
+    /// Like [`Reader::start`], but reads ahead. The brokers whose queues are missing become gaps of `admin`.
     pub(crate) async fn start_with(
         admin: &Admin,
         consumer: Arc<PullConsumer>,
         reading: &Reading,
     ) -> Result<Self> {
+        let queues = Self::selected_queues(admin, &consumer, reading).await?;
+        Ok(Self::of_queues(&consumer, reading, queues, Pulls::InAdvance))
+    }
+
+    async fn selected_queues(
+        admin: &Admin,
+        consumer: &PullConsumer,
+        reading: &Reading,
+    ) -> Result<Vec<MessageQueue>> {
         let mut queues = Vec::new();
         for topic in &reading.topics {
-            let all = admin.queues_for(&consumer, topic).await?;
+            let all = admin.queues_for(consumer, topic).await?;
             let wanted =
                 all.into_iter().filter(|q| reading.queue.is_none_or(|id| q.queue_id == id));
             let before = queues.len();
@@ -116,7 +148,7 @@ impl Reader {
             }
             consumer.check_filter(topic, &reading.filter).await?;
         }
-        Ok(Self::of_queues(&consumer, reading, queues))
+        Ok(queues)
     }
 
     /// Starts to pull from `queues`.
@@ -124,30 +156,50 @@ impl Reader {
         consumer: &Arc<PullConsumer>,
         reading: &Reading,
         queues: Vec<MessageQueue>,
+        pulls: Pulls,
     ) -> Self {
         let (sender, batches) = mpsc::channel(WAITING);
         let (searching, positioned) = mpsc::channel(1);
-        let (mut tasks, room) = (JoinSet::new(), Arc::new(Semaphore::new(WAITING)));
+        let mut tasks = JoinSet::new();
+        let shared = Arc::new(SharedByQueues {
+            pulls,
+            room: Arc::new(Semaphore::new(WAITING)),
+            total_offsets: AtomicU64::new(0),
+            read_offsets: AtomicU64::new(0),
+        });
         for queue in queues {
             let (consumer, reading, sender) = (consumer.clone(), reading.clone(), sender.clone());
-            let (searching, room) = (searching.clone(), room.clone());
+            let (searching, shared) = (searching.clone(), shared.clone());
             tasks.spawn(boxed(async move {
                 let span = span(&consumer, &reading, queue).await;
+                if let Ok(Span { from, end: Some(end), .. }) = &span {
+                    shared.total_offsets.fetch_add(offsets_between(*from, *end), Ordering::Relaxed);
+                }
                 drop(searching);
                 let outcome =
-                    async { read(&consumer, &reading, span?, &sender, &room).await }.await;
+                    async { read(&consumer, &reading, span?, &sender, &shared).await }.await;
                 if let Err(error) = outcome {
                     // Sending fails only if the reader was dropped.
                     drop(sender.send(Err(error)).await);
                 }
             }));
         }
-        Self { batches, positioned, _tasks: tasks }
+        Self { batches, positioned, shared, _tasks: tasks }
     }
 
     /// Waits until the start in each queue is known, so that no message sent afterwards is missed.
     pub(crate) async fn until_positioned(&mut self) {
         self.positioned.recv().await;
+    }
+
+    /// The number of offsets to read. It is complete after [`Reader::until_positioned`].
+    pub(crate) fn total_offsets(&self) -> u64 {
+        self.shared.total_offsets.load(Ordering::Relaxed)
+    }
+
+    /// The number of offsets that are read, including those of messages that the filter has rejected.
+    pub(crate) fn read_offsets(&self) -> u64 {
+        self.shared.read_offsets.load(Ordering::Relaxed)
     }
 
     /// Returns the next batch, or `None` after the end of all queues.
@@ -156,18 +208,27 @@ impl Reader {
     }
 }
 
+fn offsets_between(from: QueueOffset, to: QueueOffset) -> u64 {
+    u64::try_from(to.since(from)).unwrap_or(0)
+}
+
 async fn read(
     consumer: &PullConsumer,
     reading: &Reading,
     Span { queue, from, since, end, waits }: Span,
     batches: &mpsc::Sender<Result<Waiting>>,
-    room: &Arc<Semaphore>,
+    shared: &SharedByQueues,
 ) -> Result<()> {
     let mut at = from;
     let wait = waits.then_some(SUSPEND);
+    let mut ahead = match shared.pulls {
+        Pulls::OneAtATime => ReadAhead::until(from),
+        Pulls::InAdvance => ReadAhead::until(end.unwrap_or(QueueOffset(i64::MAX))),
+    };
     while end.is_none_or(|end| at < end) {
-        let room = room.clone().acquire_owned();
-        let pulled = consumer.pull_when(&queue, (at, PULL_BATCH), &reading.filter, wait, room);
+        let room = shared.room.clone().acquire_owned();
+        let pulled =
+            consumer.pull_when(&queue, (at, PULL_BATCH), &reading.filter, wait, &mut ahead, room);
         let (result, place) = match pulled.await {
             // A reader that waits for new messages continues after the restart of a broker.
             Err(error) if waits && error.is_unreachable() => {
@@ -186,6 +247,7 @@ async fn read(
             next_offset = next_offset.min(end);
         }
         messages.retain(|message| since.is_none_or(|since| message.store_timestamp >= since));
+        shared.read_offsets.fetch_add(offsets_between(at, next_offset), Ordering::Relaxed);
         at = next_offset;
         let batch = Batch { queue: queue.clone(), messages, next: next_offset };
         if batches.send(Ok((batch, place.ok()))).await.is_err() {
@@ -196,7 +258,9 @@ async fn read(
 }
 
 async fn span(consumer: &PullConsumer, reading: &Reading, queue: MessageQueue) -> Result<Span> {
-    let (min, max) = (consumer.min_offset(&queue).await?, consumer.max_offset(&queue).await?);
+    let (min, max) = tokio::join!(consumer.min_offset(&queue), consumer.max_offset(&queue));
+    let min = min?;
+    let max = max?;
     let stored = if reading.resume { consumer.committed(&queue).await? } else { None };
     let from = match (stored, reading.start) {
         (Some(stored), _) => stored,

@@ -46,6 +46,8 @@ use crate::engine::remoting::frame::{Frame, Request};
 pub const ADMIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of items that [`for_all`] handles at the same time.
 const MAX_AT_ONCE: usize = 32;
+/// Maximum number of items that [`for_many`] handles at the same time.
+const MANY_AT_ONCE: usize = 256;
 
 /// Client for the administration of the cluster behind some name servers. It joins no group and has
 /// no background tasks.
@@ -154,9 +156,33 @@ where
     W: Fn(I) -> F,
     F: Future<Output = T> + Send + 'static,
 {
+    run_up_to(MAX_AT_ONCE, items, work).await
+}
+
+/// Like [`for_all`], with [`MANY_AT_ONCE`] items at a time. For questions that cost a server little, and
+/// have short answers.
+async fn for_many<I, T, W, F>(items: impl IntoIterator<Item = I>, work: W) -> Vec<T>
+where
+    T: Send + 'static,
+    W: Fn(I) -> F,
+    F: Future<Output = T> + Send + 'static,
+{
+    run_up_to(MANY_AT_ONCE, items, work).await
+}
+
+async fn run_up_to<I, T, W, F>(
+    at_once: usize,
+    items: impl IntoIterator<Item = I>,
+    work: W,
+) -> Vec<T>
+where
+    T: Send + 'static,
+    W: Fn(I) -> F,
+    F: Future<Output = T> + Send + 'static,
+{
     let (mut running, mut results) = (JoinSet::new(), Vec::new());
     for item in items {
-        if running.len() >= MAX_AT_ONCE {
+        if running.len() >= at_once {
             join_next(&mut running).await;
         }
         let (work, result) = (work(item), Arc::new(Mutex::new(None)));

@@ -6,6 +6,7 @@ use super::view::{GroupTraffic, TopicTraffic};
 use super::{Admin, Answers, for_all};
 use crate::engine::client::error::{ClientError, Result, none_on};
 use crate::engine::protocol::bodies::stats::BrokerStatsData;
+use crate::engine::protocol::bodies::survey::MessageFlow;
 use crate::engine::protocol::headers::admin::ViewBrokerStatsHeader;
 use crate::engine::protocol::names::{GroupName, TopicName, is_group_topic};
 use crate::engine::protocol::request::kinds::RequestKind;
@@ -15,12 +16,12 @@ use crate::engine::remoting::frame::Request;
 /// Name of the statistic of stored messages; the key is a topic.
 pub const TOPIC_PUT_NUMS: &str = "TOPIC_PUT_NUMS";
 /// Name of the statistic of delivered messages; the key is a topic and a group.
-const GROUP_GET_NUMS: &str = "GROUP_GET_NUMS";
+pub(super) const GROUP_GET_NUMS: &str = "GROUP_GET_NUMS";
 
 /// Returns the number of messages in the last day. Apache's brokers update this sum once an hour,
 /// so the sum of the last hour or minute can be higher, and is then returned.
 pub fn day_sum(figures: &BrokerStatsData) -> i64 {
-    figures.stats_day.sum.max(figures.stats_hour.sum).max(figures.stats_minute.sum)
+    MessageFlow::of(Some(figures)).day
 }
 
 impl Admin {

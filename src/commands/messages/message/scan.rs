@@ -7,6 +7,7 @@ use crate::commands::cli::error::{CommandError, CommandResult};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::values::Start;
 use crate::commands::messages::reading::{Reader, Reading};
+use crate::commands::output::progress::Bar;
 use crate::engine::client::consume::pull::PullConsumer;
 use crate::engine::client::consume::subscription::Filter;
 use crate::engine::protocol::message::received::{MAX_LISTED_LEN, ReceivedMessage};
@@ -65,6 +66,17 @@ impl Scan {
         is_wanted: Condition<'_>,
         each: &mut dyn FnMut(MessageQueue, ReceivedMessage) -> CommandResult,
     ) -> CommandResult {
+        self.search(cli, is_wanted, false, each).await
+    }
+
+    /// With `shows_progress`, `each` must print nothing.
+    async fn search(
+        &self,
+        cli: &Cli,
+        is_wanted: Condition<'_>,
+        shows_progress: bool,
+        each: &mut dyn FnMut(MessageQueue, ReceivedMessage) -> CommandResult,
+    ) -> CommandResult {
         let consumer = Arc::new(PullConsumer::start(cli.client_config()?, TOOLS_GROUP));
         let admin = cli.admin()?;
         let is_read = |queue: &MessageQueue| self.queue.is_none_or(|id| queue.queue_id == id);
@@ -79,11 +91,17 @@ impl Scan {
             ..Reading::all(self.topic.clone(), self.start)
         };
         let mut reader = Reader::start_with(&admin, consumer, &reading).await?;
+        reader.until_positioned().await;
+        let mut bar = Bar::new(&cli.out, Some(reader.total_offsets()), true);
         let mut searched = 0;
         while let Some(batch) = reader.next().await {
             let batch = batch?;
+            if shows_progress {
+                bar.set(reader.read_offsets());
+            }
             searched += batch.messages.len();
             if self.body.is_some() && searched > MOST_SEARCHED {
+                drop(bar);
                 cli.out.warn(&format!("only the first {MOST_SEARCHED} messages were searched"));
                 break;
             }
@@ -124,7 +142,7 @@ impl Scan {
         is_wanted: Condition<'_>,
     ) -> CommandResult<Vec<Found>> {
         let (mut found, mut inflated) = (BTreeMap::new(), 0);
-        self.run_where(cli, is_wanted, &mut |queue, message| {
+        self.search(cli, is_wanted, true, &mut |queue, message| {
             inflated += message.inflated_len();
             found.insert((message.store_timestamp, queue, message.queue_offset), message);
             if found.len() > count {

@@ -11,7 +11,7 @@ use tokio::sync::OnceCell;
 use super::counting::Counting;
 use crate::engine::admin::servers::BrokerAt;
 use crate::engine::admin::traffic::TOPIC_PUT_NUMS;
-use crate::engine::admin::{Admin, for_all};
+use crate::engine::admin::{Admin, for_many};
 use crate::engine::client::error::{ClientError, Result, none_on};
 use crate::engine::protocol::bodies::five::reports::GroupStats;
 use crate::engine::protocol::bodies::groups::heartbeat::MessageModel;
@@ -60,7 +60,7 @@ impl Assembly {
             Some(group) => vec![(group.clone(), vec![self.progress_of(&group).await?])],
             None => self.progress_of_all().await?,
         };
-        let groups = for_all(progress, |(group, stats)| {
+        let groups = for_many(progress, |(group, stats)| {
             let assembly = self.clone();
             let counting = counting.clone();
             async move {

@@ -1,10 +1,18 @@
 //! Lists the clients of a cluster: producers, and members of consumer groups.
 
+use std::collections::BTreeSet;
+
+use crate::engine::admin::servers::{BrokerAt, one_of_each_name};
 use crate::engine::admin::view::ClientRow;
-use crate::engine::admin::{Admin, for_all};
-use crate::engine::client::error::{ClientError, Result};
+use crate::engine::admin::{Admin, for_all, for_many};
+use crate::engine::client::error::Result;
+use crate::engine::protocol::bodies::groups::connections::ConsumerConnection;
+use crate::engine::protocol::bodies::survey::GroupOnBroker;
+use crate::engine::protocol::names::GroupName;
+use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::protocol::version::version_name;
-use crate::engine::util::generics::SortIndirect;
+use crate::engine::remoting::frame::Request;
+use crate::engine::util::generics::{SortIndirect, join_all};
 
 impl Admin {
     /// Returns all clients that brokers know, each once for each of its groups.
@@ -13,10 +21,14 @@ impl Admin {
     /// A broker does not return its clients.
     pub async fn clients(&self) -> Result<Vec<ClientRow>> {
         let mut rows = Vec::new();
-        let tables = for_all(self.view().await?.masters().present(), |broker| {
-            let admin = self.clone();
-            async move { admin.producers_of(&broker.address).await }
-        });
+        let nodes = self.view().await?.present();
+        let tables = for_all(
+            Vec::from_iter(nodes.iter().filter(|node| node.is_master()).cloned()),
+            |broker| {
+                let admin = self.clone();
+                async move { admin.producers_of(&broker.address).await }
+            },
+        );
         for table in tables.await {
             let table = match table {
                 Err(error) if error.is_unsupported() => {
@@ -40,16 +52,8 @@ impl Admin {
                 }));
             }
         }
-        let members = for_all(self.all_group_names().await?, |group| {
-            let admin = self.clone();
-            async move { (admin.group_connections(&group).await, group) }
-        });
-        for (online, group) in members.await {
-            // The group was deleted in the meantime.
-            if matches!(online, Err(ClientError::NoRoute { .. })) {
-                continue;
-            }
-            let members = online?.into_iter().flat_map(|online| online.connection_set);
+        for (group, online) in self.online_groups(one_of_each_name(nodes)).await? {
+            let members = online.connection_set.into_iter();
             rows.extend(members.map(|member| ClientRow {
                 kind: "consumer",
                 group: group.clone(),
@@ -67,5 +71,49 @@ impl Admin {
             (&next.client_id, &next.group, next.kind) == (&row.client_id, &row.group, row.kind)
         });
         Ok(rows)
+    }
+
+    /// The groups of users that have members, once for each of `brokers` that knows members.
+    async fn online_groups(
+        &self,
+        brokers: Vec<BrokerAt>,
+    ) -> Result<Vec<(GroupName, ConsumerConnection)>> {
+        let names = self.all_group_names().await?;
+        let mut all = Vec::new();
+        for part in
+            join_all(brokers.iter().map(|broker| self.online_groups_on(broker, &names))).await
+        {
+            all.extend(part?);
+        }
+        Ok(all)
+    }
+
+    async fn online_groups_on(
+        &self,
+        broker: &BrokerAt,
+        names: &BTreeSet<GroupName>,
+    ) -> Result<Vec<(GroupName, ConsumerConnection)>> {
+        let request = Request::of(RequestKind::SurveyGroups);
+        let mut unasked = names.clone();
+        let mut all = Vec::new();
+        for GroupOnBroker { group, online, .. } in
+            self.optional_survey(broker, request).await?.unwrap_or_default()
+        {
+            if unasked.remove(&group)
+                && let Some(online) = online
+            {
+                all.push((group, online));
+            }
+        }
+        // Members can be online in a group that the broker does not have.
+        let answers = for_many(unasked, |group| {
+            let admin = self.clone();
+            let address = broker.address.clone();
+            async move { (admin.group_connections_at(&group, &address).await, group) }
+        });
+        for (online, group) in answers.await {
+            all.extend(online?.map(|online| (group, online)));
+        }
+        Ok(all)
     }
 }

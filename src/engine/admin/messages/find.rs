@@ -1,17 +1,23 @@
 //! Finds topics, consumer groups, clients and messages by a text.
 
+use std::collections::HashSet;
+
 use crate::engine::admin::messages::message::KeyQuery;
+use crate::engine::admin::servers::{BrokerAt, one_of_each_name};
 use crate::engine::admin::view::{Found, FoundKind};
-use crate::engine::admin::{Admin, for_all};
+use crate::engine::admin::{Admin, for_all, for_many};
 use crate::engine::client::error::{ClientError, Result};
+use crate::engine::protocol::headers::own::SurveyKeyHeader;
 use crate::engine::protocol::light::check_lite_name;
 use crate::engine::protocol::message::properties::property;
 use crate::engine::protocol::message::received::ReceivedMessage;
 use crate::engine::protocol::name_rules::is_system_topic;
 use crate::engine::protocol::names::TopicName;
 use crate::engine::protocol::names::is_group_topic;
+use crate::engine::protocol::request::kinds::RequestKind;
+use crate::engine::remoting::frame::Request;
 use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::SortIndirect;
+use crate::engine::util::generics::{SortIndirect, join_all};
 
 /// Most messages with the same key from each topic.
 const MAX_PER_TOPIC: i32 = 32;
@@ -37,10 +43,11 @@ impl Admin {
         let lower = text.to_lowercase();
         let is_named = |name: &str| name.to_lowercase().contains(&lower);
         let (mut found, mut topics) = (Vec::new(), Vec::new());
-        for group in self.group_names().await?.into_iter().filter(|group| is_named(group)) {
+        let (group_names, topic_names) = tokio::try_join!(self.group_names(), self.topic_names())?;
+        for group in group_names.into_iter().filter(|group| is_named(group)) {
             found.push(Found { group: Some(group), ..Found::new(FoundKind::Group) });
         }
-        for topic in self.topic_names().await? {
+        for topic in topic_names {
             if !is_group_topic(&topic) {
                 if is_named(&topic) {
                     let topic = Some(topic.clone());
@@ -51,7 +58,11 @@ impl Admin {
                 }
             }
         }
-        let clients = self.clients().await;
+        let (clients, messages, lite_topics) = tokio::join!(
+            Box::pin(self.clients()),
+            Box::pin(self.messages_with(text, topics)),
+            Box::pin(self.lite_topics_named(text))
+        );
         let (clients, problem) = clients.map_or_else(|e| (Vec::new(), Some(e)), |all| (all, None));
         let clients = clients
             .into_iter()
@@ -61,14 +72,14 @@ impl Admin {
             client: Some(client.client_id),
             ..Found::new(FoundKind::Client)
         }));
-        let (messages, other_problem) = self.messages_with(text, topics).await?;
+        let (messages, other_problem) = messages?;
         found.order_by_key(|found| found.kind);
         let mut matches = Vec::from_iter(found.into_iter().map(|found| Match {
             found,
             message: None,
             lite_topic: None,
         }));
-        matches.extend(self.lite_topics_named(text).await?);
+        matches.extend(lite_topics?);
         for message in messages {
             let id = Some(message.message_id());
             let topic = Some(message.topic.clone());
@@ -122,19 +133,42 @@ impl Admin {
         Ok(messages)
     }
 
+    /// The topics that may have messages with `key`. Returns `None` unless every broker tells them. The search in
+    /// all topics then reports the brokers that fail.
+    async fn topics_with_key(&self, nodes: Vec<BrokerAt>, key: &str) -> Option<HashSet<TopicName>> {
+        let request =
+            Request::with_header(RequestKind::SurveyKey, &SurveyKeyHeader { key: key.to_owned() });
+        let brokers = one_of_each_name(nodes);
+        let surveys =
+            brokers.iter().map(|broker| self.optional_survey::<TopicName>(broker, request.clone()));
+        let mut topics = HashSet::new();
+        for survey in join_all(surveys).await {
+            let Ok(Some(found)) = survey else { return None };
+            topics.extend(found);
+        }
+        Some(topics)
+    }
+
     /// Returns the messages with this key, this id or this offset id.
     async fn messages_with(
         &self,
         text: &str,
-        topics: Vec<TopicName>,
+        mut topics: Vec<TopicName>,
     ) -> Result<(Vec<ReceivedMessage>, Option<ClientError>)> {
-        if let Some(message) = self
-            .message_by_offset_id(&self.for_side_question().view().await?.present(), text)
-            .await?
-        {
+        let view = self.for_side_question().view().await?;
+        let is_whole = view.absent().is_empty();
+        let nodes = view.present();
+        if let Some(message) = self.message_by_offset_id(&nodes, text).await? {
             return Ok((vec![message], None));
         }
-        let by_topic = for_all(topics, |topic| {
+        // Only the route of a topic tells whether an absent master affects the search.
+        if topics.len() > 1
+            && is_whole
+            && let Some(with_key) = self.topics_with_key(nodes, text).await
+        {
+            topics.retain(|topic| with_key.contains(topic));
+        }
+        let by_topic = for_many(topics, |topic| {
             let (admin, key) = (self.clone(), text.to_owned());
             let (begin, end) = (TimestampMs(0), TimestampMs(i64::MAX));
             let query = KeyQuery { topic, key, unique: false, max: MAX_PER_TOPIC, begin, end };

@@ -196,6 +196,22 @@ impl Admin {
         outcomes
     }
 
+    /// Like [`Admin::survey_of`], for a survey that other requests can replace. Also returns `None` if the account may
+    /// not send it.
+    pub(in crate::engine::admin) async fn optional_survey<T>(
+        &self,
+        broker: &BrokerAt,
+        request: Request,
+    ) -> Result<Option<Vec<T>>>
+    where
+        SurveyPage<T>: Body,
+    {
+        match self.survey_of(broker, request).await {
+            Err(error) if error.is_beyond_account_or_version() => Ok(None),
+            survey => survey,
+        }
+    }
+
     /// All parts of the survey that `request` begins. `None` if the broker has no surveys.
     pub(in crate::engine::admin) async fn survey_of<T>(
         &self,

@@ -1,5 +1,6 @@
 //! Shows, creates, changes and deletes topics.
 
+mod all_traffic;
 pub mod change;
 pub(crate) mod kind;
 pub(crate) mod lite;

@@ -11,7 +11,7 @@ use crate::engine::admin::servers::outcome::Failure;
 use crate::engine::admin::servers::{BrokerAt, one_of_each_name};
 use crate::engine::admin::topics::kind::TopicKind;
 use crate::engine::admin::traffic::TOPIC_PUT_NUMS;
-use crate::engine::admin::{Admin, for_all};
+use crate::engine::admin::{Admin, for_all, for_many};
 use crate::engine::client::error::Result;
 use crate::engine::protocol::bodies::survey::{ConsumedQueue, TopicOnBroker};
 use crate::engine::protocol::names::{GroupName, TopicName};
@@ -110,7 +110,7 @@ impl Admin {
         {
             return Ok(topics);
         }
-        let topics = for_all(wanted.to_vec(), |topic| {
+        let topics = for_many(wanted.to_vec(), |topic| {
             let (admin, address) = (self.clone(), broker.address.clone());
             async move {
                 let Some(ends) = admin.topic_ends_at(&address, &topic).await? else {

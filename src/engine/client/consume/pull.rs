@@ -16,6 +16,7 @@ use crate::engine::client::session::Session;
 use crate::engine::client::session::config::ClientConfig;
 use crate::engine::client::session::entries::{EntryRecords, is_unreadable_topic};
 use crate::engine::client::session::namespace::{with_namespace, without_namespace};
+use crate::engine::client::session::read_ahead::{PulledPart, ReadAhead};
 use crate::engine::client::session::requests::for_broker;
 use crate::engine::protocol::bodies::groups::heartbeat::{EXPRESSION_TAG, SubscriptionData};
 use crate::engine::protocol::bodies::route::MASTER_ID;
@@ -101,6 +102,16 @@ struct Fetched {
     status: PullStatus,
     header: PullMessageReply,
     records: Bytes,
+    /// The broker that has answered, if it can be asked for the following messages in advance.
+    address: Option<String>,
+}
+
+impl From<PulledPart> for Fetched {
+    fn from(PulledPart { reply, records, .. }: PulledPart) -> Self {
+        let status =
+            if records.is_empty() { PullStatus::NoMatchedMessage } else { PullStatus::Found };
+        Self { status, header: reply, records, address: None }
+    }
 }
 
 async fn fetch(session: &Session, pull: &Pull<'_>) -> Result<Fetched> {
@@ -142,7 +153,9 @@ async fn fetch(session: &Session, pull: &Pull<'_>) -> Result<Fetched> {
         }
     };
     let header: PullMessageReply = answer.header().map_err(unreadable(code, &address))?;
-    Ok(Fetched { status, header, records: answer.body_bytes() })
+    let is_in_queue = matches!(status, PullStatus::Found | PullStatus::NoMatchedMessage);
+    let address = is_in_queue.then_some(address);
+    Ok(Fetched { status, header, records: answer.body_bytes(), address })
 }
 
 impl Pull<'_> {
@@ -176,12 +189,12 @@ async fn fetch_by_entries(session: &Session, pull: &Pull<'_>, address: &str) -> 
         min_offset,
         max_offset,
     };
-    Ok(Fetched { status, header, records: read.records })
+    Ok(Fetched { status, header, records: read.records, address: None })
 }
 
 impl Fetched {
     fn decode(self, pull: &Pull<'_>) -> PullResult {
-        let Self { status, header, mut records } = self;
+        let Self { status, header, mut records, .. } = self;
         let (mut messages, error) = decode_some(&mut records, MAX_INFLATED_LEN);
         if is_light_queue(&pull.queue.topic) {
             messages.iter_mut().for_each(|message| place_in(&pull.queue.topic, message));
@@ -340,16 +353,22 @@ impl PullConsumer {
         filter: &Filter,
         wait: Option<Duration>,
     ) -> Result<PullResult> {
-        Ok(self.pull_when(queue, (offset, max), filter, wait, async {}).await?.0)
+        let mut nothing_ahead = ReadAhead::until(offset);
+        Ok(self
+            .pull_when(queue, (offset, max), filter, wait, &mut nothing_ahead, async {})
+            .await?
+            .0)
     }
 
-    /// Like [`PullConsumer::pull`], but decompresses the messages only after `room` is ready.
+    /// Like [`PullConsumer::pull`], but can take the answer from `ahead`, and decompresses the messages only
+    /// after `room` is ready.
     pub(crate) async fn pull_when<R>(
         &self,
         queue: &MessageQueue,
         (offset, max): (QueueOffset, i32),
         filter: &Filter,
         wait: Option<Duration>,
+        ahead: &mut ReadAhead,
         room: impl Future<Output = R>,
     ) -> Result<(PullResult, R)> {
         let subscription = filter.subscription(&queue.topic);
@@ -365,17 +384,21 @@ impl PullConsumer {
             broker_id: self.broker_ids.lock().get(queue).copied().unwrap_or(MASTER_ID),
             timeout: wait.unwrap_or_default() + self.session.config.call_timeout,
         };
-        let fetched = match fetch(&self.session, &request).await {
-            Err(error) if error.is_unreachable() => {
-                let next = self.session.routes.next_id(&queue.broker_name, request.broker_id);
-                self.broker_ids.lock().insert(queue.clone(), next);
-                if next == request.broker_id {
-                    return Err(error);
-                }
-                fetch(&self.session, &Pull { broker_id: next, ..request }).await?
-            }
-            outcome => outcome?,
+        let header = pull_header(&request, request.broker_id);
+        let fetched = match ahead.answer(&self.session, &queue.broker_name, &header).await {
+            Some(part) => part.into(),
+            None => self.fetch_from_any_copy(&request).await?,
         };
+        // A broker tells a consumer group of a reset only once, in the answer to any pull. So only tools read ahead.
+        if let Some(address) = &fetched.address
+            && *self.group == *TOOLS_GROUP
+        {
+            let reply = fetched.header.clone();
+            ahead.plan_after(
+                address,
+                &PulledPart { from: offset, reply, records: fetched.records.clone() },
+            );
+        }
         let room = room.await;
         let mut result = fetched.decode(&request);
         self.broker_ids.lock().insert(queue.clone(), result.suggested_broker);
@@ -387,6 +410,22 @@ impl PullConsumer {
             }
         }
         Ok((result, room))
+    }
+
+    /// If the chosen broker is unreachable, asks the one with the next id.
+    async fn fetch_from_any_copy(&self, request: &Pull<'_>) -> Result<Fetched> {
+        match fetch(&self.session, request).await {
+            Err(error) if error.is_unreachable() => {
+                let queue = request.queue;
+                let next = self.session.routes.next_id(&queue.broker_name, request.broker_id);
+                self.broker_ids.lock().insert(queue.clone(), next);
+                if next == request.broker_id {
+                    return Err(error);
+                }
+                fetch(&self.session, &Pull { broker_id: next, ..*request }).await
+            }
+            outcome => outcome,
+        }
     }
 
     /// First offset of `queue`.

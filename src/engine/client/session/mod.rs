@@ -16,6 +16,7 @@ pub mod namespace;
 pub mod namesrv;
 mod pushed;
 pub mod queue_offsets;
+pub(crate) mod read_ahead;
 pub(crate) mod requests;
 pub mod route;
 mod router;
@@ -32,6 +33,7 @@ use self::config::ClientConfig;
 use self::heartbeats::Heartbeats;
 use self::listeners::Listeners;
 use self::namesrv::NameServers;
+use self::read_ahead::ReadBudget;
 use self::route::RouteTable;
 use self::router::ClientRouter;
 use crate::engine::protocol::names::ClientId;
@@ -59,6 +61,7 @@ pub struct Session {
     pub listeners: Arc<Listeners>,
     connection_lost: Arc<Notify>,
     abilities: Arc<KnownAbilities>,
+    read_budget: Arc<Mutex<ReadBudget>>,
     tasks: Mutex<JoinSet<()>>,
 }
 
@@ -83,6 +86,7 @@ impl Session {
             listeners,
             connection_lost,
             abilities,
+            read_budget: Arc::default(),
             tasks: Mutex::default(),
         })
     }

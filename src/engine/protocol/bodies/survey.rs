@@ -14,6 +14,7 @@ use crate::engine::protocol::bodies::groups::heartbeat::{
 use crate::engine::protocol::bodies::growing::TopicAge;
 use crate::engine::protocol::bodies::policy::Limit;
 use crate::engine::protocol::bodies::route::MASTER_ID;
+use crate::engine::protocol::bodies::stats::BrokerStatsData;
 use crate::engine::protocol::bodies::{Body, BodyError};
 use crate::engine::protocol::names::{
     BrokerName, ClientId, ClusterName, GroupName, QueueId, QueueOffset, TopicName,
@@ -269,6 +270,46 @@ pub struct TopicOnBroker {
     pub in_order_to: Vec<GroupName>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub age: Option<TopicAge>,
+}
+
+/// A queue that has or had messages.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct QueueOnBroker {
+    pub topic: TopicName,
+    pub id: QueueId,
+    pub min: QueueOffset,
+    pub max: QueueOffset,
+}
+
+/// The messages that one broker has stored in a topic, and has delivered to each group of the topic.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct TrafficOnBroker {
+    pub topic: TopicName,
+    pub stored: MessageFlow,
+    pub delivered: BTreeMap<GroupName, MessageFlow>,
+}
+
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub struct MessageFlow {
+    /// Messages per second, over the last minute.
+    pub tps: f64,
+    /// Messages in the last day.
+    pub day: i64,
+}
+
+impl MessageFlow {
+    /// `None` is a statistic in which the broker has counted nothing. Apache's brokers update the sum of the
+    /// day once an hour, so the sum of the last hour or minute can be higher.
+    pub fn of(figures: Option<&BrokerStatsData>) -> Self {
+        let Some(figures) = figures else { return Self::default() };
+        let day = figures.stats_day.sum.max(figures.stats_hour.sum).max(figures.stats_minute.sum);
+        Self { tps: figures.stats_minute.tps, day }
+    }
+
+    pub fn add(&mut self, other: Self) {
+        self.tps += other.tps;
+        self.day = self.day.saturating_add(other.day);
+    }
 }
 
 /// What has become of a message in a group.

@@ -33,10 +33,14 @@ use crate::engine::protocol::message::record::Record;
 use crate::engine::protocol::name_rules::TOOLS_GROUP;
 use crate::engine::protocol::names::{MessageQueue, QueueOffset};
 use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::{boxed, spawn_blocking};
+use crate::engine::util::generics::{boxed, join_all, spawn_blocking};
 
-/// Queues that are read at the same time.
+/// Queues with many bytes that are read at the same time.
 pub(super) const QUEUES_AT_ONCE: usize = 8;
+/// Bytes in the answer to one pull, by default.
+const LARGEST_ANSWER: u64 = 256 << 10;
+/// Limits the queues with few bytes that are read at the same time to 128.
+const SMALLEST_ANSWER: u64 = 16 << 10;
 /// Blocks that wait for the thread that compresses and writes them.
 pub(super) const BLOCKS_AHEAD: usize = 4;
 
@@ -81,10 +85,9 @@ impl Snapshot {
         };
         catalog.select(&patterns);
         let unsettled = site.unsettled(&catalog).await?;
-        let (brokers, mut backlogs) = (site.brokers(), Vec::new());
-        for broker in &brokers {
-            backlogs.push(site.backlog(broker).await?);
-        }
+        let brokers = site.brokers();
+        let backlogs = join_all(brokers.iter().map(|broker| site.backlog(broker))).await;
+        let backlogs = backlogs.into_iter().collect::<Result<_, _>>()?;
         site.until_all_dispatched().await?;
         let mut known = HashMap::new();
         for (span, count) in
@@ -93,13 +96,15 @@ impl Snapshot {
             known.insert(&span.queue, Span { after: count.last.or(span.after), ..span.clone() });
         }
         let times = (scope.from, scope.until);
-        let spans = for_all(catalog.queues(), |queue| {
+        let queues = catalog.queues();
+        let ends = site.all_ends(queues.clone()).await?;
+        let spans = for_all(queues.into_iter().zip(ends), |(queue, ends)| {
             let (site, log, earlier) = (
                 site.clone(),
                 LogId::new(&id, &queue),
                 known.get(&queue).cloned().zip(earlier.map(|own| own.header.created)),
             );
-            async move { span(&site, (queue, log), times, earlier).await }
+            async move { span(&site, (queue, log), ends, times, earlier).await }
         });
         let spans = spans.await.into_iter().collect::<Result<_, _>>()?;
         let previous = earlier.map(|earlier| earlier.header.id.clone());
@@ -161,10 +166,14 @@ impl Snapshot {
         let mut spans =
             self.header.spans.iter().cloned().enumerate().filter(|(_, span)| has_work(span));
         let mut tasks = JoinSet::<Result<SpanOutcome>>::new();
+        let mut admission = SpanAdmission::default();
         let mut ordered = BTreeMap::<_, Vec<SpanReader>>::new();
         let mut purged = 0;
         loop {
-            for (number, span) in spans.by_ref().take(QUEUES_AT_ONCE - tasks.len()) {
+            while admission.has_room()
+                && let Some((number, span)) = spans.next()
+            {
+                admission.begin(number, span.len());
                 let reader = SpanReader {
                     site: self.site.clone(),
                     blocks: blocks.clone(),
@@ -173,6 +182,7 @@ impl Snapshot {
                     next: span.from,
                     first: None,
                     sent_blocks: 0,
+                    largest_record: 0,
                     gaps: vec![span.gap()],
                     span,
                 };
@@ -180,8 +190,12 @@ impl Snapshot {
             }
             let Some(ended) = tasks.join_next().await else { break };
             match ended.map_err(io::Error::other)?? {
-                SpanOutcome::Complete { purged: count } => purged += count,
+                SpanOutcome::Complete { number, largest_record, purged: count } => {
+                    admission.end(number, largest_record);
+                    purged += count;
+                }
                 SpanOutcome::Ordered(reader) => {
+                    admission.end(reader.number, reader.largest_record);
                     ordered.entry(reader.span.queue.topic.clone()).or_default().push(*reader)
                 }
             }
@@ -206,6 +220,36 @@ impl Snapshot {
     }
 }
 
+/// Decides how many spans are read at the same time, by the bytes that their first answers are expected to have.
+struct SpanAdmission {
+    /// The expected bytes of each running span, by its number.
+    running: HashMap<usize, u64>,
+    /// Follows larger records at once, and smaller ones slowly.
+    record_len: u64,
+}
+
+impl Default for SpanAdmission {
+    fn default() -> Self {
+        Self { running: HashMap::new(), record_len: LARGEST_ANSWER }
+    }
+}
+
+impl SpanAdmission {
+    fn has_room(&self) -> bool {
+        self.running.values().sum::<u64>() < QUEUES_AT_ONCE as u64 * LARGEST_ANSWER
+    }
+
+    fn begin(&mut self, number: usize, messages: u64) {
+        let expected = messages.saturating_mul(self.record_len);
+        self.running.insert(number, expected.clamp(SMALLEST_ANSWER, LARGEST_ANSWER));
+    }
+
+    fn end(&mut self, number: usize, largest_record: usize) {
+        self.running.remove(&number);
+        self.record_len = (self.record_len / 2).max(largest_record as u64);
+    }
+}
+
 /// Sends the blocks of one span.
 struct SpanReader {
     site: Site,
@@ -217,11 +261,14 @@ struct SpanReader {
     next: QueueOffset,
     first: Option<Landmark>,
     sent_blocks: usize,
+    largest_record: usize,
     gaps: Vec<Range<QueueOffset>>,
 }
 
 enum SpanOutcome {
     Complete {
+        number: usize,
+        largest_record: usize,
         purged: u64,
     },
     /// The rest has message groups or lite topics, and is merged with the other queues of its topic.
@@ -234,12 +281,15 @@ impl SpanReader {
         let Span { queue, from, to, .. } = self.span.clone();
         let mut walk = Walk::new(&site, &queue, (from, to));
         while let Some(chunk) = walk.next().await? {
+            let lens = records(&chunk).map(|(_, bytes)| bytes.len());
+            self.largest_record = lens.fold(self.largest_record, usize::max);
             if has_keys(&chunk) {
                 return Ok(SpanOutcome::Ordered(Box::new(self)));
             }
             self.send(chunk).await;
         }
-        Ok(SpanOutcome::Complete { purged: self.finish().await? })
+        let Self { number, largest_record, .. } = self;
+        Ok(SpanOutcome::Complete { number, largest_record, purged: self.finish().await? })
     }
 
     async fn send(&mut self, chunk: Bytes) {
@@ -295,10 +345,10 @@ async fn read_merged(site: &Site, mut readers: Vec<SpanReader>) -> Result<u64> {
 async fn span(
     site: &Site,
     (queue, log): (MessageQueue, LogId),
+    (min, max): (QueueOffset, QueueOffset),
     (from, until): (Option<TimestampMs>, Option<TimestampMs>),
     earlier: Option<(Span, TimestampMs)>,
 ) -> Result<Span, ClientError> {
-    let (min, max) = site.ends(&queue).await?;
     let offset_at = async |time: Option<TimestampMs>, otherwise: QueueOffset| {
         let Some(time) = time.filter(|_| min < max) else { return Ok(otherwise) };
         let (session, group) = (site.admin.session(), TOOLS_GROUP.into());

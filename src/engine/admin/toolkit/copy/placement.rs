@@ -114,6 +114,11 @@ impl Placement {
         self.queues.extend(places.map(|(from, to)| (queue(name, from), queue(new_name, to))));
     }
 
+    /// Whether a master of the target lacks `group`.
+    pub(crate) fn lacks_group(&self, group: &str) -> bool {
+        self.missing.groups.iter().any(|(_, settings)| *settings.group_name == *group)
+    }
+
     /// Creates what is missing. Existing topics only get more queues, and existing groups stay.
     pub(crate) async fn create(&mut self, target: &Site) -> Result<()> {
         std::mem::take(&mut self.notes).save(target).await?;

@@ -7,6 +7,7 @@
 mod deliveries;
 mod finish;
 mod follower;
+pub(crate) mod preview;
 mod sequencer;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -113,6 +114,21 @@ impl Mirror {
         patterns: &[String],
         appends: bool,
     ) -> Result<Self> {
+        let mut mirror = Self::open(source, target.clone(), name, patterns, appends).await?;
+        mirror.prepare(&target).await?;
+        mirror.start_lanes();
+        mirror.reached = Instant::now();
+        Ok(mirror)
+    }
+
+    /// Compares the two clusters, and makes the checks of [`Mirror::start`]. Changes nothing.
+    pub(crate) async fn open(
+        source: Site,
+        target: Site,
+        name: &str,
+        patterns: &[String],
+        appends: bool,
+    ) -> Result<Self> {
         let addresses = |site: &Site| -> Vec<String> {
             site.brokers().iter().filter_map(|broker| site.address(broker).ok()).collect()
         };
@@ -160,9 +176,6 @@ impl Mirror {
         if !appends {
             mirror.check_vacant().await?;
         }
-        mirror.prepare(target).await?;
-        mirror.start_lanes();
-        mirror.reached = Instant::now();
         Ok(mirror)
     }
 

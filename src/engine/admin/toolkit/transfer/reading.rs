@@ -1,6 +1,7 @@
 //! Reads the records of a queue from its master, exactly as they are stored.
 
 use std::borrow::Cow;
+use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -9,6 +10,7 @@ use super::site::Site;
 use crate::engine::admin::messages::cursor::ended_early;
 use crate::engine::client::error::{ClientError, Result, unreadable};
 use crate::engine::client::session::entries::{EntryRecords, is_unreadable_topic};
+use crate::engine::client::session::read_ahead::{PulledPart, ReadAhead};
 use crate::engine::client::session::requests::for_broker;
 use crate::engine::protocol::bodies::groups::heartbeat::EXPRESSION_TAG;
 use crate::engine::protocol::headers::messages::pull::{PullMessageHeader, PullMessageReply};
@@ -16,18 +18,13 @@ use crate::engine::protocol::message::properties::{property, property_value};
 use crate::engine::protocol::message::record::{Record, RecordError};
 use crate::engine::protocol::message::sys_flag;
 use crate::engine::protocol::name_rules::{TOOLS_GROUP, holds_state};
-use crate::engine::protocol::names::{MessageQueue, QueueOffset};
+use crate::engine::protocol::names::{BrokerName, MessageQueue, QueueOffset};
 use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::remoting::frame::Request;
-use crate::engine::util::generics::join_all;
 
 /// Most messages in a pull. By default, brokers return at most 32.
 const PULL_COUNT: i64 = 1024;
-/// Most pulls of one queue that are in flight together.
-const PULLS_AHEAD: usize = 31;
-/// Size in bytes that the answers to these pulls should not exceed.
-const AHEAD_LEN: usize = 1 << 20;
 
 /// Consecutive records of a queue.
 #[derive(Clone, Debug)]
@@ -94,37 +91,16 @@ impl Site {
         wait: Duration,
         is_wanted: &(dyn Fn(i64) -> bool + Sync),
     ) -> Result<Chunk> {
-        let first = match self.pull(queue, from, end.since(from), wait).await {
+        match self.pull(queue, from..end, wait).await {
             Err(error) if is_closed_to_pulls(queue, &error) => {
                 let chunk = self.read_by_units(queue, (from, end), is_wanted).await?.chunk;
                 if chunk.next == from {
                     tokio::time::sleep(wait.min(Duration::from_secs(1))).await;
                 }
-                return Ok(chunk);
+                Ok(chunk)
             }
-            pulled => pulled?,
-        };
-        // An answer has few messages, so the following ones are requested together.
-        let (step, end) = (first.next.since(from), end.min(first.max));
-        if first.records.is_empty() || step <= 0 || first.next >= end {
-            return Ok(first);
+            pulled => pulled,
         }
-        let starts = std::iter::successors(Some(first.next), |at| Some(at.plus(step)));
-        let starts = starts.take_while(|at| *at < end);
-        let starts = starts.take(PULLS_AHEAD.min(AHEAD_LEN / first.records.len()));
-        let pull =
-            async |at| (at, self.pull(queue, at, step.min(end.since(at)), Duration::ZERO).await);
-        let ahead = join_all(starts.map(pull).collect::<Vec<_>>()).await;
-        let (mut joined, mut next) = (first.records.to_vec(), first.next);
-        for (at, chunk) in ahead {
-            // After a shorter answer or an error, the next call continues.
-            let Some(chunk) = chunk.ok().filter(|c| at == next && !c.records.is_empty()) else {
-                break;
-            };
-            joined.extend_from_slice(&chunk.records);
-            next = chunk.next;
-        }
-        Ok(Chunk { records: joined.into(), next, max: first.max })
     }
 
     /// Returns the record at `offset` of `queue`; no bytes if there is none.
@@ -138,20 +114,21 @@ impl Site {
         Ok(if is_it { chunk.records } else { Bytes::new() })
     }
 
+    /// Sends one pull, and adds the records that can be read ahead after it.
     async fn pull(
         &self,
         queue: &MessageQueue,
-        from: QueueOffset,
-        count: i64,
+        offsets: Range<QueueOffset>,
         wait: Duration,
     ) -> Result<Chunk> {
+        let Range { start: from, end } = offsets;
         let suspend = if wait.is_zero() { 0 } else { sys_flag::PULL_SUSPEND };
-        let header = PullMessageHeader {
+        let header = &PullMessageHeader {
             consumer_group: Cow::Borrowed(TOOLS_GROUP),
             topic: Cow::Borrowed(&queue.topic),
             queue_id: queue.queue_id,
             queue_offset: from,
-            max_msg_nums: count.clamp(1, PULL_COUNT) as i32,
+            max_msg_nums: end.since(from).clamp(1, PULL_COUNT) as i32,
             sys_flag: sys_flag::PULL_SUBSCRIPTION | suspend,
             commit_offset: QueueOffset(0),
             suspend_timeout_millis: i64::try_from(wait.as_millis()).unwrap_or(i64::MAX),
@@ -161,7 +138,7 @@ impl Site {
         };
         let (code, broker, session) =
             (RequestKind::PullMessage, &queue.broker_name, self.admin.session());
-        let request = &for_broker(Request::with_header(code, &header), broker);
+        let request = &for_broker(Request::with_header(code, header), broker);
         let timeout = wait + session.config.call_timeout;
         let pull = |address: String| async move {
             let answer = session.pull_within_limits(&address, request, timeout).await?;
@@ -175,11 +152,36 @@ impl Site {
                 return Err(ClientError::refused(code, &answer, &address, Some(broker)));
             }
             let reply: PullMessageReply = answer.header().map_err(unreadable(code, &address))?;
-            let records = answer.body_bytes();
-            check_records(&records).map_err(|e| ClientError::bad_answer(code, &address, e))?;
-            Ok(Chunk { records, next: reply.next_begin_offset, max: reply.max_offset })
+            let first = PulledPart { from, reply, records: answer.body_bytes() };
+            check_records(&first.records)
+                .map_err(|e| ClientError::bad_answer(code, &address, e))?;
+            let mut ahead = ReadAhead::until(end);
+            if !first.records.is_empty() {
+                ahead.plan_after(&address, &first);
+            }
+            Ok(self.with_following(broker, header.clone(), first, ahead).await)
         };
         self.patiently(broker, pull).await
+    }
+
+    /// Joins `first` and the answers of `ahead`, up to a gap or an invalid record.
+    async fn with_following(
+        &self,
+        broker: &BrokerName,
+        mut header: PullMessageHeader<'_>,
+        first: PulledPart,
+        mut ahead: ReadAhead,
+    ) -> Chunk {
+        header.queue_offset = first.reply.next_begin_offset;
+        let mut parts = vec![first.records];
+        while let Some(part) = ahead.answer(self.admin.session(), broker, &header).await
+            && check_records(&part.records).is_ok()
+        {
+            header.queue_offset = part.reply.next_begin_offset;
+            parts.push(part.records);
+        }
+        let records = if parts.len() == 1 { parts.remove(0) } else { parts.concat().into() };
+        Chunk { records, next: header.queue_offset, max: first.reply.max_offset }
     }
 
     /// Reads the entries of the queue, and then each record by its position in the commit log.

@@ -234,8 +234,10 @@ impl Site {
                 answer.header().map_err(unreadable(code, &queue.broker_name))?;
             Ok::<_, ClientError>(reply.offset.unwrap_or_default().max(QueueOffset(0)))
         };
-        let min = ask(RequestKind::GetMinOffset).await?;
-        Ok((min, ask(RequestKind::GetMaxOffset).await?.max(min)))
+        let (min, max) =
+            tokio::join!(ask(RequestKind::GetMinOffset), ask(RequestKind::GetMaxOffset));
+        let min = min?;
+        Ok((min, max?.max(min)))
     }
 }
 

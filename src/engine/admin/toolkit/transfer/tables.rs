@@ -1,21 +1,28 @@
 //! Reads the topics, groups, offsets and figures of single brokers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 
 use super::site::Site;
-use crate::engine::admin::for_all;
+use crate::engine::admin::for_many;
+use crate::engine::admin::servers::BrokerAt;
 use crate::engine::client::error::Result;
 use crate::engine::protocol::bodies::groups::offsets::{
     ConsumerOffsetTable, TOPIC_GROUP_SEPARATOR,
 };
 use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
 use crate::engine::protocol::bodies::lists::KvTable;
+use crate::engine::protocol::bodies::survey::QueueOnBroker;
 use crate::engine::protocol::bodies::topic_config::{MAX_QUEUES, TopicConfig};
+use crate::engine::protocol::light::is_light_queue;
 use crate::engine::protocol::names::{
     BrokerName, GroupName, MessageQueue, QueueId, QueueOffset, TopicName,
 };
 use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::remoting::frame::Request;
+use crate::engine::util::generics::join_all;
+
+/// Number of queues on one broker from which a survey of all its queues is cheaper than requests for each.
+const QUEUES_FOR_SURVEY: usize = 128;
 
 /// The committed offsets on one broker.
 pub(crate) type Committed = BTreeMap<(TopicName, GroupName), BTreeMap<QueueId, QueueOffset>>;
@@ -71,11 +78,49 @@ impl Site {
         &self,
         queues: Vec<MessageQueue>,
     ) -> Result<Vec<(QueueOffset, QueueOffset)>> {
-        let ends = for_all(queues, |queue| {
+        let mut counts = HashMap::<BrokerName, usize>::new();
+        for queue in &queues {
+            *counts.entry(queue.broker_name.clone()).or_default() += 1;
+        }
+        counts.retain(|_, count| *count >= QUEUES_FOR_SURVEY);
+        let mut surveyed = HashMap::new();
+        let surveys = join_all(counts.keys().map(|broker| self.surveyed_ends(broker))).await;
+        for (broker, survey) in counts.keys().zip(surveys) {
+            surveyed.extend(survey?.map(|ends| (broker, ends)));
+        }
+        let ends = for_many(queues, |queue| {
             let site = self.clone();
-            async move { site.ends(&queue).await }
+            let survey = surveyed.get(&queue.broker_name).filter(|_| !is_light_queue(&queue.topic));
+            let known = survey.map(|ends| ends.get(&queue).copied().unwrap_or_default());
+            async move {
+                match known {
+                    Some(ends) => Ok(ends),
+                    None => Box::pin(site.ends(&queue)).await,
+                }
+            }
         });
         ends.await.into_iter().collect()
+    }
+
+    /// The ends of all queues on `broker` that have had a message. `None` if the broker does not list them.
+    async fn surveyed_ends(
+        &self,
+        broker: &BrokerName,
+    ) -> Result<Option<HashMap<MessageQueue, (QueueOffset, QueueOffset)>>> {
+        let ask = |address: String| async move {
+            let at = BrokerAt { name: broker.clone(), ..BrokerAt::at(&address) };
+            self.admin.optional_survey(&at, Request::of(RequestKind::SurveyQueues)).await
+        };
+        let Some(queues) = self.patiently(broker, ask).await? else { return Ok(None) };
+        let mut ends = HashMap::new();
+        for QueueOnBroker { topic, id, min, max } in queues {
+            let min = min.max(QueueOffset(0));
+            ends.insert(
+                MessageQueue { topic, broker_name: broker.clone(), queue_id: id },
+                (min, max.max(min)),
+            );
+        }
+        Ok(Some(ends))
     }
 
     /// Returns the consumer groups of users on `broker`.

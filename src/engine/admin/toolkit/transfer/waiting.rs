@@ -128,12 +128,16 @@ impl Site {
         let levels = self.delaying(broker).await?.levels;
         let levels = levels.iter().take(MAX_LEVELS);
         let levels = levels.map(|(level, delay)| (SCHEDULE_TOPIC, level - 1, Some(delay)));
-        let queues: Vec<_> = levels.chain([(TIMER_TOPIC, 0, None)]).collect();
-        let mut parts = Vec::new();
-        for (topic, id, delay) in queues {
+        let mut queues = Vec::new();
+        let mut delays = Vec::new();
+        for (topic, id, delay) in levels.chain([(TIMER_TOPIC, 0, None)]) {
             let (topic, broker_name) = (TopicName::from(topic), broker.clone());
-            let queue = MessageQueue { topic, broker_name, queue_id: QueueId(id) };
-            let ends = self.ends(&queue).await?;
+            queues.push(MessageQueue { topic, broker_name, queue_id: QueueId(id) });
+            delays.push(delay);
+        }
+        let all_ends = self.all_ends(queues.clone()).await?;
+        let mut parts = Vec::new();
+        for ((queue, delay), ends) in queues.into_iter().zip(delays).zip(all_ends) {
             parts.extend((ends.0 < ends.1).then_some(Part { queue, ends, delay }));
         }
         Ok(parts)

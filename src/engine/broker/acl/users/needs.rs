@@ -129,6 +129,9 @@ pub(in crate::engine::broker::acl) fn is_about_others(code: RequestKind) -> bool
             | RequestKind::SurveyTopics
             | RequestKind::SurveyPolicies
             | RequestKind::SurveySpace
+            | RequestKind::SurveyQueues
+            | RequestKind::SurveyTraffic
+            | RequestKind::SurveyKey
             | RequestKind::GetEpochs
             | RequestKind::GetBrokerLiteInfo
     ) || matches!(
@@ -148,9 +151,13 @@ fn stricter(code: RequestKind) -> (Actions, &'static [Named]) {
         R::GetParentTopicInfo => (GET, &[TOPIC]),
         R::GetLiteTopicInfo => (GET, &[PARENT]),
         R::GetLiteClientInfo | R::GetLiteGroupInfo => (GET, &[GROUP, PARENT]),
-        R::SurveyGroups | R::SurveyTopics | R::SurveyPolicies | R::SurveySpace => {
-            (GET, &[Named::Cluster])
-        }
+        R::SurveyGroups
+        | R::SurveyTopics
+        | R::SurveyPolicies
+        | R::SurveySpace
+        | R::SurveyQueues
+        | R::SurveyTraffic
+        | R::SurveyKey => (GET, &[Named::Cluster]),
         R::SurveyGroup => (GET, &[CONSUMER]),
         R::SurveyMessage | R::SurveyReader => (GET, &[GROUP, TOPIC]),
         R::AcknowledgeLosses => (UPDATE, &[GROUP]),

@@ -21,6 +21,7 @@ pub(super) mod policies;
 pub(super) mod retiring;
 pub(super) mod subscriptions;
 pub(super) mod survey;
+pub(super) mod topic_surveys;
 pub mod topics;
 pub(super) mod users;
 

@@ -215,11 +215,19 @@ pub fn consumed_by_whom(
     request: &Frame,
 ) -> Result<Reply, Reply> {
     let TopicHeader { topic } = request.header()?;
+    let group_list = groups_of(broker, &topic).into_iter().collect();
+    Ok(Reply::with_body(GroupList { group_list }.encode()))
+}
+
+/// The groups that subscribe to `topic`, have offsets in it, or are bound to it.
+pub(super) fn groups_of(broker: &Broker, topic: &str) -> BTreeSet<GroupName> {
     let mut groups: BTreeSet<GroupName> =
-        broker.consumers.groups_of(&topic).into_iter().collect_sorted();
-    groups.extend(broker.offsets.groups_of(&topic));
-    groups.extend(super::lite::groups_of(broker, &topic));
-    Ok(Reply::with_body(GroupList { group_list: groups.into_iter().collect() }.encode()))
+        broker.consumers.groups_of(topic).into_iter().collect_sorted();
+    groups.extend(broker.offsets.groups_of(topic));
+    if broker.topics.get(topic).is_none_or(|settings| settings.is_lite()) {
+        groups.extend(super::lite::groups_of(broker, topic));
+    }
+    groups
 }
 
 /// VIEW_BROKER_STATS_DATA (315).

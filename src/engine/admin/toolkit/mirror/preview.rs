@@ -1,0 +1,50 @@
+//! Tells what a mirror would create and copy.
+
+use std::collections::BTreeMap;
+
+use super::Mirror;
+use crate::engine::protocol::names::{GroupName, TopicName};
+
+/// The work of a mirror in one topic.
+#[derive(Default)]
+pub(crate) struct TopicPreview {
+    pub(crate) queues: usize,
+    /// The queues that the target does not have yet.
+    pub(crate) new_queues: usize,
+    /// The messages that the target lacks.
+    pub(crate) messages: u64,
+}
+
+pub(crate) struct GroupPreview {
+    pub(crate) name: GroupName,
+    pub(crate) is_new: bool,
+}
+
+impl Mirror {
+    /// For a mirror that is open, and has not started.
+    pub(crate) async fn preview_topics(&self) -> BTreeMap<TopicName, TopicPreview> {
+        let mut topics = BTreeMap::<TopicName, TopicPreview>::new();
+        for (queue, lane) in &self.lanes {
+            let topic = topics.entry(queue.topic.clone()).or_default();
+            topic.queues += 1;
+            topic.new_queues += usize::from(self.placement.new_queues.contains(&lane.follower.to));
+            if let Some(state) = &*lane.follower.state.lock().await {
+                let position = &state.position;
+                let missing =
+                    position.alignment.lock().forth.unmapped(position.next.0..position.max.0);
+                topic.messages = topic.messages.saturating_add(u64::try_from(missing).unwrap_or(0));
+            }
+        }
+        topics
+    }
+
+    pub(crate) fn preview_groups(&self) -> Vec<GroupPreview> {
+        let groups = self.catalog.groups.keys();
+        groups
+            .map(|name| GroupPreview {
+                name: name.clone(),
+                is_new: self.placement.lacks_group(name),
+            })
+            .collect()
+    }
+}

@@ -1,0 +1,148 @@
+//! Collects the message rates of all topics broker by broker. A broker of rmq tells them in one answer.
+
+use std::collections::BTreeMap;
+
+use crate::engine::admin::groups::survey::Survey;
+use crate::engine::admin::servers::{BrokerAt, one_of_each_name};
+use crate::engine::admin::topics::kind::TopicKind;
+use crate::engine::admin::traffic::{GROUP_GET_NUMS, TOPIC_PUT_NUMS};
+use crate::engine::admin::view::{GroupTraffic, TopicTraffic};
+use crate::engine::admin::{Admin, Gap, for_all, for_many};
+use crate::engine::client::error::Result;
+use crate::engine::protocol::bodies::lists::GroupList;
+use crate::engine::protocol::bodies::survey::{ConsumedQueue, MessageFlow, TrafficOnBroker};
+use crate::engine::protocol::headers::topics::TopicHeader;
+use crate::engine::protocol::names::{GroupName, TopicName, is_group_topic};
+use crate::engine::protocol::request::kinds::RequestKind;
+use crate::engine::remoting::frame::Request;
+use crate::engine::util::generics::{CollectSorted, join_all};
+
+type ByTopic<T> = Vec<(TopicName, Result<T>)>;
+
+impl Admin {
+    /// Like [`Admin::traffic`] for the topics of users and, if `with_internal` is true, of the system.
+    /// A broker that fails is a gap, unless all fail.
+    pub(crate) async fn all_traffic(&self, with_internal: bool) -> Result<ByTopic<TopicTraffic>> {
+        let (view, mut topics) = tokio::try_join!(self.view(), self.topic_names())?;
+        let nodes = view.present();
+        topics.retain(|topic| {
+            !is_group_topic(topic)
+                && (with_internal || TopicKind::of(topic, &nodes) == TopicKind::User)
+        });
+        let brokers = one_of_each_name(nodes.clone());
+        let parts = join_all(brokers.iter().map(|broker| self.traffic_on(broker, &topics)));
+        let (mut parts, survey) = tokio::join!(parts, self.survey_on(nodes, None));
+        if parts.iter().all(Result::is_err)
+            && let Some(Err(error)) = parts.pop()
+        {
+            return Err(error);
+        }
+
+        let mut sums = BTreeMap::new();
+        for (topic, part) in parts.into_iter().filter_map(|part| self.or_gap(part)).flatten() {
+            let sum = match sums.remove(&topic) {
+                Some(sum) => added(sum, part),
+                None => part,
+            };
+            sums.insert(topic, sum);
+        }
+        let gaps_of_groups = survey.groups.values().filter_map(|state| state.gap.as_ref());
+        survey.gaps.iter().chain(gaps_of_groups).for_each(|gap| self.add_gap(Gap::clone(gap)));
+        let with_lags =
+            sums.into_iter().map(|(topic, sum)| (topic, sum.map(|sum| with_lags(sum, &survey))));
+        Ok(with_lags.collect())
+    }
+
+    /// The figures of those `topics` that `broker` may have. `topics` are sorted.
+    async fn traffic_on(
+        &self,
+        broker: &BrokerAt,
+        topics: &[TopicName],
+    ) -> Result<ByTopic<TrafficOnBroker>> {
+        if let Some(mut all) = self
+            .optional_survey::<TrafficOnBroker>(broker, Request::of(RequestKind::SurveyTraffic))
+            .await?
+        {
+            all.retain(|traffic| topics.binary_search(&traffic.topic).is_ok());
+            return Ok(all
+                .into_iter()
+                .map(|traffic| (traffic.topic.clone(), Ok(traffic)))
+                .collect());
+        }
+        let all = for_many(topics.to_vec(), |topic| {
+            let admin = self.clone();
+            let broker = broker.clone();
+            async move {
+                let traffic = admin.traffic_of_topic_on(&broker, &topic).await;
+                (topic, traffic)
+            }
+        });
+        Ok(all.await)
+    }
+
+    async fn traffic_of_topic_on(
+        &self,
+        broker: &BrokerAt,
+        topic: &TopicName,
+    ) -> Result<TrafficOnBroker> {
+        let header = TopicHeader { topic: topic.clone() };
+        let request = Request::with_header(RequestKind::QueryTopicConsumeByWho, &header);
+        let (groups, stored) = tokio::try_join!(
+            self.body_of::<GroupList>(
+                &broker.address,
+                Some(&broker.name),
+                &request,
+                self.timeout()
+            ),
+            self.statistic(&broker.address, TOPIC_PUT_NUMS, topic)
+        )?;
+        let delivered = for_all(groups.group_list, |group| {
+            let admin = self.clone();
+            let address = broker.address.clone();
+            let key = format!("{topic}@{group}");
+            async move {
+                let figures = admin.statistic(&address, GROUP_GET_NUMS, &key).await?;
+                Ok((group, MessageFlow::of(figures.as_ref())))
+            }
+        });
+        let delivered: Vec<_> = delivered.await.into_iter().collect::<Result<_>>()?;
+        Ok(TrafficOnBroker {
+            topic: topic.clone(),
+            stored: MessageFlow::of(stored.as_ref()),
+            delivered: delivered.into_iter().collect_sorted(),
+        })
+    }
+}
+
+fn added(sum: Result<TrafficOnBroker>, part: Result<TrafficOnBroker>) -> Result<TrafficOnBroker> {
+    let mut sum = sum?;
+    let part = part?;
+    sum.stored.add(part.stored);
+    for (group, flow) in part.delivered {
+        sum.delivered.entry(group).or_default().add(flow);
+    }
+    Ok(sum)
+}
+
+fn with_lags(
+    TrafficOnBroker { topic, stored, delivered }: TrafficOnBroker,
+    survey: &Survey,
+) -> TopicTraffic {
+    let groups = delivered.into_iter().map(|(group, flow)| GroupTraffic {
+        behind: lag_in(survey, &group, &topic),
+        group,
+        out_tps: flow.tps,
+        out_day: flow.day,
+    });
+    let groups = groups.collect();
+    TopicTraffic { topic, in_tps: stored.tps, in_day: stored.day, groups }
+}
+
+fn lag_in(survey: &Survey, group: &GroupName, topic: &TopicName) -> i64 {
+    let Some(state) = survey.groups.get(group) else { return 0 };
+    let parts = state.topics().filter(|(_, consumed)| consumed.topic == *topic);
+    parts
+        .flat_map(|(_, consumed)| &consumed.queues)
+        .map(ConsumedQueue::lag)
+        .fold(0, i64::saturating_add)
+}
