@@ -286,3 +286,22 @@ fn the_start_commands_of_rocketmq_5_open_the_ports_of_a_proxy() {
         assert!(node.wait().expect("it ends").success());
     }
 }
+
+#[test]
+fn the_shutdown_script_of_the_benchmark_stops_the_load_that_it_names() {
+    let world = world_with_shims();
+    world.ok("up");
+    let class = "org.apache.rocketmq.example.benchmark.Consumer";
+    world.ok("topic create Load");
+    let load = format!("sh bin/benchmark/runclass.sh {class} -t Load -n {}", world.namesrv());
+    let mut consumer = start(line(&world, &load), "Consumer Started");
+
+    let other = run(&world, "sh bin/benchmark/shutdown.sh producer");
+    assert_eq!(text(&other.stdout), "No benchmark producer running.\n");
+    assert!(consumer.try_wait().unwrap().is_none());
+
+    let stopped = run(&world, "sh bin/benchmark/shutdown.sh consumer");
+    assert!(text(&stopped.stdout).contains(&format!("consumer({}) OK", consumer.id())));
+    consumer.wait().unwrap();
+    assert_eq!(run(&world, "sh bin/benchmark/shutdown.sh consumer").status.code(), Some(3));
+}

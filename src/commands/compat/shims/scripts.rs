@@ -65,6 +65,8 @@ pub static SCRIPTS: &[Script] = &[
     script("benchmark/batchproducer.sh", "a load of batches", Client(benchmark::batch_producer)),
     script("benchmark/tproducer.sh", "a load of transactions", Client(benchmark::transaction_producer)),
     script("benchmark/consumer.sh", "consumes a load", Client(benchmark::consumer)),
+    class_script("benchmark/runclass.sh"),
+    script("benchmark/shutdown.sh", "stops the loads of one kind", Client(benchmark::shutdown)),
     script("dledger/fast-try.sh", "starts a local group of three brokers", Client(servers::fast_try)),
     script(CONTROLLER_FAST_TRY, "starts a local pair with a controller", Client(servers::controller_fast_try)),
 ];

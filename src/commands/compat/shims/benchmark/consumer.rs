@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use super::options::BenchmarkOptions;
+use super::running::Benchmark;
 use crate::commands::cli::error::{CommandError, CommandResult};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::stopping::Stopping;
@@ -71,6 +72,7 @@ pub fn consumer(cli: &Cli, words: &[String]) -> CommandResult {
     let Some(options) = BenchmarkOptions::parse(cli, "benchmarkConsumer", &own, words)? else {
         return Ok(());
     };
+    let _record = Benchmark::Consumer.record(cli);
     let (prefix, numbered) = (options.text('g', "benchmark_consumer"), options.is('p'));
     let group = match numbered {
         true => format!("{prefix}_{}", TimestampMs::now().0.rem_euclid(100)),

@@ -4,9 +4,11 @@
 mod consumer;
 mod options;
 mod producers;
+mod running;
 mod transactions;
 mod window;
 
 pub use self::consumer::consumer;
 pub use self::producers::{batch_producer, producer};
+pub use self::running::shutdown;
 pub use self::transactions::transaction_producer;

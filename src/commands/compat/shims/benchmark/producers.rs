@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::options::BenchmarkOptions;
+use super::running::Benchmark;
 use super::window::{Figures, Snapshot, Window};
 use crate::commands::cli::error::CommandResult;
 use crate::commands::cli::invocation::Cli;
@@ -53,6 +54,7 @@ pub fn producer(cli: &Cli, words: &[String]) -> CommandResult {
     let Some(options) = BenchmarkOptions::parse(cli, "benchmarkProducer", &own, words)? else {
         return Ok(());
     };
+    let _record = Benchmark::Producer.record(cli);
     let (is_async, delayed) = (options.is('y'), options.is('d'));
     let threads = if is_async { 1 } else { options.number('w', 64)? };
     let (quantity, level): (u64, i32) = (options.number('q', 0)?, options.number('e', 1)?);
@@ -92,6 +94,7 @@ pub fn batch_producer(cli: &Cli, words: &[String]) -> CommandResult {
     let Some(options) = BenchmarkOptions::parse(cli, "benchmarkBatchProducer", &own, words)? else {
         return Ok(());
     };
+    let _record = Benchmark::BatchProducer.record(cli);
     let (threads, batch) = (options.number('w', 64)?, options.number('b', 16)?);
     let template = template(&options)?;
     let run = Run {

@@ -8,6 +8,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use super::options::BenchmarkOptions;
+use super::running::Benchmark;
 use super::window::Window;
 use crate::commands::cli::error::CommandResult;
 use crate::commands::cli::invocation::Cli;
@@ -108,6 +109,7 @@ pub fn transaction_producer(cli: &Cli, words: &[String]) -> CommandResult {
     else {
         return Ok(());
     };
+    let _record = Benchmark::TransactionProducer.record(cli);
     let sends = Rates { rollback: options.number('R', 0.0)?, unknown: options.number('U', 0.0)? };
     let answers = Rates { rollback: options.number('C', 0.0)?, unknown: options.number('V', 0.0)? };
     let pause = Duration::from_millis(options.number('i', 0)?);
