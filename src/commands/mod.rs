@@ -22,11 +22,12 @@ pub(crate) mod toolkit;
 use std::ffi::OsString;
 use std::process::ExitCode;
 
-use clap::FromArgMatches;
+use clap::{ArgMatches, FromArgMatches};
 
 use self::cli::common_args::GlobalArgs;
 use self::cli::error::{CommandError, CommandResult, Kind};
 use self::cli::invocation::Cli;
+use self::cli::peers::Remedy;
 use self::parser::Help;
 use self::table::COMMANDS;
 
@@ -46,14 +47,16 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     if let Some(shell) = compat::shims::ShellCall::from_arguments(&arguments) {
         return shell.run();
     }
-    let parser = || COMMANDS.parser_for(&arguments).long_version(parser::LONG_VERSION);
-    let parsed = cli::spellings::parse(parser, &arguments).and_then(|matches| {
-        let global = GlobalArgs::from_arg_matches(&matches)?;
+    let parsed = parse(arguments.clone()).and_then(|matches| {
+        let global = GlobalArgs::from_arg_matches(&matches).map_err(Refusal::OfParser)?;
         Ok((matches, global))
     });
     let (matches, global) = match parsed {
         Ok(parsed) => parsed,
-        Err(error) => {
+        Err(Refusal::WithHint(error)) => {
+            return conclude(&Cli::new(GlobalArgs::default()), Err(error));
+        }
+        Err(Refusal::OfParser(error)) => {
             // Help goes to standard output, errors go to standard error. If that stream is closed,
             // nothing can be printed.
             let _ = error.print();
@@ -81,6 +84,32 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
         None => row.run(inner, &cli),
     });
     conclude(&cli, outcome)
+}
+
+/// Why a command line runs no command.
+enum Refusal {
+    /// Also a request for help.
+    OfParser(clap::Error),
+    WithHint(CommandError),
+}
+
+/// Parses a command line, in which other spellings may stand for those of rmq.
+fn parse(mut arguments: Vec<OsString>) -> Result<ArgMatches, Refusal> {
+    // Each round replaces a word that the parser refuses by words that it knows.
+    loop {
+        let parser = || COMMANDS.parser_for(&arguments).long_version(parser::LONG_VERSION);
+        let error = match cli::spellings::parse(parser, &arguments) {
+            Ok(matches) => return Ok(matches),
+            Err(error) => error,
+        };
+        match cli::peers::remedy(parser(), &arguments, &error) {
+            Some(Remedy::Arguments(replaced)) => arguments = replaced,
+            Some(Remedy::Hint { headline, hint }) => {
+                return Err(Refusal::WithHint(CommandError::usage(headline).hint(hint)));
+            }
+            None => return Err(Refusal::OfParser(error)),
+        }
+    }
 }
 
 /// Returns a hint if the first argument is a command of Apache's mqadmin, and none of rmq.

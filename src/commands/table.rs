@@ -84,6 +84,7 @@ use super::toolkit::{apply::Apply, compare::Compare, mirror::Mirror};
 use crate::commands::administration::broker::forget::BrokerForget;
 use crate::commands::administration::group::losses::{GroupAcknowledge, GroupLosses};
 use crate::commands::administration::group::unblock::GroupUnblock;
+use crate::commands::administration::group::update::GroupUpdate;
 
 /// All commands.
 pub static COMMANDS: Table = Table { sections: SECTIONS, groups: GROUPS };
@@ -135,10 +136,10 @@ const SECTIONS: &[(&str, &[Row])] = &[
     ("Messages", &[
         command::<Produce>                 ("produce",                  "sendMessage"),
         command::<Consume>                 ("consume",                  "consumeMessage").reading(),
+        view::<MessageList>                ("message list",             "printMsg, printMsgByQueue"),
         view::<MessageGet>                 ("message get",              "queryMsgById, queryMsgByUniqueKey"),
         view::<MessageByKey>               ("message by-key",           "queryMsgByKey"),
         view::<MessageByOffset>            ("message by-offset",        "queryMsgByOffset"),
-        view::<MessageList>                ("message list",             "printMsg, printMsgByQueue"),
         view::<MessageBrowse>              ("message browse",           ""),
         command::<MessageResend>           ("message resend",           "queryMsgById"),
         command::<MessageConsumeDirectly>  ("message consume-directly", "queryMsgById"),
@@ -164,20 +165,22 @@ const SECTIONS: &[(&str, &[Row])] = &[
         command::<NodeReplace>             ("cluster node replace",     ""),
         command::<Recover>                 ("cluster recover",          ""),
         command::<TopicCreate>             ("topic create",             "updateTopic"),
+        command::<TopicUpdate>             ("topic update",             "updateTopic"),
         view::<TopicList>                  ("topic list",               "topicList"),
+        view::<TopicDescribe>              ("topic describe",           ""),
         view::<TopicRoute>                 ("topic route",              "topicRoute"),
         view::<TopicStatus>                ("topic status",             "topicStatus"),
-        view::<TopicDescribe>              ("topic describe",           ""),
         view::<TopicClusters>              ("topic clusters",           "topicClusterList").hidden(),
-        command::<TopicUpdate>             ("topic update",             "updateTopic"),
         command::<TopicPerm>               ("topic perm",               "updateTopicPerm").hidden(),
         command::<TopicOrder>              ("topic order",              "updateOrderConf"),
         view::<TopicSizes>                 ("topic sizes",              ""),
-        command::<TopicRetention>          ("topic retention",          ""),
+        command::<TopicRetention>          ("topic retention",          "").hidden(),
         command::<TopicPurge>              ("topic purge",              ""),
         command::<TopicDelete>             ("topic delete",             "deleteTopic"),
-        view::<GroupList>                  ("group list",               ""),
+        command::<GroupCreate>             ("group create",             "updateSubGroup"),
+        command::<GroupUpdate>             ("group update",             "updateSubGroup"),
         view::<GroupLag>                   ("group lag",                ""),
+        view::<GroupList>                  ("group list",               ""),
         view::<GroupDescribe>              ("group describe",           "getConsumerConfig"),
         view::<GroupProgress>              ("group progress",           "consumerProgress"),
         view::<GroupClients>               ("group clients",            "consumerConnection"),
@@ -186,7 +189,6 @@ const SECTIONS: &[(&str, &[Row])] = &[
         command::<GroupAcknowledge>        ("group acknowledge",        ""),
         command::<GroupUnblock>            ("group unblock",            ""),
         command::<GroupKeep>               ("group keep",               ""),
-        command::<GroupCreate>             ("group create",             "updateSubGroup"),
         command::<GroupDelete>             ("group delete",             "deleteSubGroup"),
         view::<LimitList>                  ("limit list",               ""),
         command::<LimitSet>                ("limit set",                ""),

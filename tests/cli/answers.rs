@@ -106,7 +106,7 @@ fn waiting_messages_are_found_by_their_ids() {
     let world = World::with_cluster();
     for (option, topic) in [
         ("--at 10m", "rmq_sys_wheel_timer"),
-        ("--delay 2h", "SCHEDULE_TOPIC_XXXX"),
+        ("--delay-level 18", "SCHEDULE_TOPIC_XXXX"),
         ("--transaction unknown", "RMQ_SYS_TRANS_HALF_TOPIC"),
     ] {
         let id = world.ok(&format!("produce Later x --key k {option} -o name"));

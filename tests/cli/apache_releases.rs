@@ -122,7 +122,7 @@ fn dead_letters_are_read_from_a_topic_that_is_only_writable() {
 #[test]
 fn delayed_messages_are_counted_where_their_queues_have_no_topic() {
     let world = with_orders(World::with_cluster());
-    world.ok("produce Orders later --delay 1h");
+    world.ok("produce Orders later --delay-level 17");
     until("the message waits", || world.ok("message waiting --list").contains("later"));
     let apache = Disguise::start(&world, "4.4.0", |request| match request.code {
         28 => Some(Reply::with_body(r#"{"table":{}}"#)),

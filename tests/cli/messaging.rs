@@ -188,9 +188,10 @@ fn the_right_to_subscribe_is_enough_to_consume() {
 }
 
 #[test]
-fn a_delay_follows_the_levels_of_the_broker() {
+fn a_delay_that_cannot_be_recalled_follows_the_levels_of_the_broker() {
     let world = World::without_cluster();
-    assert_code(&world.rmq(&["up", "--topic", "Later", "--set", "messageDelayLevel=9d 3h"]), 0);
+    let settings = ["--set", "messageDelayLevel=9d 3h", "--set", "timerMaxDelaySec=9000"];
+    assert_code(&world.rmq(&[&["up", "--topic", "Later"], &settings[..]].concat()), 0);
     for delay in ["3h", "2h"] {
         world.ok(&format!("produce Later x --delay {delay}"));
     }

@@ -16,3 +16,12 @@ pub mod offset;
 pub(crate) mod policies;
 pub mod stats;
 pub mod topic;
+
+/// For a command that changes only what it names: removes the default from the help text of `option`.
+fn without_default(option: clap::Arg) -> clap::Arg {
+    let help = option.get_help().map(ToString::to_string).unwrap_or_default();
+    match help.split_once(" [default: ") {
+        Some((text, _)) => option.help(text.to_owned()),
+        None => option,
+    }
+}

@@ -20,7 +20,7 @@ pub struct GlobalArgs {
     #[arg(short, long, global = true, value_name = "FORMAT", hide_possible_values = true)]
     #[arg(hide_default_value = true, value_enum, default_value_t)]
     pub output: Format,
-    /// Context to use instead of the current one
+    /// Context to use instead of the current one [env: RMQ_CONTEXT]
     #[arg(long, global = true, value_name = "NAME")]
     pub context: Option<String>,
     /// Account that signs the requests [env: RMQ_ACCESS_KEY] [default: that of the context, then that

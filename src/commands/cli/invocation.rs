@@ -9,7 +9,7 @@ use super::credentials::credentials;
 use super::encryption::encryption;
 use super::error::{CommandError, CommandResult, Kind};
 use super::signals::ctrl_c::CtrlC;
-use crate::commands::administration::context::{Context, Contexts};
+use crate::commands::administration::context::{Context, Contexts, context_of_environment};
 use crate::commands::output::Printer;
 use crate::commands::output::selection::ViewArgs;
 use crate::commands::output::suggestions::for_same_cluster;
@@ -109,20 +109,34 @@ impl Cli {
         });
     }
 
-    /// Returns the context that applies, with its name: that of `--context`, or the current one if
-    /// neither `-n` nor `NAMESRV_ADDR` selects a cluster.
+    /// Returns the context that applies, with its name: that of `--context`, then that of `RMQ_CONTEXT`, or the
+    /// current one if neither `-n` nor `NAMESRV_ADDR` selects a cluster. The two variables must agree.
     pub(crate) fn context(&self) -> CommandResult<Option<(String, Context)>> {
         let owned = |(name, context): (&str, &Context)| (name.to_owned(), context.clone());
         match (&self.global.namesrv, &self.global.context) {
             (_, Some(name)) => Ok(Some(owned((name, Contexts::load()?.named(name)?)))),
             (Some(_), None) => Ok(None),
-            (None, None) if name_servers_of_environment().is_some() => Ok(None),
-            (None, None) => Ok(Contexts::load()?.current().map(owned)),
+            (None, None) => {
+                let exported = name_servers_of_environment();
+                if exported.is_some() && context_of_environment().is_none() {
+                    return Ok(None);
+                }
+                let selected = Contexts::load()?.selected()?.map(owned);
+                if let (Some(exported), Some((name, context))) = (exported, &selected)
+                    && !share_a_name_server(&context.namesrv, &exported)
+                {
+                    let headline =
+                        format!("RMQ_CONTEXT names `{name}`, but NAMESRV_ADDR is {exported}");
+                    return Err(CommandError::usage(headline)
+                        .hint("unset one of them, or add -n or --context"));
+                }
+                Ok(selected)
+            }
         }
     }
 
     /// Returns the addresses of the name servers. The first of these that is set applies: `-n`,
-    /// `--context`, `NAMESRV_ADDR`, the current context, `localhost:9876`.
+    /// `--context`, `RMQ_CONTEXT`, `NAMESRV_ADDR`, the current context, `localhost:9876`.
     pub fn name_servers(&self) -> CommandResult<NamesrvAddrs> {
         let text = match (&self.global.namesrv, self.context()?) {
             (Some(text), _) => text.clone(),

@@ -9,6 +9,7 @@ pub mod encryption;
 pub mod error;
 pub mod invocation;
 pub mod logging;
+pub(super) mod peers;
 pub(super) mod signals;
 pub(crate) mod spellings;
 pub mod stopping;

@@ -112,6 +112,11 @@ impl TargetArgs {
         Ok(self.view_of_masters(admin).await?.present())
     }
 
+    /// The value of `--cluster`.
+    pub(crate) fn cluster(&self) -> Option<&str> {
+        self.cluster.as_deref()
+    }
+
     /// Whether `--cluster` or `--broker` is given.
     pub(crate) fn is_named(&self) -> bool {
         self.cluster.is_some() || self.broker.is_some()

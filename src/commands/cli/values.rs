@@ -78,7 +78,7 @@ pub fn start(text: &str) -> Result<Start, String> {
 /// The end of a queue that `word` names, here or in other tools.
 fn named_end(word: &str) -> Option<Start> {
     match word {
-        "first" | "earliest" | "oldest" | "beginning" => Some(Start::First),
+        "first" | "earliest" | "oldest" | "beginning" | "start" => Some(Start::First),
         "last" | "latest" | "newest" | "end" => Some(Start::Last),
         _ => None,
     }

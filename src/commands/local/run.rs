@@ -15,6 +15,7 @@ use super::nodes::Which;
 use super::nodes::selection::throwaway_clusters;
 use super::up::layout::LayoutArgs;
 use super::up::{refuse_open, set_up};
+use crate::commands::administration::context::CONTEXT_VARIABLE;
 use crate::commands::cli::command::Command;
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
@@ -119,6 +120,7 @@ impl Run {
         let Some((program, arguments)) = self.words.split_first() else { return Ok(0) };
         let mut command = tokio::process::Command::new(program);
         command.args(arguments).env("NAMESRV_ADDR", &view.cluster.namesrv);
+        command.env_remove(CONTEXT_VARIABLE);
         command.env(THROWAWAY_VARIABLE, dir);
         command.envs(broker.map(|broker| ("RMQ_GRPC_ENDPOINT", &broker.address)));
         let mut child = match command.spawn() {

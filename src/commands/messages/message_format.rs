@@ -134,6 +134,11 @@ impl std::str::FromStr for MessageFormat {
 }
 
 impl MessageFormat {
+    /// The body without a line end.
+    pub(crate) fn bare_body() -> Self {
+        Self { parts: vec![Part::Field(Field::Body(BodyText::Plain))] }
+    }
+
     /// Appends `message` in this format to `out`.
     pub fn write(&self, message: &Fields<'_>, out: &mut Vec<u8>) {
         for part in &self.parts {

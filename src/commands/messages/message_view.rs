@@ -172,3 +172,8 @@ impl View for MessageView {
         Some(Box::new(self.clone()))
     }
 }
+
+/// Whether `message` has `key`. Without a key, any message has it.
+pub(crate) fn has_key(message: &ReceivedMessage, key: Option<&str>) -> bool {
+    key.is_none_or(|key| message.keys().any(|own| own == key))
+}

@@ -40,6 +40,22 @@ impl Payload {
         Self::records(std::io::stdin(), format, "standard input".to_owned())
     }
 
+    /// Reads all of standard input as one body.
+    pub(super) fn whole_stdin() -> CommandResult<Self> {
+        let mut body = Vec::new();
+        let mut input = std::io::stdin().take(MAX_BODY_LEN as u64 + 1);
+        input
+            .read_to_end(&mut body)
+            .map_err(|error| CommandError::io("reading standard input", &error))?;
+        if body.len() > MAX_BODY_LEN {
+            let limit = MAX_BODY_LEN >> 20;
+            return Err(CommandError::failed(format!(
+                "standard input is larger than the limit of {limit} MiB"
+            )));
+        }
+        Ok(Self::Whole(Some(body)))
+    }
+
     pub(super) fn records(
         input: impl Read + Send + 'static,
         format: Option<MessageFormat>,

@@ -5,9 +5,9 @@ use std::time::Instant;
 
 use super::input::{Input, Source};
 use super::message_view::MessageView;
-use super::payload::{Payload, numbered};
+use super::payload::Payload;
 use super::send_view::SendView;
-use super::template::Template;
+use super::template::{Template, has_fields, with_fields_of};
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::{Cli, interrupted};
 use crate::commands::cli::stopping::Stopping;
@@ -53,7 +53,7 @@ pub struct Sending<'c> {
     began: Instant,
 }
 
-/// The name by which messages keep their order, with `%i` for the number of the message.
+/// The name by which messages keep their order, with the fields of [`with_fields_of`].
 pub(super) enum Sequence {
     MessageGroup(String),
     LiteTopic(String),
@@ -67,6 +67,8 @@ struct Numbered {
     message: Message,
     /// Counted from 1.
     number: u64,
+    /// The queue that the options name.
+    named: QueueChoice,
     origin: Option<Origin>,
     /// See [`Incoming::is_exported`].
     is_exported: bool,
@@ -134,11 +136,19 @@ impl<'c> Sending<'c> {
                 Sequence::MessageGroup(name) => (property::SHARDING_KEY, name),
                 Sequence::LiteTopic(name) => (property::LITE_TOPIC, name),
             };
-            message = message.with_property(property, &numbered(name, self.taken))?;
+            let name = with_fields_of(name, &message, self.taken)?;
+            message = message.with_property(property, &name)?;
         }
         message.check()?;
+        let named = self.template.choice_for(&message, self.taken)?;
         let origin = incoming.queue.map(|id| (incoming.broker, id));
-        Ok(Numbered { message, number: self.taken, origin, is_exported: incoming.is_exported })
+        Ok(Numbered {
+            message,
+            number: self.taken,
+            named,
+            origin,
+            is_exported: incoming.is_exported,
+        })
     }
 
     /// Chooses the queue of a message. The first of these decides: an option, a queue that the user has
@@ -146,7 +156,7 @@ impl<'c> Sending<'c> {
     fn place_in(&self, route: &TopicRoute, next: Numbered) -> Placed {
         let of_input = next.origin.as_ref().and_then(|origin| like(route, origin));
         let of_input = || of_input.cloned().map_or(QueueChoice::Any, QueueChoice::Queue);
-        let mut named = self.template.choice(next.number);
+        let mut named = next.named;
         if named == QueueChoice::Any && self.sequence.is_none() && !next.is_exported {
             named = of_input();
         }
@@ -262,8 +272,10 @@ impl<'c> Sending<'c> {
                 && len <= MAX_BODY_LEN
                 && let Some(placed) = self.next_placed(producer).await?
             {
-                // The hash key of the first message counts for its whole batch.
-                if placed.choice != choice && self.template.hash_key.is_none() {
+                // Unless it is taken from the messages, the hash key of the first one counts for its whole batch.
+                if placed.choice != choice
+                    && self.template.hash_key.as_deref().is_none_or(has_fields)
+                {
                     next = Some(placed);
                     break;
                 }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::message_format::Record;
 use super::payload::numbered;
+use crate::commands::cli::error::{CommandError, CommandResult};
 use crate::engine::client::error::ClientError;
 use crate::engine::client::produce::outgoing::Message;
 use crate::engine::client::produce::producer::QueueChoice;
@@ -74,6 +75,14 @@ impl Template {
         }
     }
 
+    /// Like [`Template::choice`], with the fields of `message` in the hash key.
+    pub(super) fn choice_for(&self, message: &Message, number: u64) -> CommandResult<QueueChoice> {
+        match (self.queue, &self.hash_key) {
+            (None, Some(key)) => Ok(QueueChoice::HashKey(with_fields_of(key, message, number)?)),
+            _ => Ok(self.choice(number)),
+        }
+    }
+
     /// Returns the queue for the message with this number.
     pub fn choice(&self, number: u64) -> QueueChoice {
         match (self.queue, &self.hash_key) {
@@ -81,5 +90,90 @@ impl Template {
             (None, Some(key)) => QueueChoice::HashKey(numbered(key, number)),
             (None, None) => QueueChoice::Any,
         }
+    }
+}
+
+/// A piece of a text in which fields of a message can stand.
+enum Piece<'t> {
+    Text(&'t str),
+    Number,
+    /// `written` is the field as the user has written it.
+    Property {
+        name: &'t str,
+        written: &'t str,
+    },
+}
+
+/// Splits the first piece off `text`, which is not empty.
+fn first_piece(text: &str) -> (Piece<'_>, &str) {
+    if let Some((name, rest)) = text.strip_prefix("%p{").and_then(|rest| rest.split_once('}')) {
+        return (Piece::Property { name, written: &text[..text.len() - rest.len()] }, rest);
+    }
+    match text.split_at_checked(2) {
+        Some(("%%", rest)) => (Piece::Text("%"), rest),
+        Some(("%i", rest)) => (Piece::Number, rest),
+        Some((written @ "%k", rest)) => (Piece::Property { name: property::KEYS, written }, rest),
+        Some((written @ "%g", rest)) => (Piece::Property { name: property::TAGS, written }, rest),
+        _ => {
+            let next_mark = text.match_indices('%').map(|(at, _)| at).find(|at| *at > 0);
+            let (plain, rest) = text.split_at(next_mark.unwrap_or(text.len()));
+            (Piece::Text(plain), rest)
+        }
+    }
+}
+
+fn pieces(mut text: &str) -> impl Iterator<Item = Piece<'_>> {
+    std::iter::from_fn(move || {
+        if text.is_empty() {
+            return None;
+        }
+        let (piece, rest) = first_piece(text);
+        text = rest;
+        Some(piece)
+    })
+}
+
+/// Whether [`with_fields_of`] takes something from the message for `text`.
+pub(super) fn has_fields(text: &str) -> bool {
+    pieces(text).any(|piece| matches!(piece, Piece::Property { .. }))
+}
+
+/// Like [`numbered`], and replaces `%k`, `%g` and `%p{NAME}` by the keys, the tag and a property of `message`.
+/// Fails if the message lacks one of them: it would share a queue with all others that do.
+pub(super) fn with_fields_of(text: &str, message: &Message, number: u64) -> CommandResult<String> {
+    let mut result = String::new();
+    for piece in pieces(text) {
+        match piece {
+            Piece::Text(plain) => result.push_str(plain),
+            Piece::Number => result.push_str(&number.to_string()),
+            Piece::Property { name, written } => {
+                let value = message.property(name).filter(|value| !value.is_empty());
+                result.push_str(value.ok_or_else(|| {
+                    CommandError::failed(format!("message {number} has no value for `{written}`"))
+                        .hint(
+                            "with -f '%k,%v', each line has a key and a body; %% is a percent sign",
+                        )
+                })?);
+            }
+        }
+    }
+    Ok(result)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Message, has_fields, with_fields_of};
+
+    #[test]
+    fn fields_of_the_message_replace_their_marks() {
+        let message = Message::new("T", "body")
+            .with_keys(["k1"])
+            .with_tag("A")
+            .with_property("shop", "%i")
+            .unwrap();
+        let filled = with_fields_of("%k/%g/%p{shop}/%i %%k 订%单 %p{ 9%", &message, 7).unwrap();
+        assert_eq!(filled, "k1/A/%i/7 %k 订%单 %p{ 9%");
+        assert!(with_fields_of("%p{other}", &message, 7).is_err());
+        assert!(has_fields("a-%k") && !has_fields("%%k-%i"));
     }
 }

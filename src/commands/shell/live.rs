@@ -115,7 +115,7 @@ fn kind(path: &str, id: &str) -> Option<Kind> {
         _ if is_local => None,
         // A failover group has the name of its brokers.
         "group" if path.starts_with("cluster ") => Some(Kind::Broker),
-        "topics" if path == "topic delete" => Some(Kind::UserTopic),
+        "topics" if path == "topic delete" || path == "topic update" => Some(Kind::UserTopic),
         "topic" | "topics" if path != "topic create" => Some(Kind::Topic),
         "named" if path == "doctor route" => Some(Kind::Topic),
         "to" if path == "message resend" => Some(Kind::Topic),

@@ -13,6 +13,7 @@ use crate::commands::parser::{Help, Row, Table};
 /// The environment variables that all commands read.
 const ENVIRONMENT: &[(&str, &str)] = &[
     ("NAMESRV_ADDR", "Addresses of the name servers"),
+    ("RMQ_CONTEXT", "Context to use instead of the current one"),
     ("RMQ_ACCESS_KEY, RMQ_SECRET_KEY", "Account that signs the requests"),
     ("RMQ_CONFIG_DIR", "Directory of contexts.toml"),
     ("RMQ_LOG", "Log level: error, warn, info, debug or trace"),

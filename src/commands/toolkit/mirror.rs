@@ -8,6 +8,7 @@ use serde::Serialize;
 
 use super::admin_of;
 use super::compare::check;
+use super::mirror_preview::PreviewRow;
 use super::omissions::{Omissions, note_purged};
 use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
@@ -70,6 +71,9 @@ pub(crate) struct Mirror {
     /// Longest wait for a broker, and for the source to become quiet [default: no limit]
     #[arg(long, value_name = "TIME", value_parser = duration)]
     patience: Option<Duration>,
+    /// Show what would be created and copied, and change nothing
+    #[arg(long, conflicts_with = "finish")]
+    dry_run: bool,
     #[command(flatten)]
     coverage: CoverageArgs,
 }
@@ -88,7 +92,8 @@ impl Command for Mirror {
         Kind::Refused,
         Kind::Interrupted,
     ];
-    const JSON: &'static [JsonForm] = &[JsonForm::rows::<MirrorRow>("")];
+    const JSON: &'static [JsonForm] =
+        &[JsonForm::rows::<MirrorRow>(""), JsonForm::rows::<PreviewRow>("with --dry-run")];
 
     fn run(self, cli: &Cli) -> CommandResult {
         if cli.global.namesrv.is_some() || cli.global.context.is_some() {
@@ -97,6 +102,9 @@ impl Command for Mirror {
             ));
         }
         let (source, target) = (admin_of(cli, &self.from)?, admin_of(cli, &self.to)?);
+        if self.dry_run {
+            return cli.out.list(&cli.block_on(self.preview(source, target))?);
+        }
         let mut report = Report::new(cli);
         let outcome = cli.run_to_end(async {
             let mut stopping = Stopping::listen()?;
@@ -129,15 +137,34 @@ impl Mirror {
         self.append || self.name != DEFAULT_NAME
     }
 
+    /// Returns the source and the target.
+    async fn connect(
+        &self,
+        source: Admin,
+        target: Admin,
+        patience: Duration,
+    ) -> CommandResult<(Site, Site)> {
+        let target = Coverage { patience, ..Coverage::default() }.connect(target).await?;
+        let source = self.coverage.source_of(&target, &self.name, source, &self.patterns).await?;
+        Ok((source, target))
+    }
+
+    async fn preview(&self, source: Admin, target: Admin) -> CommandResult<Vec<PreviewRow>> {
+        let (source, target) =
+            self.connect(source, target, self.patience.unwrap_or_default()).await?;
+        let mirror =
+            mirror::Mirror::open(source, target, &self.name, &self.patterns, self.appends())
+                .await?;
+        Ok(PreviewRow::all_of(&mirror).await)
+    }
+
     async fn start(
         &self,
         cli: &Cli,
         source: Admin,
         target: Admin,
     ) -> CommandResult<(mirror::Mirror, FileLock)> {
-        let target =
-            Coverage { patience: self.patience(), ..Coverage::default() }.connect(target).await?;
-        let source = self.coverage.source_of(&target, &self.name, source, &self.patterns).await?;
+        let (source, target) = self.connect(source, target, self.patience()).await?;
         let lock = self.lock(&source, &target)?;
         let mirror = mirror::Mirror::start(
             source.clone(),

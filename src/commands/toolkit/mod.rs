@@ -5,6 +5,7 @@ pub(crate) mod backup;
 pub(crate) mod compare;
 mod coverage;
 pub(crate) mod mirror;
+mod mirror_preview;
 mod omissions;
 
 use super::cli::client_errors::{WHO_ANSWERS, WHO_SIGNS};

@@ -175,6 +175,8 @@ fn groups() -> Vec<Case> {
             .may_change("broker-{a,b} *fresh *"),
         rmq("group create billing -c Test --update --retries 4")
             .sets("broker-{a,b} group billing retryMaxTimes", 4),
+        rmq("group update billing -c Test --retries 4")
+            .sets("broker-{a,b} group billing retryMaxTimes", 4),
         rmq("group delete billing -c Test").removes("broker-{a,b} group billing *"),
         rmq("group delete billing -c Test --offsets --topics")
             .removes("broker-{a,b} {group,offset,topic,route,message} *billing *"),

@@ -12,6 +12,7 @@ use crate::commands::output::view::{Column, View};
 /// List all contexts
 ///
 /// Commands use the current context unless -n, --context or NAMESRV_ADDR selects another cluster.
+/// `export RMQ_CONTEXT=NAME` replaces the current context in one terminal.
 #[derive(Debug, clap::Args)]
 pub struct ContextList {}
 
@@ -51,7 +52,7 @@ impl ContextRow {
     /// Returns the row of the context `name`.
     pub fn of(contexts: &Contexts, name: &str) -> Option<Self> {
         let Context { namesrv, access_key, protected, .. } = contexts.contexts.get(name)?.clone();
-        let current = contexts.current.as_deref() == Some(name);
+        let current = contexts.selected_name().as_deref() == Some(name);
         Some(Self { name: name.to_owned(), current, namesrv, access_key, protected })
     }
 }

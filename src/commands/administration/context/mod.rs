@@ -1,6 +1,6 @@
 //! `rmq context`: manage named clusters (contexts), which are stored in `contexts.toml`.
 //!
-//! Commands use the current context if neither `-n`, `--context` nor `NAMESRV_ADDR` selects a
+//! Commands use the current context if none of `-n`, `--context`, `RMQ_CONTEXT` and `NAMESRV_ADDR` selects a
 //! cluster. `rmq up` adds a context for each local cluster. The file is in `$RMQ_CONFIG_DIR`, or by
 //! default in `rmq` in the user's configuration directory.
 
@@ -21,6 +21,14 @@ use self::file::ContextFile;
 use crate::commands::cli::common_args::GlobalArgs;
 use crate::commands::cli::error::{CommandError, CommandResult};
 use crate::engine::util::text_file::Replacement;
+
+/// The environment variable that replaces the current context.
+pub(crate) const CONTEXT_VARIABLE: &str = "RMQ_CONTEXT";
+
+/// The name in [`CONTEXT_VARIABLE`].
+pub(crate) fn context_of_environment() -> Option<String> {
+    std::env::var(CONTEXT_VARIABLE).ok().filter(|name| !name.is_empty())
+}
 
 /// Connection settings of a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, schemars::JsonSchema, Deserialize)]
@@ -121,6 +129,18 @@ impl Contexts {
     pub fn current(&self) -> Option<(&str, &Context)> {
         let name = self.current.as_deref()?;
         Some((name, self.contexts.get(name)?))
+    }
+
+    /// The name of the context that is current for this process.
+    pub(crate) fn selected_name(&self) -> Option<String> {
+        context_of_environment().or_else(|| self.current.clone())
+    }
+
+    /// Like [`Contexts::current`], unless the environment names another context.
+    pub(crate) fn selected(&self) -> CommandResult<Option<(&str, &Context)>> {
+        let Some(name) = context_of_environment() else { return Ok(self.current()) };
+        self.named(&name).map_err(|error| error.because(format!("{CONTEXT_VARIABLE} names it")))?;
+        Ok(self.contexts.get_key_value(&name).map(|(name, context)| (name.as_str(), context)))
     }
 
     /// Fails if the file names a current context that it does not have. A command must not use the

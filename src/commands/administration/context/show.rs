@@ -22,7 +22,7 @@ impl Command for ContextShow {
     fn run(self, cli: &Cli) -> CommandResult {
         let contexts = Contexts::load()?;
         let named = self.name.or_else(|| cli.global.context.clone());
-        let name = named.or_else(|| contexts.current.clone()).ok_or_else(|| {
+        let name = named.or_else(|| contexts.selected_name()).ok_or_else(|| {
             CommandError::not_found("no context is selected").hint("rmq context use NAME")
         })?;
         contexts.named(&name)?;

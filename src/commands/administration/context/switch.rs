@@ -1,11 +1,13 @@
 //! `rmq context use`: choose the current cluster.
 
-use super::Contexts;
+use super::{Contexts, context_of_environment};
 use crate::commands::cli::command::Command;
 use crate::commands::cli::error::{CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 
 /// Select the current context
+///
+/// The choice holds in all terminals. For one terminal only, use `export RMQ_CONTEXT=NAME`.
 #[derive(Debug, clap::Args)]
 pub struct ContextUse {
     /// Name of the context
@@ -23,7 +25,9 @@ impl Command for ContextUse {
             Ok(namesrv)
         })?;
         cli.out.note(&format!("Current context: {} ({namesrv})", self.name));
-        if std::env::var_os("NAMESRV_ADDR").is_some_and(|text| !text.is_empty()) {
+        if let Some(other) = context_of_environment().filter(|other| *other != self.name) {
+            cli.out.warn(&format!("RMQ_CONTEXT is set, so this terminal stays with {other}"));
+        } else if std::env::var_os("NAMESRV_ADDR").is_some_and(|text| !text.is_empty()) {
             cli.out.warn("NAMESRV_ADDR is set and overrides the current context");
         }
         Ok(())

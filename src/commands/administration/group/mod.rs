@@ -10,7 +10,9 @@ pub mod list;
 pub(crate) mod losses;
 pub mod progress;
 pub mod running_info;
+mod settings;
 pub(crate) mod unblock;
+pub(crate) mod update;
 
 use crate::engine::protocol::bodies::five::lite_settings::Sharing;
 use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;

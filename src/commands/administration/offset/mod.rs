@@ -6,3 +6,4 @@ pub mod show;
 pub mod skip;
 
 pub(crate) mod moves;
+mod saved;

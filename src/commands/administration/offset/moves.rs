@@ -199,17 +199,27 @@ impl Plan<'_> {
         }
         let brokers = Vec::from_iter(self.moves.iter().map(|row| row.broker_name.as_str()));
         run.confirm(&brokers, Some(&self.question()))?;
-        let finish = is_relative
-            .then(|| format!("do not shift again; finish with {}", self.finishing_commands()));
+        let finish = is_relative.then(|| {
+            format!(
+                "do not shift again; finish with {}",
+                self.commands_for(|change| Some(change.after))
+            )
+        });
         if let Some(finish) = &finish {
             cli.out.note(&cli.suggestion(&format!("If this is interrupted, {finish}")));
         }
+        let undo = self.commands_for(|change| change.before);
         if has_members {
             self.tell(run, &masters).await;
         } else {
             self.store(admin).await;
         }
         cli.out.list(&self.moves)?;
+        let has_changed = self.moves.iter().any(|row| matches!(row.result, "done" | TOLD));
+        if has_changed && !undo.is_empty() {
+            let step = if has_members { "stop the members and run" } else { "run" };
+            cli.out.note(&cli.suggestion(&format!("To undo this, {step} {undo}")));
+        }
         self.conclude().map_err(|error| CommandError { hint: finish.or(error.hint), ..error })
     }
 
@@ -254,12 +264,15 @@ impl Plan<'_> {
         )
     }
 
-    /// For each topic, a command in backticks that sets the planned offsets, and can be repeated.
-    fn finishing_commands(&self) -> String {
-        let changes = Vec::from_iter(self.moves.iter().filter_map(OffsetMove::change));
+    /// For each topic, a command in backticks that can be repeated. It moves each queue with a planned change to
+    /// the offset that `offset_of` selects, if there is one.
+    fn commands_for(&self, offset_of: fn(&OffsetChange) -> Option<QueueOffset>) -> String {
+        let changes = self.moves.iter().filter_map(OffsetMove::change);
+        let changes = Vec::from_iter(changes.filter(|change| offset_of(change).is_some()));
         let commands = changes.chunk_by(|a, b| a.queue.topic == b.queue.topic).map(|changes| {
-            let places = changes.iter().map(|OffsetChange { queue, after, .. }| {
-                format!("{}:{}@{after}", queue.broker_name, queue.queue_id)
+            let places = changes.iter().filter_map(|change| {
+                let MessageQueue { broker_name, queue_id, .. } = &change.queue;
+                Some(format!("{broker_name}:{queue_id}@{}", offset_of(change)?))
             });
             let places = Vec::from_iter(places).join(",");
             format!(

@@ -1,8 +1,10 @@
 //! `rmq offset reset`: move a consumer group to another offset, time or position in a topic.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 
 use super::moves::{OffsetMove, Plan, planning, to_goal};
+use super::saved;
 use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
@@ -12,7 +14,7 @@ use crate::engine::admin::Admin;
 use crate::engine::admin::groups::offset::Goal;
 use crate::engine::protocol::light::is_light_queue;
 use crate::engine::protocol::names::{
-    BrokerName, GroupName, QueueId, QueueOffset, RETRY_TOPIC_PREFIX, TopicName,
+    BrokerName, GroupName, MessageQueue, QueueId, QueueOffset, RETRY_TOPIC_PREFIX, TopicName,
 };
 use crate::engine::util::clock::TimestampMs;
 
@@ -24,6 +26,9 @@ use crate::engine::util::clock::TimestampMs;
 /// --shift-by, --queue or --broker. For a time, online members move to the nearest message, which can
 /// be the last one before the time. An offset outside a queue is replaced by the nearer end of the queue.
 /// CHANGE is the number of messages that are skipped or, if negative, consumed again.
+///
+/// After a change, the command prints the command that undoes it. To return to the same offsets later, save them
+/// with `rmq offset show GROUP -o json > FILE`, and restore them with --from-file.
 #[derive(Debug, clap::Args)]
 #[command(group = clap::ArgGroup::new("goal").required(true))]
 #[command(
@@ -33,7 +38,7 @@ pub struct OffsetReset {
     /// Name of the consumer group
     group: String,
     /// Name of the topic
-    #[arg(required_unless_present = "all_topics")]
+    #[arg(required_unless_present_any = ["all_topics", "from_file"])]
     topic: Option<String>,
     /// Move in all topics of the group, except its retry topic
     #[arg(long, conflicts_with_all = ["topic", "new"])]
@@ -64,6 +69,9 @@ pub struct OffsetReset {
     /// Move single queues to these offsets, such as broker-a:0@15,broker-b:3@7
     #[arg(long, value_name = "LIST", group = "goal", value_delimiter = ',', value_parser = queue_offset, hide_short_help = true, conflicts_with_all = ["all_topics", "queue", "broker"])]
     to_offsets: Vec<NamedOffset>,
+    /// Restore the offsets that `rmq offset show` has saved as JSON or CSV
+    #[arg(long, value_name = "FILE", group = "goal", conflicts_with = "all_topics")]
+    from_file: Option<PathBuf>,
     /// Skip no message: leave the queues in which the group has not reached the place yet
     #[arg(long, conflicts_with = "new", hide_short_help = true)]
     backward_only: bool,
@@ -87,6 +95,7 @@ impl Command for OffsetReset {
 
     fn run(self, cli: &Cli) -> CommandResult {
         let (group, goal) = (GroupName::from(self.group.as_str()), self.goal());
+        let named = self.named_offsets()?;
         cli.change(self.dry_run, async |run| {
             let admin = &run.admin;
             let target = match &self.broker {
@@ -95,13 +104,20 @@ impl Command for OffsetReset {
             };
             let topics = match &self.topic {
                 Some(topic) => vec![TopicName::from(topic.as_str())],
-                None => topics_of(admin, &target, &group).await?,
+                None if named.is_empty() => topics_of(admin, &target, &group).await?,
+                None => {
+                    let mut topics = Vec::from_iter(named.keys().map(|queue| queue.topic.clone()));
+                    topics.dedup();
+                    topics
+                }
             };
             let mut moves = Vec::new();
             for topic in &topics {
                 moves.extend(
-                    planning(admin, async |admin| self.moves_in(admin, &group, topic).await)
-                        .await?,
+                    planning(admin, async |admin| {
+                        self.moves_in(admin, &group, topic, &named).await
+                    })
+                    .await?,
                 );
             }
             if self.backward_only {
@@ -121,7 +137,7 @@ impl Command for OffsetReset {
                     .hint("`rmq topic status TOPIC` shows the queues"));
             }
             // Brokers of version 4 can only ask members to move in all queues.
-            let goal = (moves.len() == all && self.to_offsets.is_empty()).then_some(goal);
+            let goal = (moves.len() == all && named.is_empty()).then_some(goal);
             let plan = Plan {
                 group: &group,
                 topics: &topics,
@@ -136,7 +152,7 @@ impl Command for OffsetReset {
 }
 
 /// Returns the topics in which `group` has offsets.
-async fn topics_of(
+pub(super) async fn topics_of(
     admin: &Admin,
     target: &TargetArgs,
     group: &GroupName,
@@ -156,22 +172,50 @@ async fn topics_of(
 }
 
 impl OffsetReset {
+    /// The offsets of `--to-offsets` or `--from-file`. With a topic on the command line, only those in this topic.
+    fn named_offsets(&self) -> CommandResult<BTreeMap<MessageQueue, QueueOffset>> {
+        let Some(path) = &self.from_file else {
+            let topic = TopicName::from(self.topic.as_deref().unwrap_or_default());
+            let offsets = self.to_offsets.iter().map(|NamedOffset { broker, queue_id, offset }| {
+                (
+                    MessageQueue {
+                        topic: topic.clone(),
+                        broker_name: broker.clone(),
+                        queue_id: *queue_id,
+                    },
+                    *offset,
+                )
+            });
+            return Ok(offsets.collect());
+        };
+        let mut offsets = saved::read(path)?;
+        if let Some(topic) = &self.topic {
+            offsets.retain(|queue, _| *queue.topic == **topic);
+            if offsets.is_empty() {
+                return Err(CommandError::not_found(format!(
+                    "{} has no offsets in topic `{topic}`",
+                    path.display()
+                )));
+            }
+        }
+        Ok(offsets)
+    }
+
     async fn moves_in(
         &self,
         admin: &Admin,
         group: &GroupName,
         topic: &TopicName,
+        named: &BTreeMap<MessageQueue, QueueOffset>,
     ) -> CommandResult<Vec<OffsetMove>> {
-        if self.to_offsets.is_empty() {
+        if named.is_empty() {
             return to_goal(admin, group, topic, self.goal(), self.new).await;
         }
         let places = admin.places(group, topic).await?;
         let mut moves = Vec::new();
-        for NamedOffset { broker, queue_id, offset } in &self.to_offsets {
-            let found = places
-                .iter()
-                .find(|(queue, _)| queue.broker_name == *broker && queue.queue_id == *queue_id);
-            let Some((queue, place)) = found else {
+        for (queue, offset) in named.iter().filter(|(queue, _)| queue.topic == *topic) {
+            let Some((_, place)) = places.iter().find(|(known, _)| known == queue) else {
+                let MessageQueue { broker_name: broker, queue_id, .. } = queue;
                 return Err(CommandError::not_found(format!(
                     "topic `{topic}` has no queue {broker}:{queue_id}"
                 )));

@@ -2,9 +2,11 @@
 
 use serde::Serialize;
 
+use super::reset::topics_of;
 use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
+use crate::commands::cli::target::TargetArgs;
 use crate::commands::cli::values::or_dash;
 use crate::commands::output::view::{Column, View};
 use crate::engine::admin::groups::counting::Corrections;
@@ -17,63 +19,81 @@ use crate::engine::protocol::names::{
     BrokerName, GroupName, MessageQueue, QueueId, QueueOffset, TopicName,
 };
 
-/// Show a group's offsets and the range in which `reset` can move them
+/// Show or save a group's offsets, and the range in which they can move
 ///
 /// OFFSET is the offset of the next message to consume, MIN is the offset of the oldest message,
 /// and MAX is the offset after the newest message. A dash means that the group has no offset in
 /// this queue yet: the members of the group decide where to start.
+///
+/// To save the offsets, write the output of -o json or -o csv to a file. `rmq offset reset --from-file` restores them.
 #[derive(Debug, clap::Args)]
 pub struct OffsetShow {
     /// Name of the consumer group
     group: String,
-    /// Name of the topic
-    topic: String,
+    /// Name of the topic [default: all topics of the group, except its retry topic]
+    topic: Option<String>,
 }
 
 impl Command for OffsetShow {
     const EXAMPLES: &'static [&'static str] =
-        &["rmq offset show my-group TopicTest", "rmq offset show my-group TopicTest -o csv"];
+        &["rmq offset show my-group TopicTest", "rmq offset show my-group -o json > offsets.json"];
     const EXITS: &'static [Kind] =
         &[Kind::Failed, Kind::NotFound, Kind::Partial, Kind::Unreachable, Kind::Refused];
     const JSON: &'static [JsonForm] = &[JsonForm::rows::<OffsetRow>("")];
 
     fn run(self, cli: &Cli) -> CommandResult {
-        let (group, topic) = (GroupName::from(self.group), TopicName::from(self.topic));
-        let (places, stats) = cli.inquire(async |admin| {
-            let places = admin.places(&group, &topic).await?;
-            let known = Vec::from_iter(places.iter().filter_map(|(_, place)| place.as_ref().ok()));
-            let stats = progress_at(cli, &admin, &group, &known).await?;
-            Ok((places, stats))
+        let group = GroupName::from(self.group);
+        let rows = cli.inquire(async |admin| {
+            let topics = match self.topic {
+                Some(topic) => vec![TopicName::from(topic)],
+                None => topics_of(&admin, &TargetArgs::of_cluster(None), &group).await?,
+            };
+            let mut rows = Vec::new();
+            for topic in &topics {
+                rows.extend(rows_in(cli, &admin, &group, topic).await?);
+            }
+            if rows.iter().all(|row| row.offset.is_none() && row.failure.is_none()) {
+                let headline = format!(
+                    "consumer group `{group}` has no offsets in topic `{}`",
+                    topics.join(", ")
+                );
+                return Err(CommandError::not_found(headline).hint("rmq group list"));
+            }
+            Ok(rows)
         })?;
-        let nothing = |row: &OffsetRow| row.offset.is_none() && row.failure.is_none();
-        let rows: Vec<OffsetRow> = places
-            .into_iter()
-            .map(|(queue, place)| {
-                let (place, failure) = match place {
-                    Ok(place) => (Some(place), None),
-                    Err(failure) => (None, Some(failure)),
-                };
-                let lag = stats.offset_table.get(&queue).map(QueueProgress::lag);
-                let MessageQueue { topic, broker_name, queue_id } = queue;
-                OffsetRow {
-                    topic,
-                    broker_name,
-                    queue_id,
-                    min_offset: place.as_ref().map(|place| place.min),
-                    offset: place.as_ref().and_then(|place| place.stored),
-                    max_offset: place.as_ref().map(|place| place.max),
-                    lag,
-                    failure,
-                }
-            })
-            .collect();
-        if rows.iter().all(nothing) {
-            let headline = format!("consumer group `{group}` has no offsets in topic `{topic}`");
-            return Err(CommandError::not_found(headline).hint("rmq group list"));
-        }
         cli.out.list(&rows)?;
         Answers::of(&rows).conclude("queues could not be read")
     }
+}
+
+async fn rows_in(
+    cli: &Cli,
+    admin: &Admin,
+    group: &GroupName,
+    topic: &TopicName,
+) -> CommandResult<Vec<OffsetRow>> {
+    let places = admin.places(group, topic).await?;
+    let known = Vec::from_iter(places.iter().filter_map(|(_, place)| place.as_ref().ok()));
+    let stats = progress_at(cli, admin, group, &known).await?;
+    let rows = places.into_iter().map(|(queue, place)| {
+        let (place, failure) = match place {
+            Ok(place) => (Some(place), None),
+            Err(failure) => (None, Some(failure)),
+        };
+        let lag = stats.offset_table.get(&queue).map(QueueProgress::lag);
+        let MessageQueue { topic, broker_name, queue_id } = queue;
+        OffsetRow {
+            topic,
+            broker_name,
+            queue_id,
+            min_offset: place.as_ref().map(|place| place.min),
+            offset: place.as_ref().and_then(|place| place.stored),
+            max_offset: place.as_ref().map(|place| place.max),
+            lag,
+            failure,
+        }
+    });
+    Ok(rows.collect())
 }
 
 /// Returns the progress of `group` in the queues of `places`, which belong to one topic.

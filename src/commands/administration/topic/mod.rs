@@ -10,7 +10,8 @@ pub mod perm;
 pub(crate) mod purge;
 pub(crate) mod retention;
 pub mod route;
-mod several;
+mod settings;
+pub(crate) mod several;
 pub(crate) mod sizes;
 pub mod status;
 pub mod update;
@@ -50,7 +51,7 @@ fn parse_perm(text: &str) -> Result<i32, String> {
         "rw" | "6" => Ok(PERM_READ | PERM_WRITE),
         "r" | "4" => Ok(PERM_READ),
         "w" | "2" => Ok(PERM_WRITE),
-        _ => Err("expected rw, r or w".to_owned()),
+        _ => Err("expected rw, r or w; the number of queues is --queues".to_owned()),
     }
 }
 

@@ -2,27 +2,29 @@
 
 use serde::Serialize;
 
+use crate::commands::administration::change::ChangeRun;
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::values::or_dash;
-use crate::commands::output::changes::ChangeRow;
+use crate::commands::output::changes::{ChangeRow, UNCHANGED};
 use crate::commands::output::view::{AnyRow, Column, View};
-use crate::engine::admin::Admin;
 use crate::engine::admin::toolkit::copy::catalog::matches;
+use crate::engine::admin::topics::change::TopicUpdate;
 use crate::engine::admin::topics::kind::TopicKind;
+use crate::engine::admin::{Admin, Answers};
 use crate::engine::protocol::names::TopicName;
 use crate::engine::util::generics::SortIndirect;
 
 /// The condition under which a command prints [`TopicChange`].
 pub(super) const WITH_SEVERAL: &str = "with several topics or a pattern";
 
-fn is_pattern(word: &str) -> bool {
+pub(crate) fn is_pattern(word: &str) -> bool {
     word.contains('*')
 }
 
 /// Returns the topics that `words` name, sorted and each once. A pattern matches only topics of users,
 /// and with a `cluster` only those in it.
-pub(super) async fn expand(
+pub(crate) async fn expand(
     admin: &Admin,
     words: &[String],
     cluster: Option<&str>,
@@ -71,6 +73,37 @@ pub(super) struct TopicChange {
 impl TopicChange {
     pub fn all_of(topic: &TopicName, rows: Vec<ChangeRow>) -> impl Iterator<Item = Self> {
         rows.into_iter().map(|change| Self { topic: topic.clone(), change })
+    }
+}
+
+/// The planned updates of the topics that `words` name, with a row for each.
+pub(super) struct TopicChanges<'w> {
+    pub words: &'w [String],
+    pub updates: Vec<TopicUpdate>,
+    pub rows: Vec<ChangeRow>,
+}
+
+impl TopicChanges<'_> {
+    /// Sends the updates that change something, unless this `is_preview`, and prints the rows.
+    pub async fn apply(self, run: &ChangeRun<'_>, is_preview: bool) -> CommandResult {
+        let Self { words, updates, mut rows } = self;
+        let mut outcomes = Vec::new();
+        if !is_preview {
+            let changed = updates.iter().zip(&mut rows).filter(|(_, row)| row.result != UNCHANGED);
+            let (changed, changed_rows): (Vec<_>, Vec<_>) = changed.unzip();
+            outcomes = run.admin.update_topics(&changed).await;
+            for (row, outcome) in changed_rows.into_iter().zip(&outcomes) {
+                *row = row.clone().with_outcome(outcome);
+            }
+        }
+        let mut answers = Answers::of(&outcomes);
+        answers.complete += rows.len() - outcomes.len();
+        let rows = updates
+            .into_iter()
+            .zip(rows)
+            .map(|(update, change)| TopicChange { topic: update.new.topic, change });
+        print(run.cli, words, rows.collect())?;
+        answers.conclude("servers failed")
     }
 }
 

@@ -1,48 +1,41 @@
-//! `rmq topic update`: change the number of queues or the permission of a topic.
+//! `rmq topic update`: change the settings of existing topics.
 
-use super::{confirm_stranding, parse_perm};
-use crate::commands::administration::change::ChangeRun;
+use super::settings::TopicSettings;
+use super::several::{self, TopicChange, TopicChanges, WITH_SEVERAL};
+use crate::commands::administration::change::{ChangeRun, servers_of};
+use crate::commands::administration::without_default;
 use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::target::TargetArgs;
-use crate::commands::output::changes::ChangeRow;
+use crate::commands::output::changes::{ChangeRow, Way};
 use crate::engine::admin::Admin;
 use crate::engine::admin::toolkit::masters::missed::Missed;
 use crate::engine::admin::toolkit::masters::object::Kind as ObjectKind;
-use crate::engine::admin::topics::change::TopicSpec;
-use crate::engine::admin::topics::stranded::Stranding;
+use crate::engine::admin::topics::change::{self, TopicSpec};
 use crate::engine::protocol::names::TopicName;
 use crate::engine::util::text::escaping::quoted;
 
-/// Change the number of queues or the permission of a topic
+/// Change the queues, permission, type or retention of topics
 ///
 /// Settings that you do not specify stay as they are on each broker. To reduce the number of queues
 /// without losing messages, first lower --write-queues. Lower --read-queues after consumers have
 /// read the remaining messages.
+///
+/// With --retention, brokers purge older messages every 5 s, whether or not they were read. They spare the
+/// unread messages of a group that is marked with `rmq group keep`. `rmq limit set` limits the rates of a topic.
 #[derive(Debug, clap::Args)]
-#[command(group = clap::ArgGroup::new("what").required(true).multiple(true))]
-#[command(override_usage = "rmq topic update [OPTIONS] <--queues|-r|-w|--perm> <VALUE> <TOPIC>")]
+#[command(mut_group("settings", |group| group.required(true)), mut_args = without_default)]
+#[command(mut_arg("queues", |queues| queues.conflicts_with_all(["read_queues", "write_queues"])))]
+#[command(override_usage = "rmq topic update <OPTIONS> <TOPIC>...")]
 pub struct TopicUpdate {
-    /// Name of the topic
-    topic: String,
+    /// Names of topics, or patterns such as 'Order*'
+    #[arg(required = true, value_name = "TOPIC")]
+    topics: Vec<String>,
     #[command(flatten)]
     target: TargetArgs,
-    /// Number of queues on each broker
-    #[arg(long, value_name = "N", group = "what", conflicts_with_all = ["read_queues", "write_queues"])]
-    #[arg(value_parser = clap::value_parser!(i32).range(1..))]
-    queues: Option<i32>,
-    /// Number of queues for reading on each broker
-    #[arg(short, long, value_name = "N", group = "what")]
-    #[arg(value_parser = clap::value_parser!(i32).range(1..))]
-    read_queues: Option<i32>,
-    /// Number of queues for writing on each broker
-    #[arg(short, long, value_name = "N", group = "what")]
-    #[arg(value_parser = clap::value_parser!(i32).range(1..))]
-    write_queues: Option<i32>,
-    /// Permission: rw, r, w, or Apache's numbers 6, 4, 2
-    #[arg(short, long, value_parser = parse_perm, group = "what")]
-    perm: Option<i32>,
+    #[command(flatten)]
+    settings: TopicSettings,
     /// Show the planned changes without applying them
     #[arg(long)]
     dry_run: bool,
@@ -52,20 +45,20 @@ impl Command for TopicUpdate {
     const EXAMPLES: &'static [&'static str] = &[
         "rmq topic update TopicTest --queues 16 --dry-run",
         "rmq topic update TopicTest --perm r",
+        "rmq topic update 'Topic*' --retention 6h --yes",
     ];
     const EXITS: &'static [Kind] =
         &[Kind::Failed, Kind::NotFound, Kind::Partial, Kind::Unreachable, Kind::Refused];
-    const JSON: &'static [JsonForm] = &[JsonForm::rows::<ChangeRow>("")];
+    const JSON: &'static [JsonForm] =
+        &[JsonForm::rows::<ChangeRow>(""), JsonForm::rows::<TopicChange>(WITH_SEVERAL)];
 
     fn run(self, cli: &Cli) -> CommandResult {
-        let topic = TopicName::from(self.topic.as_str());
-        cli.with_admin(async |admin| {
-            update(cli, &admin, &topic, &self.target, self.dry_run, |spec| {
-                spec.read_queues = self.read_queues.or(self.queues).unwrap_or(spec.read_queues);
-                spec.write_queues = self.write_queues.or(self.queues).unwrap_or(spec.write_queues);
-                spec.perm = self.perm.unwrap_or(spec.perm);
-            })
-            .await
+        cli.change(self.dry_run, async |run| {
+            let mut updates = Vec::new();
+            for topic in several::expand(&run.admin, &self.topics, self.target.cluster()).await? {
+                updates.extend(existing(run, &self.target, &topic).await?);
+            }
+            carry_out(run, &self.topics, &self.settings, updates, self.dry_run).await
         })
     }
 }
@@ -80,37 +73,44 @@ pub async fn update(
     change: impl Fn(&mut TopicSpec),
 ) -> CommandResult {
     ChangeRun::with(cli, admin, dry_run, async |run| {
-        let admin = &run.admin;
-        let masters = run.select(target.view_of_topic(admin, topic).await?);
-        run.concerns([Missed::changed(ObjectKind::Topic.named(topic))]);
-        let mut updates = admin.topic_updates(&masters, std::slice::from_ref(topic)).await?;
-        updates.retain(|update| update.old.is_some());
-        if updates.is_empty() {
-            return Err(CommandError::not_found(format!(
-                "topic `{topic}` does not exist on the selected masters"
-            ))
-            .hint(format!("rmq topic route {}", quoted(topic))));
-        }
-        let state =
-            |spec: &TopicSpec| Some(super::state(spec.read_queues, spec.write_queues, spec.perm));
-        let mut stranding = Stranding::default();
-        let mut plan = Vec::new();
-        for update in &mut updates {
-            let before = update.new.clone();
-            change(&mut update.new);
-            let master = &update.master;
-            stranding
-                .add(admin, master, Some((before.read_queues, before.perm)), &update.new)
-                .await;
-            plan.push(ChangeRow::planned(
-                &master.name,
-                &master.address,
-                state(&before),
-                state(&update.new),
-            ));
-        }
-        confirm_stranding(cli, &stranding, dry_run)?;
-        run.carry_out(plan, None, admin.update_topics(&Vec::from_iter(&updates))).await
+        let mut updates = existing(run, target, topic).await?;
+        updates.iter_mut().for_each(|update| change(&mut update.new));
+        carry_out(run, &[topic.to_string()], &TopicSettings::default(), updates, dry_run).await
     })
     .await
+}
+
+/// The present settings of `topic` on the selected masters that have it.
+async fn existing(
+    run: &ChangeRun<'_>,
+    target: &TargetArgs,
+    topic: &TopicName,
+) -> CommandResult<Vec<change::TopicUpdate>> {
+    let admin = &run.admin;
+    let masters = run.select(target.view_of_topic(admin, topic).await?);
+    run.concerns([Missed::changed(ObjectKind::Topic.named(topic))]);
+    let mut updates = admin.topic_updates(&masters, std::slice::from_ref(topic)).await?;
+    updates.retain(|update| update.old.is_some());
+    if updates.is_empty() {
+        let headline = format!("topic `{topic}` does not exist on the selected masters");
+        return Err(
+            CommandError::not_found(headline).hint(format!("rmq topic route {}", quoted(topic)))
+        );
+    }
+    Ok(updates)
+}
+
+async fn carry_out(
+    run: &ChangeRun<'_>,
+    words: &[String],
+    settings: &TopicSettings,
+    mut updates: Vec<change::TopicUpdate>,
+    dry_run: bool,
+) -> CommandResult {
+    let rows = settings.plan(&run.admin, &mut updates).await?.confirm(run.cli, dry_run)?;
+    let way = Way { dry_run, question: None };
+    if !way.is_only_shown(&rows) {
+        run.confirm(&servers_of(&rows), None)?;
+    }
+    TopicChanges { words, updates, rows }.apply(run, dry_run).await
 }

@@ -151,7 +151,7 @@ pub(crate) fn check_place(place: &Place, name: &str, dir: &Path) -> CommandResul
 /// Returns the cluster of a command without options.
 fn of_environment(effect: Effect) -> CommandResult<Local> {
     let contexts = Contexts::load()?;
-    let current = match contexts.current() {
+    let current = match contexts.selected()? {
         Some((name, _)) => of_context(&contexts, name)?,
         None => None,
     };

@@ -1,6 +1,7 @@
 //! Tells the user how to use a cluster that has started, and what a change of its shape has done.
 
 use crate::commands::administration::context::Context;
+use crate::commands::administration::context::context_of_environment;
 use crate::commands::cli::invocation::{Cli, name_servers_of_environment};
 use crate::commands::cli::values::counted;
 use crate::commands::local::nodes::selection::Local;
@@ -72,6 +73,12 @@ pub(super) fn suggest_commands(cli: &Cli, name: &str, context: &Context) {
             "NAMESRV_ADDR is set, so commands need --context for TLS and the account".to_owned(),
         ),
         _ => None,
+    };
+    let otherwise = match context_of_environment() {
+        Some(other) if other != name => {
+            Some(format!("RMQ_CONTEXT is {other}, so commands without --context use that cluster"))
+        }
+        _ => otherwise,
     };
     let mut option = String::new();
     if let Some(warning) = otherwise {

@@ -10,7 +10,7 @@ use futures_util::StreamExt;
 use futures_util::stream::{self, LocalBoxStream};
 
 use crate::commands::cli::values::Start;
-use crate::commands::messages::reading::{Batch, Reader, Reading};
+use crate::commands::messages::reading::{Batch, Pulls, Reader, Reading};
 use crate::engine::admin::Admin;
 use crate::engine::client::consume::pull::PullConsumer;
 use crate::engine::client::error::{ClientError, Result};
@@ -21,15 +21,21 @@ pub(super) const SEARCH_EVERY: Duration = Duration::from_millis(250);
 
 type Batches = LocalBoxStream<'static, Result<Batch>>;
 
-/// Starts to read the topics of `reading`. Those in `late` do not exist yet.
+/// Starts to read the topics of `reading`. Those in `late` do not exist yet. With `awaits_start`, returns only
+/// when the start in each queue is known.
 pub(super) async fn read(
     admin: &Admin,
     consumer: Arc<PullConsumer>,
     mut reading: Reading,
     late: &[TopicName],
+    awaits_start: bool,
 ) -> Result<Batches> {
     reading.topics.retain(|topic| !late.contains(topic));
-    let existing = batches_of(Reader::start_with(admin, consumer.clone(), &reading).await?);
+    let mut existing = Reader::start_with(admin, consumer.clone(), &reading).await?;
+    if awaits_start {
+        existing.until_positioned().await;
+    }
+    let existing = batches_of(existing);
     if late.is_empty() {
         return Ok(existing);
     }
@@ -76,6 +82,6 @@ impl QueueSearch {
             }
             new.append(&mut queues);
         }
-        Ok(Reader::of_queues(&self.consumer, &self.reading, new))
+        Ok(Reader::of_queues(&self.consumer, &self.reading, new, Pulls::InAdvance))
     }
 }

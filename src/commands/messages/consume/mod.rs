@@ -3,6 +3,7 @@
 mod late_topics;
 pub(crate) mod live_group;
 mod probe;
+mod tail;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -12,10 +13,12 @@ use futures_util::StreamExt;
 
 use self::live_group::{GroupUse, Role};
 use self::probe::{Probe, check_enabled};
+use self::tail::Printed;
 use super::answering::Answering;
 use super::message_format::{FORMAT_HELP, MessageFormat};
-use super::message_view::{MessageView, with_fields};
+use super::message_view::{MessageView, has_key, with_fields};
 use super::reading::{Batch, Reading};
+use crate::commands::administration::topic::several::{expand, is_pattern};
 use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::{Cli, interrupted};
@@ -23,6 +26,7 @@ use crate::commands::cli::stopping::Stopping;
 use crate::commands::cli::values::{Start, duration, end, start};
 use crate::commands::content::{Content, ContentArgs};
 use crate::commands::output::Format;
+use crate::commands::output::progress::Bar;
 use crate::commands::output::stream::Stream;
 use crate::engine::client::consume::pull::PullConsumer;
 use crate::engine::client::consume::push::{PushConfig, PushConsumer, StartAt};
@@ -55,7 +59,7 @@ const WIDE: &str = "%d{iso}  %t  %b:%q@%o  %m  [%g]  [%k]  %v";
 ///
 /// --where and --select take jq expressions. Their input has the keys of -o json; a body that is
 /// JSON, or protobuf with --proto, is a value: .body.amount. A consumer group also consumes the
-/// messages that do not match.
+/// messages that do not match --where or --key. --tail counts only the messages that match.
 ///
 /// With --reply, the command answers requests of `rmq produce --request` and of other clients.
 ///
@@ -64,7 +68,7 @@ const WIDE: &str = "%d{iso}  %t  %b:%q@%o  %m  [%g]  [%k]  %v";
 /// cannot be decompressed is reported and skipped, and the exit code is 1.
 #[derive(Debug, clap::Args)]
 pub struct Consume {
-    /// Topics to consume
+    /// Topics to consume, or patterns such as 'Order*' for the topics that exist now
     #[arg(required = true)]
     topics: Vec<String>,
     /// Consumer group whose offsets to use
@@ -74,6 +78,13 @@ pub struct Consume {
     /// offset @N, a date and time, or 10m for ten minutes ago [default: first, with --group last]
     #[arg(long, value_name = "START", value_parser = start, allow_hyphen_values = true)]
     from: Option<Start>,
+    /// Print the last N messages, the oldest first, and exit unless --follow is given
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=tail::MOST_MESSAGES))]
+    #[arg(conflicts_with_all = ["from", "group", "until", "sql", "within"])]
+    tail: Option<u32>,
+    /// Print only messages with this key
+    #[arg(long, value_name = "KEY")]
+    key: Option<String>,
     /// Tags of the messages to consume: 'TagA || TagB'
     #[arg(long, value_name = "TAGS")]
     tag: Option<String>,
@@ -97,7 +108,7 @@ pub struct Consume {
     /// Exit before this position: last, offset @N, or a time as in --from
     #[arg(long, value_name = "END", value_parser = end)]
     until: Option<Start>,
-    /// Wait for new messages (the default)
+    /// Wait for new messages (the default without --tail)
     #[arg(long, conflicts_with_all = ["exit_at_end", "until"])]
     follow: bool,
     /// Receive all messages instead of a share (broadcasting mode)
@@ -132,6 +143,9 @@ pub struct Consume {
     /// Output format of a message, see below
     #[arg(short, long, value_name = "FORMAT", conflicts_with = "select")]
     format: Option<MessageFormat>,
+    /// Write the exact bytes of each body, without a line end
+    #[arg(long, conflicts_with_all = ["format", "select", "proto"])]
+    raw: bool,
 }
 
 impl Command for Consume {
@@ -151,7 +165,12 @@ impl Command for Consume {
     const JSON: &'static [JsonForm] = &[JsonForm::rows::<MessageView>("")];
     const MORE_HELP: &'static str = FORMAT_HELP;
 
-    fn run(self, cli: &Cli) -> CommandResult {
+    fn run(mut self, cli: &Cli) -> CommandResult {
+        if self.raw && !cli.out.is_table() {
+            return Err(CommandError::usage("--raw cannot be combined with -o"));
+        }
+        self.exit_at_end |= self.tail.is_some() && !self.follow;
+        self.expand_patterns(cli)?;
         let filter = match (&self.tag, &self.sql) {
             (_, Some(expression)) => Filter::Sql(expression.clone()),
             (Some(tags), None) => Filter::tags(tags)?,
@@ -162,7 +181,9 @@ impl Command for Consume {
         } else {
             self.content.compile(cli)?
         };
-        let mut shown = Shown::new(cli, self.format.clone(), self.count, content)?;
+        let format = if self.raw { Some(MessageFormat::bare_body()) } else { self.format.clone() };
+        let mut shown = Shown::new(cli, format, self.count, content)?;
+        shown.key.clone_from(&self.key);
         cli.run_to_end(async {
             let mut stopping = Stopping::listen()?;
             match self.consume(cli, filter, &mut shown, &mut stopping).await? {
@@ -192,6 +213,20 @@ enum Ended {
 }
 
 impl Consume {
+    /// Replaces the patterns among the topics by the topics that match them.
+    fn expand_patterns(&mut self, cli: &Cli) -> CommandResult {
+        if !self.topics.iter().any(|topic| is_pattern(topic)) {
+            return Ok(());
+        }
+        if self.namespace.is_some() {
+            return Err(CommandError::usage("a pattern cannot be combined with --namespace")
+                .hint("write the namespace into the pattern, as in 'prod%Order*'"));
+        }
+        let topics = cli.with_admin(async |admin| expand(&admin, &self.topics, None).await)?;
+        self.topics = topics.iter().map(ToString::to_string).collect();
+        Ok(())
+    }
+
     /// Consumes until an option or a signal ends the command. Silence counts as an end only if the
     /// topics can be read.
     async fn consume(
@@ -271,7 +306,7 @@ impl Consume {
             None => return Ok(()),
         };
         let topics = self.topics().collect();
-        let commits_unmatched = self.commits() && content.has_condition();
+        let commits_unmatched = self.commits() && (content.has_condition() || self.key.is_some());
         let usage = GroupUse { group, role, topics, filter, commits_unmatched };
         usage.confirm(cli, self.client_config(cli)?).await
     }
@@ -396,11 +431,12 @@ impl Consume {
     ) -> CommandResult<Ended> {
         let began = Instant::now();
         let group = self.group.as_deref();
-        let otherwise = if group.is_some() { Start::Last } else { Start::First };
+        let otherwise =
+            if group.is_some() || self.tail.is_some() { Start::Last } else { Start::First };
         let reading = Reading {
             topics: self.topics().collect(),
             queue: self.queue.map(QueueId),
-            filter,
+            filter: filter.clone(),
             start: self.from.unwrap_or(otherwise),
             resume: group.is_some(),
             exit_at_end: self.exit_at_end,
@@ -412,11 +448,22 @@ impl Consume {
         let mut reader = tokio::select! {
             biased;
             () = stopping.asked() => return Ok(Ended::Interrupted),
-            reader = late_topics::read(&admin, consumer.clone(), reading, late) => reader?,
+            reader = late_topics::read(&admin, consumer.clone(), reading, late, self.tail.is_some()) => reader?,
         };
         // Without an end, the command promises no complete result.
         if !self.has_an_end() {
             cli.out.only_warn_of_gaps();
+        }
+        // The reader has its start already, so no message falls between the two.
+        let mut printed = Printed::default();
+        if let Some(count) = self.tail {
+            match stopping.or(self.print_tail(&admin, &consumer, &filter, count, shown)).await {
+                Err(error) if error.kind == Kind::Interrupted => return Ok(Ended::Interrupted),
+                outcome => printed = outcome?,
+            }
+            if shown.is_enough() {
+                return Ok(Ended::Enough);
+            }
         }
         let mut last = Instant::now();
         let outcome = loop {
@@ -431,7 +478,7 @@ impl Consume {
             match batch {
                 None => break Ok(Ended::Enough),
                 Some(Err(error)) => break Err(error.into()),
-                Some(Ok(batch)) => match take(batch, shown, &mut progress) {
+                Some(Ok(batch)) => match take(printed.removed_from(batch), shown, &mut progress) {
                     Err(error) => break Err(error),
                     Ok(()) if shown.is_enough() => break Ok(Ended::Enough),
                     Ok(()) => progress.store_sometimes().await?,
@@ -522,6 +569,15 @@ struct Shown<'c> {
     wanted: Option<u64>,
     /// Number of messages that were received but cannot be decoded.
     skipped: u64,
+    /// The value of `--key`.
+    key: Option<String>,
+    /// Counts the messages that were passed over since the last printed one.
+    search: Option<Search<'c>>,
+}
+
+struct Search<'c> {
+    bar: Bar<'c>,
+    passed: u64,
 }
 
 impl<'c> Shown<'c> {
@@ -535,14 +591,27 @@ impl<'c> Shown<'c> {
         let text = if cli.out.format() == Format::Wide { WIDE } else { "%v" };
         let format = format.map_or_else(|| text.parse(), Ok).map_err(CommandError::failed)?;
         let stream = Stream::new(&cli.out);
-        Ok(Self { stream, format, formatted, content, cli, shown: 0, wanted, skipped: 0 })
+        Ok(Self {
+            stream,
+            format,
+            formatted,
+            content,
+            cli,
+            shown: 0,
+            wanted,
+            skipped: 0,
+            key: None,
+            search: None,
+        })
     }
 
     /// Prints `message` if it matches. Returns whether it does.
     fn show(&mut self, message: &mut ReceivedMessage, queue: &MessageQueue) -> CommandResult<bool> {
-        if !self.content.accept(message, queue) {
+        if !has_key(message, self.key.as_deref()) || !self.content.accept(message, queue) {
+            self.pass_over();
             return Ok(false);
         }
+        self.search = None;
         self.shown += 1;
         let text = || match self.format.is_body() {
             true => [&message.body[..], b"\n"].concat(),
@@ -560,11 +629,21 @@ impl<'c> Shown<'c> {
         Ok(true)
     }
 
+    /// Notes a message that does not match. A long search shows its progress.
+    fn pass_over(&mut self) {
+        let out = &self.cli.out;
+        let search =
+            self.search.get_or_insert_with(|| Search { bar: Bar::new(out, None, true), passed: 0 });
+        search.passed += 1;
+        search.bar.set(search.passed);
+    }
+
     fn is_enough(&self) -> bool {
         self.wanted.is_some_and(|wanted| self.shown >= wanted)
     }
 
     fn finish(self) -> CommandResult {
+        drop(self.search);
         self.content.report(self.cli);
         if !self.formatted {
             self.stream.finish()?;

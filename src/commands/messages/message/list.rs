@@ -6,16 +6,17 @@ use crate::commands::cli::error::{CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::values::{Start, time};
 use crate::commands::content::{ContentArgs, JQ_HELP};
-use crate::commands::messages::message_view::MessageView;
+use crate::commands::messages::message_view::{MessageView, has_key};
 use crate::engine::client::consume::subscription::Filter;
+use crate::engine::protocol::message::received::ReceivedMessage;
 use crate::engine::protocol::names::{QueueId, TopicName};
 use crate::engine::util::clock::TimestampMs;
 
-/// Show the newest messages, or search by time or content
+/// Show the newest messages, or search by time, key, tag or content
 ///
 /// Shows the newest messages or, with --from, the first ones since that time. Joins no consumer
 /// group and stores no offsets. A note on standard error tells if there are more messages.
-/// Without --from, --where searches the whole topic.
+/// Without --from, a search reads the whole topic; `rmq message by-key` uses an index instead.
 #[derive(Debug, clap::Args)]
 pub struct MessageList {
     /// Name of the topic
@@ -24,7 +25,7 @@ pub struct MessageList {
     #[arg(long, value_name = "TIME", value_parser = time)]
     from: Option<TimestampMs>,
     /// Show only messages stored before this time
-    #[arg(long, value_name = "TIME", value_parser = time, requires = "from")]
+    #[arg(long, value_name = "TIME", value_parser = time)]
     until: Option<TimestampMs>,
     /// Maximum number of messages
     #[arg(long, value_name = "N", default_value_t = 20)]
@@ -33,14 +34,17 @@ pub struct MessageList {
     /// Show only queues with this id
     #[arg(long, value_name = "ID")]
     queue: Option<i32>,
+    /// Show only messages with this key
+    #[arg(long, value_name = "KEY")]
+    key: Option<String>,
     /// Show only messages with one of these tags: 'TagA || TagB'
-    #[arg(long, value_name = "TAGS", requires = "from")]
+    #[arg(long, value_name = "TAGS")]
     tag: Option<String>,
     /// Show only messages whose properties match this SQL92 expression: "a > 5 AND b = 'x'"
-    #[arg(long, value_name = "EXPR", requires = "from", conflicts_with = "tag")]
+    #[arg(long, value_name = "EXPR", conflicts_with = "tag")]
     sql: Option<String>,
     /// Show only messages whose body contains this text. Searches at most 1,000,000 messages
-    #[arg(long, value_name = "TEXT", requires = "from")]
+    #[arg(long, value_name = "TEXT")]
     body: Option<String>,
     #[command(flatten)]
     content: ContentArgs,
@@ -63,7 +67,7 @@ impl Command for MessageList {
         // Reads one more message than it shows, to find out whether there are more.
         let start = match self.from {
             Some(moment) => Start::At(moment),
-            None if content.has_condition() => Start::First,
+            None if content.has_condition() || self.is_search() => Start::First,
             None => Start::Tail(i64::from(self.count) + 1),
         };
         let scan = Scan {
@@ -78,7 +82,9 @@ impl Command for MessageList {
             until: self.until,
             most: if self.from.is_some() { most.saturating_add(1) } else { usize::MAX },
         };
-        let accept = |queue: &_, message: &mut _| content.accept(message, queue);
+        let accept = |queue: &_, message: &mut ReceivedMessage| {
+            has_key(message, self.key.as_deref()) && content.accept(message, queue)
+        };
         let mut found = cli.block_on(scan.list(cli, most.saturating_add(1), &accept))?;
         let more = found.len() > most;
         if self.from.is_some() {
@@ -98,5 +104,13 @@ impl Command for MessageList {
             (_, false, _) => {}
         }
         Ok(())
+    }
+}
+
+impl MessageList {
+    /// Whether the newest messages may not be the ones to show.
+    fn is_search(&self) -> bool {
+        self.until.is_some()
+            || [&self.key, &self.tag, &self.sql, &self.body].into_iter().any(Option::is_some)
     }
 }

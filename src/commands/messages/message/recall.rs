@@ -12,7 +12,7 @@ use crate::engine::admin::toolkit::transfer::waiting::Waiting;
 
 /// Take back delayed messages before they are delivered
 ///
-/// Works for messages with their own delivery time, such as those of `rmq produce --at`. No broker
+/// Works for messages with their own delivery time, such as those of `rmq produce --delay` and --at. No broker
 /// can recall a message with a delay level. Apache 5 needs recallMessageEnable=true.
 #[derive(Debug, clap::Args)]
 pub(crate) struct MessageRecall {
@@ -81,7 +81,7 @@ impl MessageRecall {
             if let Some(level) = waiting.level {
                 return Err(CommandError::failed(format!("message `{id}` cannot be recalled"))
                     .because(format!("it has the delay level {level}, and no time of its own"))
-                    .hint("messages of `rmq produce --at` can be recalled"));
+                    .hint("messages of `rmq produce --delay` and --at can be recalled"));
             }
         }
         Ok(())

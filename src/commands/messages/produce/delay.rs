@@ -3,11 +3,14 @@
 //! A broker accepts both without an error, although its level can have another delay than expected,
 //! and although it delivers a timer message at once if it has no timers.
 
+use std::time::Duration;
+
 use crate::commands::cli::error::{CommandError, CommandResult};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::values::delay_level;
 use crate::commands::messages::template::Delivery;
 use crate::engine::client::error::ClientError;
+use crate::engine::client::session::abilities::ServerKind;
 use crate::engine::protocol::delay_level::DelayLevels;
 use crate::engine::protocol::names::{BrokerName, TopicName};
 
@@ -17,6 +20,8 @@ struct Support {
     /// The value of `messageDelayLevel`.
     levels: String,
     has_timers: bool,
+    /// The longest delay of a message that can be recalled; `None` if the broker recalls none.
+    recalls_up_to: Option<Duration>,
 }
 
 /// Returns the form of `wanted` that all masters of `topic` follow.
@@ -39,14 +44,23 @@ pub(super) async fn supported(
     let (mut known, mut unknown) = (Vec::new(), Vec::new());
     for row in admin.configs_of(masters).await {
         let value = |key| row.config.iter().find(|(own, _)| own == key).map(|(_, value)| value);
-        match row.error {
-            Some(_) => unknown.push(row.broker_name.to_string()),
-            None => known.push(Support {
-                levels: value("messageDelayLevel").cloned().unwrap_or_default(),
-                has_timers: value("timerWheelEnable").is_some_and(|on| on == "true"),
-                broker: row.broker_name,
-            }),
+        if row.error.is_some() {
+            unknown.push(row.broker_name.to_string());
+            continue;
         }
+        let is_on = |key| value(key).is_some_and(|on| on == "true");
+        let has_timers = is_on("timerWheelEnable");
+        let is_rmq = async || {
+            admin.abilities(&row.address).await.is_ok_and(|server| server.kind == ServerKind::Rmq)
+        };
+        let can_recall = has_timers && (is_on("recallMessageEnable") || is_rmq().await);
+        let longest = value("timerMaxDelaySec").and_then(|seconds| seconds.parse().ok());
+        known.push(Support {
+            levels: value("messageDelayLevel").cloned().unwrap_or_default(),
+            has_timers,
+            recalls_up_to: can_recall.then(|| longest.map_or(Duration::MAX, Duration::from_secs)),
+            broker: row.broker_name.clone(),
+        });
     }
     let delivery = choose(wanted, &known, unknown.is_empty())?;
     if !unknown.is_empty() {
@@ -57,9 +71,15 @@ pub(super) async fn supported(
     Ok(delivery)
 }
 
-/// Prefers a level, which every version supports. Unless all brokers are `known`, only a default level is tried.
+/// Prefers a timer that can be recalled, and then a level, which every version supports. Unless all brokers are
+/// `known`, only a default level is tried.
 fn choose(wanted: Delivery, known: &[Support], are_all: bool) -> CommandResult<Delivery> {
     if let Delivery::After(delay) = wanted {
+        let can_recall =
+            |broker: &Support| broker.recalls_up_to.is_some_and(|longest| delay < longest);
+        if are_all && !known.is_empty() && known.iter().all(can_recall) {
+            return Ok(wanted);
+        }
         let levels = |broker: &Support| DelayLevels::parse(&broker.levels).ok();
         let candidate = match known.first().filter(|_| are_all) {
             Some(first) => levels(first)
@@ -109,8 +129,26 @@ mod tests {
                 broker: "a".into(),
                 levels: levels.into(),
                 has_timers,
+                recalls_up_to: None,
             }));
             assert_eq!(choose(wanted, &known, are_all).ok(), expected, "{brokers:?} {are_all}");
         }
+    }
+
+    #[test]
+    fn a_timer_is_preferred_only_if_every_broker_can_recall_it() {
+        let wanted = Delivery::After(Duration::from_secs(5));
+        let chosen = |limits: &[Option<u64>]| {
+            let known = Vec::from_iter(limits.iter().map(|seconds| Support {
+                broker: "a".into(),
+                levels: "1s 5s".into(),
+                has_timers: true,
+                recalls_up_to: seconds.map(Duration::from_secs),
+            }));
+            choose(wanted, &known, true).unwrap()
+        };
+        assert_eq!(chosen(&[Some(60), Some(60)]), wanted);
+        assert_eq!(chosen(&[Some(60), None]), Delivery::AfterLevel(2));
+        assert_eq!(chosen(&[Some(60), Some(4)]), Delivery::AfterLevel(2));
     }
 }

@@ -5,7 +5,7 @@ pub(super) mod proxy_checks;
 
 use std::fs::File;
 use std::num::NonZeroU32;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::input::{InputFormat, Source};
@@ -26,6 +26,19 @@ use crate::engine::client::session::namespace::with_namespace;
 use crate::engine::protocol::name_rules::TRACE_TOPIC;
 use crate::engine::protocol::names::QueueId;
 use crate::engine::util::clock::TimestampMs;
+
+/// The value of `--file` that names standard input.
+const STANDARD_INPUT: &str = "-";
+
+/// Parses `NAME=VALUE`, or `NAME:VALUE` as other tools write a header.
+fn user_property(text: &str) -> Result<(String, String), String> {
+    match text.split_once(':') {
+        Some((name, value)) if !text.contains('=') => {
+            pair(&format!("{name}={}", value.trim_start()))
+        }
+        _ => pair(text),
+    }
+}
 
 /// How the transaction of every message ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -60,6 +73,9 @@ impl From<End> for LocalState {
 /// other columns are tag, keys or properties; without one, each row is sent as a JSON object of
 /// strings. To compare one as a number, use --where '(.body.amount | tonumber) > 100' in `rmq consume`.
 ///
+/// In --hash-key, --message-group and --lite, %k, %g and %p{NAME} are the keys, the tag and a property of
+/// each message, and %i is its number. -f '%k,%v' --message-group '%k' keeps the lines with one key in order.
+///
 /// With --transaction, each message is first stored as a half message, which consumers cannot see,
 /// and then committed or rolled back. With `unknown`, the command does neither, and the broker
 /// later asks the producers of --group to decide. While the command runs, it also answers such
@@ -79,7 +95,7 @@ pub struct Produce {
     /// Messages per second [default: as many as possible]
     #[arg(long, value_name = "N")]
     rate: Option<NonZeroU32>,
-    /// File to send as one message; with -f or --input, file that contains the messages
+    /// File to send as one message, - for standard input; with -f or --input, file that contains the messages
     #[arg(long, value_name = "FILE", conflicts_with_all = ["body", "count"])]
     file: Option<PathBuf>,
     /// Size of the body in bytes; the text is cut or padded
@@ -102,22 +118,22 @@ pub struct Produce {
     /// Message key; %i is replaced as in BODY; can be repeated
     #[arg(long = "key", value_name = "KEY")]
     keys: Vec<String>,
-    /// User property; %i is replaced as in BODY; can be repeated
-    #[arg(long = "property", value_name = "NAME=VALUE", value_parser = pair)]
+    /// User property, which other tools call a header; %i is replaced as in BODY; can be repeated
+    #[arg(long = "property", value_name = "NAME=VALUE", value_parser = user_property)]
     properties: Vec<(String, String)>,
     /// Id of the queue to send to
     #[arg(long, value_name = "ID", conflicts_with = "hash_key")]
     queue: Option<i32>,
-    /// Value that selects the queue: messages with the same value go to the same queue; %i is
-    /// replaced as in BODY
+    /// Value that selects the queue: messages with the same value go to the same queue; '%k' is
+    /// the key of each message
     #[arg(long, value_name = "KEY")]
     hash_key: Option<String>,
-    /// Message group of RocketMQ 5, whose messages are consumed in order; %i is replaced as in BODY
+    /// Message group of RocketMQ 5, whose messages are consumed in order; '%k' is the key of each message
     #[arg(long, value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     #[arg(conflicts_with_all = ["queue", "hash_key", "delay", "at", "delay_level"])]
     #[arg(conflicts_with_all = ["batch", "oneway", "transaction", "request"])]
     message_group: Option<String>,
-    /// Lite topic below TOPIC, which must have the type lite; %i is replaced as in BODY
+    /// Lite topic below TOPIC, which must have the type lite; '%k' is the key of each message
     #[arg(long, value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     #[arg(conflicts_with_all = ["queue", "hash_key", "message_group", "delay", "at", "delay_level"])]
     #[arg(conflicts_with_all = ["batch", "oneway", "transaction", "request"])]
@@ -223,7 +239,8 @@ impl Produce {
             return Err(CommandError::usage("--header-line and --separator need --input csv"));
         }
         let schema = self.proto.load()?;
-        let source = match (self.input, &self.file) {
+        let file = self.file.as_ref().filter(|path| *path != Path::new(STANDARD_INPUT));
+        let source = match (self.input, file) {
             (None, _) => self.payload(cli)?.into(),
             (Some(format), None) => Source::structured(
                 format,
@@ -254,7 +271,9 @@ impl Produce {
         let count = self.count.unwrap_or(1);
         match (&self.body, &self.file) {
             (Some(body), _) => Ok(Payload::Text { body: body.clone(), size: self.size, count }),
-            (None, Some(path)) => Payload::file(path, format),
+            (None, Some(path)) if path != Path::new(STANDARD_INPUT) => Payload::file(path, format),
+            (None, Some(_)) if format.is_none() => Payload::whole_stdin(),
+            (None, Some(_)) => Ok(Payload::stdin(format)),
             (None, None) if self.size.is_some() => {
                 Ok(Payload::Text { body: String::new(), size: self.size, count })
             }

@@ -1,0 +1,60 @@
+//! `rmq group update`: change the settings of an existing consumer group.
+
+use super::settings::{GroupChanges, GroupSettings};
+use crate::commands::administration::without_default;
+use crate::commands::cli::command::{Command, JsonForm};
+use crate::commands::cli::error::{CommandError, CommandResult, Kind};
+use crate::commands::cli::invocation::Cli;
+use crate::commands::cli::target::TargetArgs;
+use crate::commands::output::changes::ChangeRow;
+use crate::engine::admin::toolkit::masters::missed::Missed;
+use crate::engine::admin::toolkit::masters::object::Kind as ObjectKind;
+use crate::engine::protocol::names::GroupName;
+
+/// Change the retries, order or other settings of a group, or pause it
+///
+/// Changes the group on the masters that have it. Settings that you do not specify stay as they are.
+/// --consume false pauses the group, and --consume true resumes it. `rmq group keep` keeps its unread messages,
+/// and `rmq limit set` limits its rate.
+#[derive(Debug, clap::Args)]
+#[command(mut_group("settings", |group| group.required(true)), mut_args = without_default)]
+#[command(override_usage = "rmq group update <OPTIONS> <GROUP>")]
+pub(crate) struct GroupUpdate {
+    /// Name of the consumer group
+    group: String,
+    #[command(flatten)]
+    target: TargetArgs,
+    #[command(flatten)]
+    settings: GroupSettings,
+    /// Show the planned changes without applying them
+    #[arg(long)]
+    dry_run: bool,
+}
+
+impl Command for GroupUpdate {
+    const EXAMPLES: &'static [&'static str] = &[
+        "rmq group update my-group --retries 3",
+        "rmq group update my-group --consume false --dry-run",
+    ];
+    const EXITS: &'static [Kind] =
+        &[Kind::Failed, Kind::NotFound, Kind::Partial, Kind::Unreachable, Kind::Refused];
+    const JSON: &'static [JsonForm] = &[JsonForm::rows::<ChangeRow>("")];
+
+    fn run(self, cli: &Cli) -> CommandResult {
+        let group = GroupName::from(self.group.as_str());
+        cli.change(self.dry_run, async |run| {
+            let admin = &run.admin;
+            let concerned = admin.view_of_group(&group).await?;
+            let masters = run.select(self.target.view_of_masters(admin).await?.within(&concerned));
+            let mut present = admin.group_on(&masters, &group).await?;
+            present.retain(|(_, settings)| settings.is_some());
+            if present.is_empty() {
+                let headline = format!("consumer group `{group}` does not exist");
+                return Err(CommandError::not_found(headline).hint("rmq group list"));
+            }
+            run.concerns([Missed::changed(ObjectKind::Group.named(&group))]);
+            let GroupChanges { plan, changes } = self.settings.plan(&group, present);
+            run.carry_out(plan, None, admin.change_servers(changes)).await
+        })
+    }
+}

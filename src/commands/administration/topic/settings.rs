@@ -1,0 +1,205 @@
+//! The options with which `rmq topic create` and `rmq topic update` name the settings of a topic.
+
+use super::retention::ON_APACHE;
+use super::{confirm_stranding, parse_perm, state, with_type};
+use crate::commands::administration::policies::{only_on_rmq, unless_none};
+use crate::commands::cli::error::{CommandError, CommandResult};
+use crate::commands::cli::invocation::Cli;
+use crate::commands::cli::values::duration;
+use crate::commands::output::changes::ChangeRow;
+use crate::engine::admin::Admin;
+use crate::engine::admin::servers::BrokerAt;
+use crate::engine::admin::topics::change::{TopicSpec, TopicUpdate};
+use crate::engine::admin::topics::stranded::Stranding;
+use crate::engine::protocol::bodies::five::lite_settings::{
+    EXPIRATION, LITE, LONGEST_EXPIRY_MINUTES,
+};
+use crate::engine::protocol::bodies::policy::{OwnerKind, RETENTION, parse_retention};
+use crate::engine::protocol::bodies::topic_config::{MESSAGE_TYPE, TopicConfig, TopicType};
+
+#[derive(Debug, Default, clap::Args)]
+#[group(id = "settings")]
+pub(super) struct TopicSettings {
+    /// Number of queues on each broker [default: 8]
+    #[arg(long, value_name = "N")]
+    #[arg(value_parser = clap::value_parser!(i32).range(1..))]
+    queues: Option<i32>,
+    /// Queues for reading [default: --queues]
+    #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
+    read_queues: Option<i32>,
+    /// Queues for writing [default: --queues]
+    #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
+    write_queues: Option<i32>,
+    /// Permission: rw, r, w, or 6, 4, 2 [default: rw]
+    #[arg(short, long, value_parser = parse_perm)]
+    pub(super) perm: Option<i32>,
+    /// Only type of message for RocketMQ 5: normal, fifo, delay, transaction, priority, lite
+    #[arg(long = "type", value_name = "TYPE", value_parser = parse_type)]
+    kind: Option<&'static str>,
+    /// For the type lite: time after its last message at which a lite topic expires, in whole minutes up to
+    /// 30d, or `never` [default: never]
+    #[arg(long, value_name = "TIME", value_parser = lite_expiry, hide_short_help = true)]
+    lite_expiry: Option<i64>,
+    /// Age at which messages expire, such as 6h, or `none`
+    #[arg(long, value_name = "TIME", value_parser = retention)]
+    retention: Option<String>,
+}
+
+/// The planned changes, with the messages that they put at risk.
+#[derive(Default)]
+pub(super) struct SettingsPlan {
+    /// A row for each update.
+    pub(super) rows: Vec<ChangeRow>,
+    stranding: Stranding,
+    expires_sooner: bool,
+}
+
+impl SettingsPlan {
+    /// Asks before a loss, and returns the rows.
+    pub(super) fn confirm(self, cli: &Cli, is_preview: bool) -> CommandResult<Vec<ChangeRow>> {
+        confirm_stranding(cli, &self.stranding, is_preview)?;
+        if self.expires_sooner && !is_preview {
+            cli.confirm("Let the messages of existing topics expire sooner?")?;
+        }
+        Ok(self.rows)
+    }
+}
+
+impl TopicSettings {
+    /// Lays the options over `updates`.
+    pub(super) async fn plan(
+        &self,
+        admin: &Admin,
+        updates: &mut [TopicUpdate],
+    ) -> CommandResult<SettingsPlan> {
+        let mut plan = SettingsPlan::default();
+        for TopicUpdate { master, old, new: spec, .. } in updates {
+            let old_type = old.as_ref().map(Typing::of).unwrap_or_default();
+            let new_type = Typing {
+                kind: self.kind.or(old_type.kind),
+                lite_expiry: self.lite_expiry.or(old_type.lite_expiry),
+            };
+            if self.lite_expiry.is_some() && new_type.kind != Some(LITE) {
+                return Err(CommandError::usage("--lite-expiry needs --type lite"));
+            }
+            let mut old_retention = None;
+            if self.retention.is_some() {
+                old_retention = retention_on(admin, master, &spec.topic).await?;
+            }
+            let new_retention = self.retention.as_deref().and_then(unless_none);
+            self.apply_to(spec, old_retention.is_some());
+
+            let is_retention_shorter =
+                new_retention.as_ref().is_some_and(|new| is_shorter(new, old_retention.as_deref()));
+            plan.expires_sooner |= old.is_some()
+                && (is_retention_shorter || new_type.idle_minutes() < old_type.idle_minutes());
+            let before = old.as_ref().map(|old| {
+                let queues = state(old.read_queue_nums, old.write_queue_nums, old.perm);
+                with_retention(old_type.added_to(queues), old_retention.as_deref())
+            });
+            let queues = state(spec.read_queues, spec.write_queues, spec.perm);
+            let after = with_retention(new_type.added_to(queues), new_retention.as_deref());
+            plan.rows.push(ChangeRow::planned(&master.name, &master.address, before, Some(after)));
+            let readable_before = old.as_ref().map(|old| (old.read_queue_nums, old.perm));
+            plan.stranding.add(admin, master, readable_before, spec).await;
+        }
+        Ok(plan)
+    }
+
+    fn apply_to(&self, spec: &mut TopicSpec, has_retention: bool) {
+        spec.read_queues = self.read_queues.or(self.queues).unwrap_or(spec.read_queues);
+        spec.write_queues = self.write_queues.or(self.queues).unwrap_or(spec.write_queues);
+        spec.perm = self.perm.unwrap_or(spec.perm);
+        let mut attributes = Vec::from_iter(spec.attributes.take());
+        attributes.extend(self.kind.map(|kind| format!("+{MESSAGE_TYPE}={kind}")));
+        attributes.extend(self.lite_expiry.map(|minutes| format!("+{EXPIRATION}={minutes}")));
+        match self.retention.as_deref().map(unless_none) {
+            Some(Some(time)) => attributes.push(format!("+{RETENTION}={time}")),
+            Some(None) if has_retention => attributes.push(format!("-{RETENTION}")),
+            Some(None) | None => {}
+        }
+        spec.attributes = (!attributes.is_empty()).then(|| attributes.join(","));
+    }
+}
+
+/// Checks a retention, and keeps its text.
+fn retention(text: &str) -> Result<String, String> {
+    if let Some(time) = unless_none(text) {
+        parse_retention(&time)?;
+    }
+    Ok(text.to_owned())
+}
+
+/// Fails for a broker of Apache, which would ignore a retention.
+async fn retention_on(
+    admin: &Admin,
+    master: &BrokerAt,
+    topic: &str,
+) -> CommandResult<Option<String>> {
+    let all =
+        admin.policies_on(master).await?.ok_or_else(|| only_on_rmq(master).hint(ON_APACHE))?;
+    let owner = OwnerKind::Topic.named(topic);
+    Ok(all
+        .iter()
+        .find(|own| own.owner == owner)
+        .and_then(|own| own.policies.get(RETENTION).cloned()))
+}
+
+fn is_shorter(new: &str, old: Option<&str>) -> bool {
+    match (parse_retention(new), old.map(parse_retention)) {
+        (Ok(new), Some(Ok(old))) => new < old,
+        _ => true,
+    }
+}
+
+fn with_retention(state: String, retention: Option<&str>) -> String {
+    match retention {
+        Some(time) => format!("{state} for {time}"),
+        None => state,
+    }
+}
+
+/// The type of a topic, with the setting of a parent of lite topics.
+#[derive(Clone, Copy, Default)]
+struct Typing {
+    kind: Option<&'static str>,
+    /// Minutes; -1 for never.
+    lite_expiry: Option<i64>,
+}
+
+impl Typing {
+    fn of(topic: &TopicConfig) -> Self {
+        Self { kind: topic.type_name(), lite_expiry: topic.lite_expiry_minutes() }
+    }
+
+    fn idle_minutes(self) -> i64 {
+        self.lite_expiry.filter(|minutes| *minutes > 0).unwrap_or(i64::MAX)
+    }
+
+    fn added_to(self, state: String) -> String {
+        match (with_type(state, self.kind), self.idle_minutes()) {
+            (state, i64::MAX) => state,
+            (state, minutes) => format!("{state} idle {minutes}m"),
+        }
+    }
+}
+
+/// Parses the time after which a lite topic expires, to minutes.
+fn lite_expiry(text: &str) -> Result<i64, String> {
+    if text == "never" {
+        return Ok(-1);
+    }
+    let seconds = i64::try_from(duration(text)?.as_secs()).unwrap_or(i64::MAX);
+    match seconds / 60 {
+        minutes @ 1..=LONGEST_EXPIRY_MINUTES if seconds % 60 == 0 => Ok(minutes),
+        _ => Err("expected whole minutes from 1m to 30d, or never".to_owned()),
+    }
+}
+
+/// Parses the type of a topic.
+fn parse_type(text: &str) -> Result<&'static str, String> {
+    let name = text.to_ascii_uppercase();
+    let known =
+        TopicType::from_name(&name).map(|kind| kind.name()).or((name == LITE).then_some(LITE));
+    known.ok_or_else(|| "expected normal, fifo, delay, transaction, priority or lite".to_owned())
+}

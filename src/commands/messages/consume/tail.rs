@@ -1,0 +1,86 @@
+//! `rmq consume --tail`: print the newest messages of all queues together.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use super::{Consume, Shown};
+use crate::commands::cli::error::{CommandError, CommandResult};
+use crate::commands::messages::message_view::has_key;
+use crate::commands::messages::reading::Batch;
+use crate::engine::admin::Admin;
+use crate::engine::admin::messages::cursor::{Cursor, Origin};
+use crate::engine::client::consume::pull::PullConsumer;
+use crate::engine::client::consume::subscription::Filter;
+use crate::engine::protocol::names::{MessageQueue, QueueOffset};
+
+/// The messages wait in memory until the oldest one is found.
+pub(super) const MOST_MESSAGES: i64 = 100_000;
+const MOST_BYTES: usize = 256 << 20;
+
+/// The offset of the last printed message in each queue.
+#[derive(Default)]
+pub(super) struct Printed(HashMap<MessageQueue, QueueOffset>);
+
+impl Printed {
+    pub(super) fn removed_from(&self, mut batch: Batch) -> Batch {
+        if let Some(last) = self.0.get(&batch.queue) {
+            batch.messages.retain(|message| message.queue_offset > *last);
+        }
+        batch
+    }
+}
+
+impl Consume {
+    /// Prints the last `count` messages that match, in the order of their store times.
+    pub(super) async fn print_tail(
+        &self,
+        admin: &Admin,
+        consumer: &Arc<PullConsumer>,
+        filter: &Filter,
+        count: u32,
+        shown: &mut Shown<'_>,
+    ) -> CommandResult<Printed> {
+        let mut queues = Vec::new();
+        for topic in self.topics() {
+            // The reader has noted the absent masters.
+            queues.extend(admin.for_side_question().queues_for(consumer, &topic).await?);
+        }
+        queues.retain(|queue| self.queue.is_none_or(|id| queue.queue_id.0 == id));
+        let origin = Origin { position: None, lowest: QueueOffset(0), is_forward: false };
+        let (mut cursor, failure) = Cursor::open(consumer.clone(), queues, &origin).await;
+        if let Some(error) = failure {
+            return Err(error.into());
+        }
+
+        let mut newest_first = Vec::new();
+        let mut bytes = 0;
+        while newest_first.len() < count as usize
+            && let Some((queue, message)) = cursor.next().await?
+        {
+            let matches = filter.wants(&message)
+                && has_key(&message, self.key.as_deref())
+                && (!shown.content.has_condition()
+                    || shown.content.accept(&mut message.clone(), &queue));
+            if !matches {
+                shown.pass_over();
+                continue;
+            }
+            bytes += message.body.len();
+            if bytes > MOST_BYTES {
+                return Err(CommandError::failed(format!("the last {count} messages have more than {} MiB", MOST_BYTES >> 20))
+                    .hint("--from -N starts N messages before the end of each queue, and has no such limit"));
+            }
+            newest_first.push((queue, message));
+        }
+
+        let mut printed = Printed::default();
+        for (queue, mut message) in newest_first.into_iter().rev() {
+            if shown.is_enough() {
+                break;
+            }
+            shown.show(&mut message, &queue)?;
+            printed.0.insert(queue, message.queue_offset);
+        }
+        Ok(printed)
+    }
+}
