@@ -10,6 +10,7 @@ use rmq::engine::remoting::frame::Request;
 use serde_json::Value;
 
 use crate::support::connection::Peer;
+use crate::support::requests::request;
 use crate::support::waiting::until;
 use crate::world::{World, assert_ends};
 
@@ -193,4 +194,44 @@ fn a_broker_without_a_file_announces_the_mapped_port_at_once() {
     until("the route has the mapped port", || announces("127.0.0.2:1"));
     broker.kill().unwrap();
     broker.wait().unwrap();
+}
+
+#[test]
+fn a_rejected_message_waits_for_its_retry_or_becomes_a_dead_letter() {
+    let world = World::with_cluster();
+    world.ok("produce Jobs m%i --key k%i --count 2 --queue 0");
+    let consume = "consume Jobs --from first --key k2 --count 1 --group";
+
+    assert_eq!(world.ok(&format!("{consume} strict --reject dead-letter")), "m2\n");
+    until("the dead letter is listed", || {
+        world.tried("dlq list strict").is_ok_and(|list| list.contains("k2") && !list.contains("k1"))
+    });
+    world.ok(&format!("{consume} patient --nak"));
+    until("the retry waits", || world.ok("message waiting --list").contains("%RETRY%patient"));
+}
+
+#[test]
+fn offsets_without_a_group_can_be_deleted() {
+    let world = World::with_cluster();
+    world.ok("produce Orders m");
+    world.ok("consume Orders --group billing --exit-at-end --from first");
+    world.ok("offset clone billing copy Orders --yes");
+
+    world.ok("group delete copy --offsets --yes");
+    assert_ends(&world.run("offset show copy Orders"), 3, "has no offsets");
+    assert_ends(&world.run("group delete copy --offsets --yes"), 3, "does not exist");
+}
+
+#[test]
+fn the_last_messages_of_one_millisecond_are_those_that_were_stored_last() {
+    let world = World::with_cluster();
+    world.ok("topic create Burst --queues 4");
+    let sends = Vec::from_iter((0..40).map(|number| {
+        let header = "producerGroup=P,topic=Burst,defaultTopic=TBW102,defaultTopicQueueNums=4,sysFlag=0,flag=0";
+        let fields = format!("{header},bornTimestamp=1,queueId={}", number % 4);
+        request(RequestCode::SendMessage, &fields).with_body(number.to_string())
+    }));
+    Peer::local(world.base_port()).ask_at_once(&sends);
+
+    until("the last three are printed", || world.ok("consume Burst --tail 3") == "37\n38\n39\n");
 }

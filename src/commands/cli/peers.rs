@@ -71,6 +71,8 @@ const OPTIONS: &[(&str, Equivalent)] = &[
     ("--last", Words("--tail")),
     ("--num, --max-messages, --tail, --last", Words("--count")),
     ("-e, --exit", Words("--exit-at-end")),
+    ("--nak", Words("--reject retry")),
+    ("--term", Words("--reject dead-letter")),
     ("--filter", Words("--where")),
     ("--max-age", Words("--retention")),
     ("--max-deliver, --max-retries", Words("--retries")),

@@ -91,6 +91,11 @@ impl GroupDelete {
             match admin.group_config_at(&master.address, &group).await {
                 // An account can have the right to delete the group, and not to list groups.
                 Err(error) if error.is_refused() => Ok(Some("unknown".to_owned())),
+                // `offset clone` and an earlier deletion leave offsets without a group.
+                Ok(None) if self.offsets => {
+                    let offsets = admin.group_stats_at(&master.address, &group).await?.offset_table;
+                    Ok((!offsets.0.is_empty()).then(|| "only offsets".to_owned()))
+                }
                 settings => Ok(settings?.as_ref().map(state)),
             }
         }));

@@ -38,7 +38,6 @@ pub struct OffsetReset {
     /// Name of the consumer group
     group: String,
     /// Name of the topic
-    #[arg(required_unless_present_any = ["all_topics", "from_file"])]
     topic: Option<String>,
     /// Move in all topics of the group, except its retry topic
     #[arg(long, conflicts_with_all = ["topic", "new"])]
@@ -94,6 +93,10 @@ impl Command for OffsetReset {
     const JSON: &'static [JsonForm] = &[JsonForm::rows::<OffsetMove>("")];
 
     fn run(self, cli: &Cli) -> CommandResult {
+        if self.topic.is_none() && !self.all_topics && self.from_file.is_none() {
+            return Err(CommandError::usage("the topic is missing")
+                .hint("name it after the consumer group, or add --all-topics"));
+        }
         let (group, goal) = (GroupName::from(self.group.as_str()), self.goal());
         let named = self.named_offsets()?;
         cli.change(self.dry_run, async |run| {

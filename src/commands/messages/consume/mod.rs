@@ -121,6 +121,11 @@ pub struct Consume {
     #[arg(long, value_name = "FORMAT", requires = "group")]
     #[arg(conflicts_with_all = ["exit_at_end", "until", "pull", "queue"])]
     reply: Option<MessageFormat>,
+    /// Reject each printed message, as an application does that fails
+    #[arg(long, value_name = "HOW", value_enum, requires = "group")]
+    #[arg(conflicts_with_all = ["exit_at_end", "until", "pull", "queue"])]
+    #[arg(conflicts_with_all = ["broadcast", "orderly", "reply", "no_commit"])]
+    reject: Option<Rejection>,
     /// Record message traces in the topic RMQ_SYS_TRACE_TOPIC
     #[arg(long, requires = "group", conflicts_with_all = ["exit_at_end", "until", "pull", "queue"])]
     trace: bool,
@@ -146,6 +151,24 @@ pub struct Consume {
     /// Write the exact bytes of each body, without a line end
     #[arg(long, conflicts_with_all = ["format", "select", "proto"])]
     raw: bool,
+}
+
+/// What becomes of a rejected message.
+#[derive(Clone, Copy, Debug, clap::ValueEnum)]
+enum Rejection {
+    /// The group receives it again after a delay
+    Retry,
+    /// It becomes a dead-letter message at once
+    DeadLetter,
+}
+
+impl Rejection {
+    fn delay_level(self) -> i32 {
+        match self {
+            Self::Retry => 0,
+            Self::DeadLetter => -1,
+        }
+    }
 }
 
 impl Command for Consume {
@@ -401,12 +424,20 @@ impl Consume {
                 () = expiry(self.idle, Instant::now()) => break Ok(Ended::TimedOut),
             };
             let Some(delivery) = delivery else { break Ok(Ended::Enough) };
-            match (shown.show(&mut delivery.message.clone(), delivery.queue()), &answering) {
-                (Err(error), _) => break Err(error),
-                (Ok(true), Some(answering)) => answering.answer(cli, &delivery, shown.shown).await,
-                (Ok(_), _) => {}
+            let is_printed = match shown.show(&mut delivery.message.clone(), delivery.queue()) {
+                Ok(is_printed) => is_printed,
+                Err(error) => break Err(error),
+            };
+            if is_printed && let Some(answering) = &answering {
+                answering.answer(cli, &delivery, shown.shown).await;
             }
-            delivery.ack();
+            if is_printed && let Some(rejection) = self.reject {
+                if let Err(error) = delivery.retry(rejection.delay_level()).await {
+                    break Err(error.into());
+                }
+            } else {
+                delivery.ack();
+            }
             if shown.is_enough() {
                 break Ok(Ended::Enough);
             }

@@ -12,6 +12,8 @@ use crate::engine::admin::messages::cursor::{Cursor, Origin};
 use crate::engine::client::consume::pull::PullConsumer;
 use crate::engine::client::consume::subscription::Filter;
 use crate::engine::protocol::names::{MessageQueue, QueueOffset};
+use crate::engine::util::clock::TimestampMs;
+use crate::engine::util::generics::SortIndirect;
 
 /// The messages wait in memory until the oldest one is found.
 pub(super) const MOST_MESSAGES: i64 = 100_000;
@@ -31,7 +33,7 @@ impl Printed {
 }
 
 impl Consume {
-    /// Prints the last `count` messages that match, in the order of their store times.
+    /// Prints the last `count` messages that match, in the order in which they were stored.
     pub(super) async fn print_tail(
         &self,
         admin: &Admin,
@@ -52,11 +54,14 @@ impl Consume {
             return Err(error.into());
         }
 
-        let mut newest_first = Vec::new();
+        let mut found = Vec::new();
         let mut bytes = 0;
-        while newest_first.len() < count as usize
-            && let Some((queue, message)) = cursor.next().await?
-        {
+        let mut oldest_time = TimestampMs(i64::MAX);
+        while let Some((queue, message)) = cursor.next().await? {
+            // The cursor orders the messages of one millisecond by queue, so all of them are needed.
+            if found.len() >= count as usize && message.store_timestamp != oldest_time {
+                break;
+            }
             let matches = filter.wants(&message)
                 && has_key(&message, self.key.as_deref())
                 && (!shown.content.has_condition()
@@ -70,16 +75,22 @@ impl Consume {
                 return Err(CommandError::failed(format!("the last {count} messages have more than {} MiB", MOST_BYTES >> 20))
                     .hint("--from -N starts N messages before the end of each queue, and has no such limit"));
             }
-            newest_first.push((queue, message));
+            oldest_time = message.store_timestamp;
+            found.push((queue, message));
         }
+        found.order_by_key(|(queue, message)| {
+            (message.store_timestamp, queue.broker_name.clone(), message.physical_offset)
+        });
+        let surplus = found.len().saturating_sub(count as usize);
 
         let mut printed = Printed::default();
-        for (queue, mut message) in newest_first.into_iter().rev() {
+        for (queue, mut message) in found.into_iter().skip(surplus) {
             if shown.is_enough() {
                 break;
             }
             shown.show(&mut message, &queue)?;
-            printed.0.insert(queue, message.queue_offset);
+            let last = printed.0.entry(queue).or_insert(message.queue_offset);
+            *last = message.queue_offset.max(*last);
         }
         Ok(printed)
     }
