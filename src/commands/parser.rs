@@ -467,6 +467,7 @@ mod tests {
         "message list",
         "message browse",
         "group create",
+        "group update",
         "acl set",
         "compare",
         "bench produce",

@@ -107,11 +107,10 @@ pub(crate) fn remedy(
         return None;
     }
     parser.build();
-    let (path, command) = typed_command(&parser, arguments);
+    let typed = TypedCommand::find(&parser, arguments);
+    let command = typed.parser;
     match error.kind() {
-        ErrorKind::InvalidSubcommand => {
-            for_command(arguments, &path, &refused(ContextKind::InvalidSubcommand)?)
-        }
+        ErrorKind::InvalidSubcommand => for_command(arguments, &typed),
         ErrorKind::UnknownArgument => {
             for_option(arguments, command, &refused(ContextKind::InvalidArg)?)
         }
@@ -126,25 +125,38 @@ pub(crate) fn remedy(
     }
 }
 
-/// The positions of the words in `arguments` that name a command, and the parser of that command.
-fn typed_command<'p>(mut parser: &'p Command, arguments: &[OsString]) -> (Vec<usize>, &'p Command) {
-    let mut positions = Vec::new();
-    let mut is_value = false;
-    for (position, word) in arguments.iter().enumerate().skip(1) {
-        let word = word.to_string_lossy();
-        if std::mem::take(&mut is_value) {
-            continue;
+/// The words of a command line that name a command.
+struct TypedCommand<'p> {
+    parser: &'p Command,
+    /// The positions of the words that the parser knows.
+    known: Vec<usize>,
+    /// The position of the next word that is neither an option nor its value.
+    unknown: Option<usize>,
+}
+
+impl<'p> TypedCommand<'p> {
+    fn find(parser: &'p Command, arguments: &[OsString]) -> Self {
+        let mut typed = Self { parser, known: Vec::new(), unknown: None };
+        let mut is_value = false;
+        for (position, word) in arguments.iter().enumerate().skip(1) {
+            let word = word.to_string_lossy();
+            if std::mem::take(&mut is_value) {
+                continue;
+            }
+            if word.starts_with('-') {
+                let option = option_of(typed.parser, &word);
+                is_value = option.is_some_and(|option| option.get_action().takes_values());
+                continue;
+            }
+            let Some(inner) = typed.parser.find_subcommand(&*word) else {
+                typed.unknown = Some(position);
+                break;
+            };
+            typed.parser = inner;
+            typed.known.push(position);
         }
-        if word.starts_with('-') {
-            is_value =
-                option_of(parser, &word).is_some_and(|option| option.get_action().takes_values());
-            continue;
-        }
-        let Some(inner) = parser.find_subcommand(&*word) else { break };
-        parser = inner;
-        positions.push(position);
+        typed
     }
-    (positions, parser)
 }
 
 /// The option of `command` that is spelled `word`.
@@ -165,12 +177,10 @@ fn equivalents(
     rows.map(|(_, equivalent)| *equivalent)
 }
 
-/// `path` has the positions of the known words before `word`.
-fn for_command(arguments: &[OsString], path: &[usize], word: &str) -> Option<Remedy> {
-    let first = path.last().map_or(1, |last| last + 1);
-    let position = (first..arguments.len()).find(|position| arguments[*position] == word)?;
-    let known = path.iter().map(|position| arguments[*position].to_string_lossy());
-    let spelling = Vec::from_iter(known.chain([word.into()])).join(" ");
+fn for_command(arguments: &[OsString], typed: &TypedCommand<'_>) -> Option<Remedy> {
+    let position = typed.unknown?;
+    let words = typed.known.iter().chain([&position]).map(|at| arguments[*at].to_string_lossy());
+    let spelling = Vec::from_iter(words).join(" ");
     let equivalent = equivalents(COMMANDS, &spelling).next()?;
     match equivalent {
         Hint(hint) => {
@@ -179,7 +189,7 @@ fn for_command(arguments: &[OsString], path: &[usize], word: &str) -> Option<Rem
         Words(words) => {
             let mut arguments = arguments.to_vec();
             arguments.splice(position..=position, words.split(' ').map(OsString::from));
-            for position in path.iter().rev() {
+            for position in typed.known.iter().rev() {
                 arguments.remove(*position);
             }
             Some(Remedy::Arguments(arguments))

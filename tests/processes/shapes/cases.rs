@@ -273,7 +273,7 @@ async fn a_slave_tells_consumers_the_settings_that_its_master_has_now() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_order_configuration_keeps_message_groups_on_a_broker_that_is_down() {
-    let mut cluster = Cluster::start(Shape::TwoMasters, Entrance::GrpcServerPort);
+    let mut cluster = Cluster::start(Shape::TwoMasters, Entrance::Broker);
     cluster.rmq("namesrv-config set orderMessageEnable=true --yes");
     let order = format!("namespace=ORDER_TOPIC_CONFIG,key={TOPIC},value=broker-a:2;broker-b:2");
     Peer::local(cluster.namesrv).ask(&request(RequestCode::PutKvConfig, &order));

@@ -53,7 +53,7 @@ impl Command for GroupCreate {
                 return Err(exists(&group, row));
             }
             run.concerns([Missed::created(ObjectKind::Group.named(&group))]);
-            run.carry_out(plan, None, admin.change_servers(changes)).await
+            run.carry_out(plan, None, admin.update_groups(changes)).await
         })
     }
 }

@@ -4,14 +4,12 @@ use std::collections::BTreeMap;
 
 use super::state;
 use crate::commands::output::changes::ChangeRow;
-use crate::engine::admin::groups::change::group_update;
 use crate::engine::admin::servers::BrokerAt;
 use crate::engine::protocol::bodies::five::lite_settings::{
     BIND_TOPIC, EXCLUSIVE, MODEL, SHARED, WILDCARD,
 };
 use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
 use crate::engine::protocol::names::GroupName;
-use crate::engine::remoting::frame::Request;
 
 #[derive(Debug, clap::Args)]
 #[group(id = "settings")]
@@ -56,10 +54,10 @@ enum LiteMode {
     Wildcard,
 }
 
-/// A row and the requests for each master.
+/// A row and the new settings for each master.
 pub(super) struct GroupChanges {
     pub(super) plan: Vec<ChangeRow>,
-    pub(super) changes: Vec<(BrokerAt, Vec<Request>)>,
+    pub(super) changes: Vec<(BrokerAt, SubscriptionGroupConfig)>,
 }
 
 impl GroupSettings {
@@ -80,7 +78,7 @@ impl GroupSettings {
                 old_state,
                 Some(state(&after)),
             ));
-            changes.push((master.clone(), vec![group_update(&after)]));
+            changes.push((master.clone(), after));
         }
         GroupChanges { plan, changes }
     }

@@ -54,7 +54,7 @@ impl Command for GroupUpdate {
             }
             run.concerns([Missed::changed(ObjectKind::Group.named(&group))]);
             let GroupChanges { plan, changes } = self.settings.plan(&group, present);
-            run.carry_out(plan, None, admin.change_servers(changes)).await
+            run.carry_out(plan, None, admin.update_groups(changes)).await
         })
     }
 }

@@ -28,7 +28,7 @@ use crate::engine::util::clock::TimestampMs;
 /// CHANGE is the number of messages that are skipped or, if negative, consumed again.
 ///
 /// After a change, the command prints the command that undoes it. To return to the same offsets later, save them
-/// with `rmq offset show GROUP -o json > FILE`, and restore them with --from-file.
+/// with `rmq offset show GROUP -o json > FILE` or -o csv, and restore them with --from-file.
 #[derive(Debug, clap::Args)]
 #[command(group = clap::ArgGroup::new("goal").required(true))]
 #[command(
@@ -39,7 +39,7 @@ pub struct OffsetReset {
     group: String,
     /// Name of the topic
     topic: Option<String>,
-    /// Move in all topics of the group, except its retry topic
+    /// Move in all its topics, except the retry topic
     #[arg(long, conflicts_with_all = ["topic", "new"])]
     all_topics: bool,
     /// Move only in the queues with this id
@@ -68,7 +68,7 @@ pub struct OffsetReset {
     /// Move single queues to these offsets, such as broker-a:0@15,broker-b:3@7
     #[arg(long, value_name = "LIST", group = "goal", value_delimiter = ',', value_parser = queue_offset, hide_short_help = true, conflicts_with_all = ["all_topics", "queue", "broker"])]
     to_offsets: Vec<NamedOffset>,
-    /// Restore the offsets that `rmq offset show` has saved as JSON or CSV
+    /// Restore the offsets that `rmq offset show` has saved
     #[arg(long, value_name = "FILE", group = "goal", conflicts_with = "all_topics")]
     from_file: Option<PathBuf>,
     /// Skip no message: leave the queues in which the group has not reached the place yet

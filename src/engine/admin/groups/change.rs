@@ -18,6 +18,16 @@ use crate::engine::remoting::frame::Request;
 use crate::engine::util::generics::join_all;
 
 impl Admin {
+    /// Gives each master its own settings of a group, all at the same time.
+    pub(crate) async fn update_groups(
+        &self,
+        settings: Vec<(BrokerAt, SubscriptionGroupConfig)>,
+    ) -> Vec<Outcome> {
+        let changes =
+            settings.into_iter().map(|(master, group)| (master, vec![group_update(&group)]));
+        self.change_servers(changes.collect()).await
+    }
+
     /// Creates or changes `group` on the masters of `target`.
     pub async fn group_update(
         &self,

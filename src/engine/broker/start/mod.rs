@@ -254,8 +254,7 @@ impl Broker {
             phase: watch::Sender::new(Phase::Serving),
             stopping: Mutex::new(None),
         });
-        broker.take_up_state(&owner, wakeups)?;
-        Ok(broker)
+        broker.take_up_state(&owner, wakeups).map(|()| broker)
     }
 
     /// Checks the loaded state, and then lets the store, which knows the broker as `owner`, delete old files.
