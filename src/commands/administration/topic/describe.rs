@@ -67,17 +67,17 @@ pub(crate) fn fetch(cli: &Cli, topic: &str) -> CommandResult<Report<Description>
     let topic = TopicName::from(topic);
     let (description, status) = cli.inquire(async |admin| {
         let route = admin.route(&topic).await?;
-        let status = admin.topic_status(&topic).await?;
-        let mut groups = match admin.groups_of(&topic).await {
+        let (status, groups, order) = tokio::join!(
+            admin.topic_status(&topic),
+            admin.groups_of(&topic),
+            admin.kv_get(ORDER_TOPIC_CONFIG, &topic)
+        );
+        let status = status?;
+        let mut groups = match groups {
             Err(error) if !error.is_from_proxy() => return Err(error.into()),
             groups => admin.or_gap(groups).unwrap_or_default(),
         };
-        let order = admin
-            .if_available(
-                "the order configuration",
-                admin.kv_get(ORDER_TOPIC_CONFIG, &topic).await,
-            )?
-            .flatten();
+        let order = admin.if_available("the order configuration", order)?.flatten();
         let mut brokers = rows(&route, &status);
         for row in &mut brokers {
             let broker = route.broker(&row.broker_name);

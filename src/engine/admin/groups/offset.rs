@@ -135,7 +135,7 @@ impl Admin {
         is_known: Option<bool>,
     ) -> Result<Place> {
         let session = self.session();
-        let (min, max) = (session.min_offset(queue).await?, session.max_offset(queue).await?);
+        let (min, max) = tokio::try_join!(session.min_offset(queue), session.max_offset(queue))?;
         let stored = match is_known {
             Some(true) => session.committed_offset(group, queue).await?,
             Some(false) => None,
