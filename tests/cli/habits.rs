@@ -4,9 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead, BufReader, Write};
 use std::process::Stdio;
 
-use rmq::engine::protocol::request::responses::ResponseCode;
 use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::Request;
 use serde_json::Value;
 
 use crate::support::connection::Peer;
@@ -153,7 +151,7 @@ fn a_dry_run_of_a_mirror_counts_the_rest_and_changes_nothing() {
     let source = World::with_cluster();
     let target = World::with_cluster();
     source.ok("produce Orders m --count 7");
-    source.ok("consume Orders --group billing --from first --count 1");
+    source.ok("consume Orders --group billing --from first --count 1 --pull");
     let mirror = format!("mirror --from {} --to {} -t Orders", source.namesrv(), target.namesrv());
     let preview = || {
         let rows = rows(&source, &format!("{mirror} --dry-run"));
@@ -187,11 +185,10 @@ fn a_broker_without_a_file_announces_the_mapped_port_at_once() {
 
     assert_ends(&world.run("broker config set listenPort=2 --yes"), 1, "is read at the start only");
 
-    for setting in ["brokerIP1=127.0.0.2", "listenPort=1"] {
-        let request = Request::bare(RequestCode::UpdateBrokerConfig).with_body(setting);
-        assert_eq!(Peer::local(port).ask(&request).response_code(), ResponseCode::Success);
+    for setting in ["-k brokerIP1 -v localhost", "-k listenPort -v 1"] {
+        world.ok(&format!("mqadmin updateBrokerConfig -b {} {setting}", world.broker()));
     }
-    until("the route has the mapped port", || announces("127.0.0.2:1"));
+    until("the route has the mapped port", || announces("localhost:1"));
     broker.kill().unwrap();
     broker.wait().unwrap();
 }

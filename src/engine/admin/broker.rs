@@ -134,6 +134,17 @@ impl Admin {
         self.change_each(brokers, request).await
     }
 
+    /// Like [`Admin::config_set_on`], with the request of Apache's `mqadmin`. A broker without a file then announces
+    /// a new `brokerIP1` or `listenPort` at once.
+    pub(crate) async fn config_set_like_mqadmin(
+        &self,
+        brokers: &[BrokerAt],
+        key: &str,
+        value: &str,
+    ) -> Vec<Outcome> {
+        self.change_each(brokers, setting_change(key, value)).await
+    }
+
     /// Tells each of `brokers` to delete old files or queues.
     pub async fn clean(&self, brokers: &[BrokerAt], what: Cleaning) -> Vec<Outcome> {
         self.change_each(brokers, Request::of(what.code())).await

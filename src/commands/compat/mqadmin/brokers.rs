@@ -241,7 +241,7 @@ pub fn update_config(call: &Call<'_>) -> CommandResult {
             true => admin.view_of(&target).await?.present(),
             false => admin.view_of_masters(&target).await?.present(),
         };
-        Ok(admin.config_set_on(&brokers, key, value).await)
+        Ok(admin.config_set_like_mqadmin(&brokers, key, value).await)
     })?;
     for address in succeeded(&outcomes) {
         call.line(format_args!("update broker config success, {address}"));
