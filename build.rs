@@ -20,6 +20,12 @@ fn main() {
     if env::var("OPT_LEVEL").as_deref() == Ok("0") && target == "x86_64-unknown-linux-gnu" {
         println!("cargo:rustc-link-arg-bins=-no-pie");
     }
+    // Windows gives the main thread 1 MiB of stack, and Linux 8 MiB.
+    if target.ends_with("-windows-msvc") {
+        println!("cargo:rustc-link-arg-bins=/STACK:8388608");
+    } else if target.ends_with("-windows-gnu") {
+        println!("cargo:rustc-link-arg-bins=-Wl,--stack,8388608");
+    }
     // The allocator of the official compiler keeps freed memory for 10 s, and for each thread separately.
     if is_release && env::var_os("MALLOC_CONF").is_none() {
         println!("cargo:rustc-env=MALLOC_CONF=narenas:1,dirty_decay_ms:500");

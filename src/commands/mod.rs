@@ -33,10 +33,12 @@ use self::table::COMMANDS;
 
 use crate::engine::cluster::launch;
 use crate::engine::node::host::{allocator, resolve_without_plugins};
+use crate::engine::util::platform;
 
 /// Runs a command line. The first argument is the name under which the program was called.
 pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     resolve_without_plugins();
+    platform::prepare_terminal();
     let arguments: Vec<OsString> = arguments.into_iter().collect();
     if shell::live::answer(&arguments, || COMMANDS.parser(Help::Short)) {
         return ExitCode::SUCCESS;

@@ -2,8 +2,9 @@
 
 use crate::sources::{Source, check};
 
-/// The only file with `unsafe`.
-const UNSAFE_FILE: &str = "src/engine/store/disk/mmap.rs";
+/// The only files with `unsafe`.
+const UNSAFE_FILES: [&str; 2] =
+    ["src/engine/store/disk/mmap.rs", "src/engine/util/platform/windows/calls.rs"];
 /// The only file that writes to standard output and standard error.
 const PRINTING_FILE: &str = "src/commands/output/mod.rs";
 
@@ -42,16 +43,16 @@ fn no_machine_paths() {
     check(machine_paths);
 }
 
-/// Only one file may contain `unsafe`.
+/// Only two files may contain `unsafe`.
 pub fn unsafe_code(source: &Source) -> Vec<String> {
-    if !source.is_product() || source.path == UNSAFE_FILE {
+    if !source.is_product() || UNSAFE_FILES.contains(&source.path.as_str()) {
         return Vec::new();
     }
     let has_word = |code: &str| {
         code.split(|c: char| !c.is_alphanumeric() && c != '_').any(|word| word == "unsafe")
     };
     let found = source.code().filter(|(_, code)| has_word(code));
-    found.map(|(line, _)| source.at(line, format!("unsafe outside {UNSAFE_FILE}"))).collect()
+    found.map(|(line, _)| source.at(line, format!("unsafe outside {UNSAFE_FILES:?}"))).collect()
 }
 
 /// Commands and operations get brokers from the view of the cluster, and read their changes back. They do not call
@@ -130,7 +131,8 @@ pub fn allowed_lints(source: &Source) -> Vec<String> {
             || line.trim_start().starts_with("#[expect(");
         let reasoned = lines[at..].iter().take(4).any(|l| l.contains("reason = "))
             || at > 0 && lines[at - 1].trim_start().starts_with("// ");
-        let is_its_place = source.path == UNSAFE_FILE && line.contains("allow(unsafe_code)");
+        let is_its_place =
+            UNSAFE_FILES.contains(&source.path.as_str()) && line.contains("allow(unsafe_code)");
         if allows && !reasoned && !is_its_place {
             violations.push(source.at(at + 1, "a lint is switched off without a reason"));
         }

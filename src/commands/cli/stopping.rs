@@ -1,27 +1,25 @@
 //! Receives Ctrl-C and SIGTERM, for commands that have to finish their work before they end.
 
-use nix::sys::signal::{SIGINT, SIGTERM};
-use tokio::signal::unix::{Signal, SignalKind, signal};
-
 use super::error::{CommandError, CommandResult};
 use super::invocation::interrupted;
 use super::signals::ctrl_c::CtrlC;
 use super::signals::watchdog::guard;
+use crate::engine::util::platform::{Signal, SignalListener};
 
 /// Receives the signals that ask the command to end.
 pub struct Stopping {
     interrupt: CtrlC,
-    terminate: Signal,
+    terminate: SignalListener,
 }
 
 impl Stopping {
     /// Starts to listen. From now on, these signals do not end the process by themselves.
     pub fn listen() -> CommandResult<Self> {
         let failed = |error| CommandError::failed("signals cannot be listened to").because(error);
-        guard(SignalKind::terminate());
+        guard(Signal::SIGTERM);
         Ok(Self {
             interrupt: CtrlC::listen().map_err(failed)?,
-            terminate: signal(SignalKind::terminate()).map_err(failed)?,
+            terminate: SignalListener::new(Signal::SIGTERM).map_err(failed)?,
         })
     }
 
@@ -43,10 +41,10 @@ impl Stopping {
     }
 
     /// Like [`Stopping::asked`], and returns which signal has arrived.
-    pub(crate) async fn next(&mut self) -> nix::sys::signal::Signal {
+    pub(crate) async fn next(&mut self) -> Signal {
         tokio::select! {
-            () = self.interrupt.pressed() => SIGINT,
-            _ = self.terminate.recv() => SIGTERM,
+            () = self.interrupt.pressed() => Signal::SIGINT,
+            _ = self.terminate.recv() => Signal::SIGTERM,
         }
     }
 }

@@ -3,9 +3,8 @@
 //! A record contains the whole command, which can include the body of a message. Only the owner can read
 //! the file, and a page shows only the records that its user may read.
 
-use std::fs::{self, OpenOptions, Permissions};
+use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
-use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
@@ -14,6 +13,7 @@ use super::access::{ADMIN, User};
 use crate::commands::administration::acl;
 use crate::commands::cli::target::TargetArgs;
 use crate::commands::output::report::{Report, Rows};
+use crate::engine::util::platform;
 
 use super::directory;
 use crate::commands::cli::command::{Command, JsonForm};
@@ -79,7 +79,7 @@ impl ConsoleChange {
         }
         let line = versioned::to_value(&Record { change: self, name_servers })?.to_string() + "\n";
         let mut file = OpenOptions::new().create(true).append(true).open(file)?;
-        file.set_permissions(Permissions::from_mode(0o600))?;
+        platform::restrict_file(&file)?;
         file.write_all(line.as_bytes())
     }
 }

@@ -1,12 +1,11 @@
 //! `rmq kill`: send a signal to a node of a local cluster.
 
-use nix::sys::signal::Signal;
-
 use super::nodes::NodeRow;
 use super::nodes::action::{Action, NodeArgs};
 use crate::commands::cli::command::{Command, JsonForm};
 use crate::commands::cli::error::{CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
+use crate::engine::util::platform::Signal;
 
 /// Kill a node of a local cluster
 ///

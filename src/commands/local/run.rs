@@ -1,15 +1,10 @@
 //! `rmq run`: run a command with a throwaway cluster.
 
 use std::ffi::OsString;
-use std::io::{self, IsTerminal};
+use std::io;
 use std::net::{Ipv4Addr, TcpListener};
-use std::os::unix::fs::DirBuilderExt;
-use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
-
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
 
 use super::nodes::Which;
 use super::nodes::selection::throwaway_clusters;
@@ -25,6 +20,7 @@ use crate::engine::cluster::state::UpOptions;
 use crate::engine::cluster::{ClusterError, Place, UpView};
 use crate::engine::node::NodeKind;
 use crate::engine::node::state_dir::THROWAWAY_VARIABLE;
+use crate::engine::util::platform;
 
 /// Ports for clusters: below those that systems give to outgoing connections.
 const PORTS: std::ops::Range<u16> = 12_000..20_000;
@@ -83,7 +79,7 @@ impl Command for Run {
             CommandError::failed(format!("creating {} failed", dir.display())).because(error)
         };
         let mut watcher = start_watcher(&dir).map_err(failed)?;
-        std::fs::DirBuilder::new().mode(0o700).create(&dir).map_err(failed)?;
+        platform::private_folder_builder().create(&dir).map_err(failed)?;
         let code = cli.run_to_end(async {
             let mut stopping = Stopping::listen()?;
             let starting = async {
@@ -136,18 +132,16 @@ impl Run {
         };
         loop {
             let received = tokio::select! {
-                status = child.wait() => {
-                    let status = status.map_err(failed)?;
-                    return Ok(status.code().unwrap_or(128 + status.signal().unwrap_or(0)));
-                }
+                status = child.wait() => return status.map(platform::exit_code).map_err(failed),
                 received = stopping.next() => received,
             };
-            // A terminal sends Ctrl-C to the command too.
-            if received == Signal::SIGINT && io::stdin().is_terminal() {
+            if platform::has_reached_children(received) {
                 continue;
             }
             // The command may just have ended.
-            child.id().into_iter().for_each(|pid| _ = kill(Pid::from_raw(pid as i32), received));
+            if let Some(pid) = child.id() {
+                drop(platform::send_signal(pid, received));
+            }
         }
     }
 }
@@ -155,7 +149,7 @@ impl Run {
 /// Starts the process that removes the cluster if this one is killed.
 fn start_watcher(dir: &Path) -> io::Result<Child> {
     let mut watcher = std::process::Command::new(std::env::current_exe()?);
-    watcher.args(["run", "--watch-over"]).arg(dir).process_group(0);
+    platform::detach(&mut watcher).args(["run", "--watch-over"]).arg(dir);
     watcher.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()
 }
 

@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use clap::ValueEnum;
-use nix::sys::signal::Signal;
 
 use super::nodes::running;
 use crate::commands::cli::command::Command;
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::output::progress;
+use crate::engine::util::platform::Signal;
 
 use crate::engine::node::{NodeKind, NodeRecord};
 

@@ -4,9 +4,10 @@
 
 use std::fs::{self};
 use std::io::{self, Write};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::OnceLock;
 
+use crate::engine::util::platform;
 use crate::engine::util::text_file::append_rotating;
 
 /// Environment variable with the folder. If it is empty, there are no files.
@@ -18,9 +19,7 @@ static FILES: OnceLock<Vec<PathBuf>> = OnceLock::new();
 
 /// Begins to write a file for each of `roles`, if a folder is set. Apache's scripts have a default one.
 pub fn begin(roles: &[&str], is_script: bool) -> Result<(), String> {
-    let default = || {
-        Some(Path::new(&std::env::var_os("HOME").filter(|_| is_script)?).join("logs/rocketmqlogs"))
-    };
+    let default = || Some(platform::home_folder().filter(|_| is_script)?.join("logs/rocketmqlogs"));
     let folder = std::env::var_os(VARIABLE).map(PathBuf::from).or_else(default);
     let Some(folder) = folder.filter(|folder| !folder.as_os_str().is_empty()) else {
         return Ok(());

@@ -23,6 +23,7 @@ use crate::engine::admin::Admin;
 use crate::engine::admin::topics::kind::TopicKind;
 use crate::engine::admin::topics::tables::is_user_group;
 use crate::engine::cluster::Clusters;
+use crate::engine::util::platform::{self, UserFolder};
 use crate::engine::util::text_file;
 
 /// Environment variable with which a completion script asks for completions.
@@ -233,10 +234,9 @@ fn typed_options() -> GlobalArgs {
 
 /// Returns the path of the cache file for `key`.
 fn kept_in(key: &str) -> Option<PathBuf> {
-    let from = |name: &str| std::env::var_os(name).filter(|v| !v.is_empty()).map(PathBuf::from);
-    let cache = from("XDG_CACHE_HOME").or_else(|| from("HOME").map(|home| home.join(".cache")))?;
+    let cache = platform::user_folder(UserFolder::Cache)?;
     let plain = |c: char| if c.is_ascii_alphanumeric() { c } else { '_' };
-    Some(cache.join("rmq").join(key.chars().map(plain).collect::<String>()))
+    Some(cache.join(key.chars().map(plain).collect::<String>()))
 }
 
 fn fresh(path: &PathBuf) -> Option<Vec<String>> {

@@ -7,7 +7,6 @@
 
 use std::fs::{self, File};
 use std::io;
-use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
@@ -17,7 +16,7 @@ use super::{ClusterError, Clusters, NodeState, NodeView};
 use crate::engine::node::host::process::ProcessId;
 use crate::engine::node::{NodeKind, NodeRecord, state_dir};
 use crate::engine::util::text::versioned;
-use crate::engine::util::{properties, text_file};
+use crate::engine::util::{platform, properties, text_file};
 
 /// Environment variable that tells a node the path of its process file.
 const PROCESS_FILE_VARIABLE: &str = "RMQ_PROCESS_FILE";
@@ -83,8 +82,7 @@ impl Clusters {
             .open(&node.log)
             .map_err(|error| system("open", &node.log, error))?;
         let errors = log.try_clone().map_err(|error| system("open", &node.log, error))?;
-        // In a process group of its own, the node does not receive the signals of this terminal.
-        let mut child = Command::new(&binary)
+        let mut child = platform::detach(&mut Command::new(&binary))
             .arg(node.kind().name())
             .arg("-c")
             .arg(&node.config)
@@ -95,7 +93,6 @@ impl Clusters {
             .stdin(Stdio::piped())
             .stdout(log)
             .stderr(errors)
-            .process_group(0)
             .spawn()
             .map_err(|error| system("start", &binary, error))?;
         // A process that has already ended gets start time 0, which matches no running process.

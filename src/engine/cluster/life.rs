@@ -5,7 +5,6 @@ use std::fs;
 use std::sync::Arc;
 use std::time::Duration;
 
-use nix::sys::signal::Signal;
 use tokio::time::Instant;
 
 use super::launch::Launched;
@@ -23,6 +22,7 @@ use crate::engine::remoting::client::Client;
 use crate::engine::remoting::connection::NoRequests;
 use crate::engine::remoting::frame::Request;
 use crate::engine::util::holder;
+use crate::engine::util::platform::Signal;
 
 /// How long to wait for the end of a process after SIGKILL.
 const KILL_PATIENCE: Duration = Duration::from_secs(5);

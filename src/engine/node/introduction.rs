@@ -61,13 +61,9 @@ fn why(settings: &[Setting], key: &str) -> String {
 
 /// Lists the addresses of this machine, such as `eth0 10.0.0.5, lo 127.0.0.1`.
 fn addresses() -> String {
-    let interfaces = nix::ifaddrs::getifaddrs().into_iter().flatten();
-    let own: Vec<String> = interfaces
-        .filter_map(|interface| {
-            let ip = interface.address.and_then(|a| a.as_sockaddr_in().map(|a| a.ip()))?;
-            Some(format!("{} {ip}", interface.interface_name))
-        })
-        .collect();
+    let interfaces = platform::interfaces().into_iter().filter(|interface| interface.ip.is_ipv4());
+    let own =
+        Vec::from_iter(interfaces.map(|interface| format!("{} {}", interface.name, interface.ip)));
     if own.is_empty() { "none".to_owned() } else { own.join(", ") }
 }
 

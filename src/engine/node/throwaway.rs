@@ -1,8 +1,6 @@
 //! Runs a name server and a broker inside a test, on a free port and in a temporary directory.
 
-use std::fs::DirBuilder;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
-use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,6 +10,7 @@ use super::{StandaloneOptions, StartError};
 use crate::engine::broker::Broker;
 use crate::engine::client::session::config::{ClientConfig, NamesrvAddrs};
 use crate::engine::util::generics::spawn_blocking;
+use crate::engine::util::platform;
 
 /// Small files, and no refusals because the machine of the test is slow or its disk nearly full.
 const SETTINGS: [(&str, &str); 7] = [
@@ -111,7 +110,7 @@ struct TemporaryDirectory(PathBuf);
 impl TemporaryDirectory {
     fn create() -> Result<Self, StartError> {
         let path = std::env::temp_dir().join(format!("rmq-{:016x}", rand::random::<u64>()));
-        match DirBuilder::new().mode(0o700).create(&path) {
+        match platform::private_folder_builder().create(&path) {
             Ok(()) => Ok(Self(path)),
             Err(source) => Err(StartError::File { path, source }),
         }

@@ -5,10 +5,9 @@ use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
-use nix::libc::linger;
-use nix::sys::socket::sockopt::Linger;
-use nix::sys::socket::{getsockopt, setsockopt};
+use socket2::SockRef;
 use tokio::io::{AsyncWrite, Join};
 use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
@@ -32,7 +31,7 @@ impl WriteHalf {
 impl Drop for WriteHalf {
     fn drop(&mut self) {
         let resets = |half: &mut OwnedWriteHalf| {
-            getsockopt(half.as_ref(), Linger).is_ok_and(|linger| linger.l_onoff != 0)
+            SockRef::from(half.as_ref()).linger().is_ok_and(|linger| linger.is_some())
         };
         // Dropping the half would close the stream in order before the reset.
         if let Some(half) = self.0.take_if(resets) {
@@ -44,7 +43,7 @@ impl Drop for WriteHalf {
 /// Sets whether closing `stream` resets it, also when this process is killed.
 pub fn set_resetting(stream: &TcpStream, resets: bool) {
     // Fails only if the connection has ended already.
-    let _ = setsockopt(stream, Linger, &linger { l_onoff: resets.into(), l_linger: 0 });
+    let _ = SockRef::from(stream).set_linger(resets.then_some(Duration::ZERO));
 }
 
 /// Splits `stream` into a stream for the connection's task and a writer for other threads.

@@ -11,11 +11,12 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use nix::sys::resource::{Resource, getrlimit};
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
+
+use crate::engine::util::platform;
 
 /// A write of at least this many bytes shows that the client reads an answer. The acknowledgements of
 /// HTTP/2 pings are shorter.
@@ -33,8 +34,7 @@ impl Waiting {
     /// Has room for `most` connections, but for no more than a quarter of the files that the process
     /// may open.
     pub fn new(most: usize) -> Arc<Self> {
-        let files = getrlimit(Resource::RLIMIT_NOFILE).ok();
-        let share = files.and_then(|(soft, _)| usize::try_from(soft / 4).ok());
+        let share = platform::open_files_limit().and_then(|files| usize::try_from(files / 4).ok());
         Arc::new(Self {
             most: share.map_or(most, |share| share.min(most)),
             places: Mutex::default(),

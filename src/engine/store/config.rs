@@ -238,9 +238,8 @@ pub fn share_of_memory(percent: u8) -> i64 {
 
 /// An eighth of the process's limit of open files: most of them are needed for connections.
 fn share_of_open_files() -> usize {
-    use nix::sys::resource::{Resource, getrlimit};
-    let soft = getrlimit(Resource::RLIMIT_NOFILE).map_or(1024, |(soft, _)| soft);
-    usize::try_from(soft / 8).unwrap_or(usize::MAX).clamp(64, 65_536)
+    let files = platform::open_files_limit().unwrap_or(1024);
+    usize::try_from(files / 8).unwrap_or(usize::MAX).clamp(64, 65_536)
 }
 
 fn default_delay_levels() -> Vec<i64> {

@@ -5,6 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use crate::engine::protocol::names::PhysicalOffset;
+use crate::engine::util::platform;
 
 /// An error of the storage engine.
 #[derive(Debug, thiserror::Error)]
@@ -168,7 +169,7 @@ impl StoreError {
     pub(super) fn is_damaged_file(&self) -> bool {
         let StoreErrorKind::Io { source, .. } = self.kind() else { return false };
         matches!(source.kind(), io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof)
-            || source.raw_os_error() == Some(nix::libc::EIO)
+            || platform::is_device_error(source)
     }
 
     pub(super) fn is_light_unit(&self) -> bool {
@@ -178,7 +179,7 @@ impl StoreError {
     /// Whether a flush to disk failed. If a folder could not even be opened for it, nothing is lost.
     pub(super) fn is_failed_flush(&self) -> bool {
         let StoreErrorKind::Io { what: FLUSH, source } = self.kind() else { return false };
-        !matches!(source.raw_os_error(), Some(nix::libc::EMFILE | nix::libc::ENFILE))
+        !platform::is_out_of_descriptors(source)
     }
 
     /// The error text for clients: contains no paths of this machine.

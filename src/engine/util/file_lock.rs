@@ -7,9 +7,8 @@
 //! The process that holds a lock may delete or rename the locked file. A process that waits for
 //! this lock in [`FileLock::lock`] then locks the new file at the same path instead.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io;
-use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use super::platform;
@@ -47,11 +46,7 @@ impl FileLock {
 
     /// Whether the locked file is still the one at `path`.
     fn is_of(&self, path: &Path) -> bool {
-        let id = |metadata: fs::Metadata| (metadata.dev(), metadata.ino());
-        match (self.0.metadata(), fs::metadata(path)) {
-            (Ok(locked), Ok(there)) => id(locked) == id(there),
-            _ => false,
-        }
+        platform::is_same_file(&self.0, path).unwrap_or(false)
     }
 }
 

@@ -7,15 +7,12 @@
 //! A process that replaces `X` locks `X.tmp`, so that two processes never write to the same
 //! temporary file. If a process was killed, the next process reuses its temporary file.
 
-use std::fs::{self, File, Permissions};
+use std::fs::{self, File};
 use std::io::{self, Write};
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use super::file_lock::FileLock;
-
-/// Permissions of files that can contain secrets: only the owner can read and write them.
-const OWNER_ONLY: u32 = 0o600;
+use super::platform;
 
 /// Appends `suffix` to the file name in `path`.
 pub(crate) fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
@@ -37,7 +34,7 @@ pub(crate) fn damaged_path(path: &Path) -> PathBuf {
 /// Appends to a log. A file of `max_len` bytes gets the suffix `.1`, and older ones the next number, up to 4.
 pub(crate) fn append_rotating(path: &Path, lines: &[u8], max_len: u64) -> io::Result<()> {
     const OLD_FILES: u32 = 4;
-    let open = || File::options().create(true).append(true).open(path);
+    let open = || File::options().create(true).read(true).append(true).open(path);
     let mut file = open()?;
     // Another process can have replaced the file before the lock was free.
     if file.metadata()?.len() >= max_len
@@ -76,7 +73,7 @@ pub fn publish(path: &Path, text: &str) -> io::Result<FileLock> {
     let mut file = lock.file();
     file.set_len(0)?;
     file.write_all(text.as_bytes())?;
-    fs::rename(&temporary, path)?;
+    platform::rename_over(&temporary, path)?;
     Ok(lock)
 }
 
@@ -111,9 +108,8 @@ impl Replacement {
 
     /// Restricts access to the new file, and to the backup of the old one, to their owner.
     pub fn owner_only(self) -> io::Result<Self> {
-        let permissions = Permissions::from_mode(OWNER_ONLY);
-        self.lock.file().set_permissions(permissions.clone())?;
-        match fs::set_permissions(&self.path, permissions) {
+        platform::restrict_file(self.lock.file())?;
+        match platform::restrict_path(&self.path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
             _ => Ok(self),
         }
@@ -144,7 +140,7 @@ impl Replacement {
         if keeps_old {
             keep_as_backup(&self.path)?;
         }
-        fs::rename(&self.temporary, &self.path)?;
+        platform::rename_over(&self.temporary, &self.path)?;
         self.is_done = true;
         sync_directory_of(&self.path)
     }
@@ -170,7 +166,7 @@ pub(crate) fn set_aside(path: &Path) -> io::Result<()> {
 
 /// Flushes the directory of `path`, so that a new or renamed file is found after a crash.
 pub fn sync_directory_of(path: &Path) -> io::Result<()> {
-    File::open(directory_of(path))?.sync_all()
+    platform::sync_directory(directory_of(path))
 }
 
 fn directory_of(path: &Path) -> &Path {
@@ -188,7 +184,7 @@ fn keep_as_backup(path: &Path) -> io::Result<()> {
     if fs::hard_link(path, &new).is_err() {
         fs::copy(path, &new)?;
     }
-    fs::rename(&new, backup_path(path))
+    platform::rename_over(&new, &backup_path(path))
 }
 
 /// Reads and decodes `path`. If the file is missing, empty or damaged, uses its backup. Returns

@@ -12,7 +12,6 @@ pub mod show;
 pub mod switch;
 
 use std::collections::BTreeMap;
-use std::os::unix::fs::DirBuilderExt;
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
@@ -20,6 +19,7 @@ use serde::{Deserialize, Serialize};
 use self::file::ContextFile;
 use crate::commands::cli::common_args::GlobalArgs;
 use crate::commands::cli::error::{CommandError, CommandResult};
+use crate::engine::util::platform::{self, UserFolder};
 use crate::engine::util::text_file::Replacement;
 
 /// The environment variable that replaces the current context.
@@ -110,11 +110,7 @@ impl Contexts {
             |error: std::io::Error| CommandError::io(format!("writing {}", path.display()), &error);
         // The directory is only accessible to its owner, because the file contains secrets.
         if let Some(directory) = path.parent().filter(|directory| !directory.exists()) {
-            std::fs::DirBuilder::new()
-                .recursive(true)
-                .mode(0o700)
-                .create(directory)
-                .map_err(failed)?;
+            platform::private_folder_builder().recursive(true).create(directory).map_err(failed)?;
         }
         let replacement = Replacement::begin(&path).map_err(failed)?;
         let file = ContextFile::<Self>::read(&path)?;
@@ -183,10 +179,9 @@ impl Contexts {
 }
 
 fn path() -> Option<PathBuf> {
-    let from = |name: &str| std::env::var_os(name).filter(|v| !v.is_empty()).map(PathBuf::from);
-    let directory = from("RMQ_CONFIG_DIR")
-        .or_else(|| from("XDG_CONFIG_HOME").map(|d| d.join("rmq")))
-        .or_else(|| from("HOME").map(|d| d.join(".config/rmq")))?;
+    let named = std::env::var_os("RMQ_CONFIG_DIR").filter(|value| !value.is_empty());
+    let directory =
+        named.map(PathBuf::from).or_else(|| platform::user_folder(UserFolder::Config))?;
     Some(directory.join("contexts.toml"))
 }
 

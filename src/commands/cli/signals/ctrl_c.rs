@@ -7,22 +7,21 @@
 use std::cell::Cell;
 use std::io;
 
-use tokio::signal::unix::{Signal, SignalKind, signal};
-
 use super::watchdog::{MAY_EXIT, guard};
+use crate::engine::util::platform::{Signal, SignalListener};
 
 thread_local! {
     /// The listener of the previous task of this thread's command.
-    static PREVIOUS: Cell<Option<Signal>> = const { Cell::new(None) };
+    static PREVIOUS: Cell<Option<SignalListener>> = const { Cell::new(None) };
 }
 
 /// Listens for SIGINT. Contains a listener until it is dropped.
-pub(crate) struct CtrlC(Option<Signal>);
+pub(crate) struct CtrlC(Option<SignalListener>);
 
 impl CtrlC {
     pub(crate) fn listen() -> io::Result<Self> {
-        guard(SignalKind::interrupt());
-        let listener = PREVIOUS.take().map_or_else(|| signal(SignalKind::interrupt()), Ok)?;
+        guard(Signal::SIGINT);
+        let listener = PREVIOUS.take().map_or_else(|| SignalListener::new(Signal::SIGINT), Ok)?;
         Ok(Self(Some(listener)))
     }
 

@@ -5,15 +5,15 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::runtime::{Builder, Handle};
-use tokio::signal::unix::{SignalKind, signal};
 
 use crate::commands::cli::error::Kind;
+use crate::engine::util::platform::{Signal, SignalListener};
 
 /// Time in which a command must notice a signal.
 const GRACE: Duration = Duration::from_secs(2);
 
 /// The signals that a thread guards, and the runtime of the command.
-static GUARDED: Mutex<(Vec<SignalKind>, Option<Handle>)> = Mutex::new((Vec::new(), None));
+static GUARDED: Mutex<(Vec<Signal>, Option<Handle>)> = Mutex::new((Vec::new(), None));
 
 thread_local! {
     /// Whether this thread runs the only command of a process that has no store open.
@@ -22,7 +22,7 @@ thread_local! {
 
 /// Ends the process if the command cannot react to the signal `kind`, because it computes or waits for
 /// a pipe. A handler replaces the default action of its signal for good, so each listener calls this.
-pub(crate) fn guard(kind: SignalKind) {
+pub(crate) fn guard(kind: Signal) {
     if !MAY_EXIT.get() {
         return;
     }
@@ -37,8 +37,8 @@ pub(crate) fn guard(kind: SignalKind) {
     }
 }
 
-async fn watch(kind: SignalKind) -> std::io::Result<()> {
-    let mut signals = signal(kind)?;
+async fn watch(kind: Signal) -> std::io::Result<()> {
+    let mut signals = SignalListener::new(kind)?;
     let probe = || GUARDED.lock().1.as_ref().map(|runtime| runtime.spawn(async {}));
     while signals.recv().await.is_some() {
         let reaction = async {

@@ -8,25 +8,27 @@ mod command_line;
 mod conf;
 mod jvm_options;
 mod quickstart;
+mod script_text;
 mod scripts;
 mod servers;
 mod shell;
 
 use std::fs;
 use std::io;
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 
+use self::script_text::{MARK, ScriptText, file_of};
+use self::scripts::SCRIPTS;
 pub use self::scripts::ScriptCall;
-use self::scripts::{SCRIPT_OPTION, SCRIPTS, Script};
 pub use self::shell::ShellCall;
 use crate::commands::cli::command::Command;
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::cli::values::counted;
 use crate::commands::output::view::{Column, View};
+use crate::engine::util::platform;
 
 /// Create drop-in replacements for Apache's scripts (mqadmin, mqbroker, tools.sh, ...)
 ///
@@ -61,17 +63,17 @@ impl Command for Shims {
         };
         let program = std::env::current_exe().map_err(|error| failed(&self.dir, &error))?;
         fs::create_dir_all(&self.dir).map_err(|error| failed(&self.dir, &error))?;
-        let dir = fs::canonicalize(&self.dir).map_err(|error| failed(&self.dir, &error))?;
-        let others: Vec<&str> = SCRIPTS
+        let dir = platform::real_path(&self.dir).map_err(|error| failed(&self.dir, &error))?;
+        let others: Vec<String> = SCRIPTS
             .iter()
-            .map(|script| script.path)
+            .map(|script| file_of(script.path))
             .filter(|path| is_not_ours(&dir.join(path)))
             .collect();
         if !others.is_empty() {
             cli.confirm_in(None, &format!("Replace {} in {}?", others.join(", "), dir.display()))?;
         }
         // Scripts that are in use must not find a new `broker.conf`, which renames their broker.
-        let is_new = !dir.join("mqbroker").exists();
+        let is_new = !dir.join(file_of("mqbroker")).exists();
         if is_new && dir.ends_with("bin") {
             let folder = dir.with_file_name("conf");
             match conf::complete(&folder) {
@@ -86,19 +88,21 @@ impl Command for Shims {
                     .warn(&format!("cannot create the files in {}: {error}", folder.display())),
             }
         }
+        let text = ScriptText {
+            program: &program,
+            // Apache's scripts also take the parent of `bin` as the home directory, which has conf/plain_acl.yml.
+            home: dir.parent().filter(|home| home.join("conf").is_dir()),
+            mqadmin_version: self.mqadmin_version.as_deref(),
+        };
         let mut rows = Vec::new();
         for script in SCRIPTS {
-            let path = dir.join(script.path);
-            write(&path, &text(script, &program, &dir, self.mqadmin_version.as_deref()))
-                .map_err(|error| failed(&path, &error))?;
+            let path = dir.join(file_of(script.path));
+            write(&path, &text.of(script)).map_err(|error| failed(&path, &error))?;
             rows.push(ShimRow { name: script.name(), path, about: script.about });
         }
         cli.out.list(&rows)
     }
 }
-
-/// Comment that marks the files of `rmq shims`.
-const MARK: &str = "# Made by `rmq shims`";
 
 /// Whether there is a file at `path` that `rmq shims` has not created.
 fn is_not_ours(path: &Path) -> bool {
@@ -106,37 +110,6 @@ fn is_not_ours(path: &Path) -> bool {
         Ok(bytes) => !String::from_utf8_lossy(&bytes).contains(MARK),
         Err(error) => error.kind() != io::ErrorKind::NotFound,
     }
-}
-
-/// Returns the text of a script. The script can be executed directly or with `sh`, from any
-/// directory.
-fn text(script: &Script, program: &Path, dir: &Path, mqadmin_version: Option<&str>) -> String {
-    let mut text = format!("#!/bin/sh\n{MARK}: {}, without Java.\n", script.name());
-    // Like Apache's scripts, uses the parent directory of `bin` as the home directory, which
-    // contains conf/plain_acl.yml.
-    if let Some(home) = dir.parent().filter(|home| home.join("conf").is_dir()) {
-        let home = quoted(home);
-        text.push_str(&format!(
-            "[ -n \"$ROCKETMQ_HOME\" ] || ROCKETMQ_HOME={home}\nexport ROCKETMQ_HOME\n"
-        ));
-    }
-    if let Some(version) = mqadmin_version {
-        text.push_str(&format!(
-            "export RMQ_MQADMIN_VERSION=\"${{RMQ_MQADMIN_VERSION:-{version}}}\"\n"
-        ));
-    }
-    text.push_str(&format!(
-        "exec {} {} {} \"$@\"\n",
-        quoted(program),
-        SCRIPT_OPTION,
-        script.call()
-    ));
-    text
-}
-
-/// Quotes `path` for a shell.
-fn quoted(path: &Path) -> String {
-    format!("'{}'", path.display().to_string().replace('\'', r"'\''"))
 }
 
 fn write(path: &Path, text: &str) -> io::Result<()> {
@@ -149,7 +122,7 @@ fn write(path: &Path, text: &str) -> io::Result<()> {
         _ => {}
     }
     fs::write(path, text)?;
-    fs::set_permissions(path, fs::Permissions::from_mode(0o755))
+    platform::make_executable(path)
 }
 
 /// A file that was created.

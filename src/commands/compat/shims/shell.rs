@@ -11,7 +11,6 @@ use std::ffi::OsString;
 use std::fs::File;
 use std::io::Write;
 use std::iter::Peekable;
-use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Command, ExitCode};
 use std::str::Chars;
@@ -22,6 +21,7 @@ use crate::commands::cli::common_args::GlobalArgs;
 use crate::commands::cli::error::{CommandError, CommandResult};
 use crate::commands::cli::invocation::Cli;
 use crate::commands::conclude;
+use crate::engine::util::platform;
 use crate::engine::util::text::reading::{MAX_FILE_LEN, read_text};
 
 /// Name under which this program is a shell.
@@ -91,7 +91,7 @@ fn is_own(word: &str) -> bool {
 
 /// Replaces this process by `process`. Returns only if that fails.
 fn execute(word: &str, process: &mut Command) -> CommandError {
-    not_run(word, &process.exec())
+    not_run(word, &platform::replace_process(process))
 }
 
 fn not_run(word: &str, error: &std::io::Error) -> CommandError {
@@ -173,7 +173,8 @@ fn seconds(text: &str) -> CommandResult<Duration> {
 fn process(word: &str, arguments: &[String]) -> Command {
     let own = is_own(word).then(|| env::current_exe().ok()).flatten();
     let mut process = Command::new(own.as_deref().unwrap_or(Path::new(word)));
-    process.arg0(word).args(arguments);
+    platform::set_program_name(&mut process, word);
+    process.args(arguments);
     process
 }
 

@@ -1,12 +1,11 @@
 //! Acts on one node of a local cluster, and shows its new state.
 
-use nix::sys::signal::Signal;
-
 use super::selection::Effect;
 use super::{NodeRow, Which};
 use crate::commands::cli::error::CommandResult;
 use crate::commands::cli::invocation::Cli;
 use crate::commands::output::progress;
+use crate::engine::util::platform::Signal;
 
 /// Options that choose a node.
 #[derive(Debug, clap::Args)]

@@ -1,8 +1,7 @@
 //! `rmq backup create`: write a backup of a running cluster.
 
-use std::fs::{self, File, Permissions};
+use std::fs::{self, File};
 use std::io::{self, Write};
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -23,6 +22,7 @@ use crate::engine::admin::toolkit::transfer::error::CopyError;
 use crate::engine::admin::toolkit::transfer::site::Site;
 use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::file_lock::FileLock;
+use crate::engine::util::platform;
 use crate::engine::util::text_file::sync_directory_of;
 
 /// Write a backup of a running cluster
@@ -188,7 +188,7 @@ fn destination(path: &Path) -> io::Result<(Box<dyn Write + Send>, Option<Partial
     let lock = lock.ok_or_else(|| io::Error::other("another process writes this backup"))?;
     let partial = Partial { path: Some(name.into()), lock };
     let file = partial.lock.file();
-    file.set_permissions(Permissions::from_mode(0o600))?;
+    platform::restrict_file(file)?;
     // A process that was killed has left its bytes.
     file.set_len(0)?;
     Ok((Box::new(file.try_clone()?), Some(partial)))

@@ -23,6 +23,7 @@ use super::{Acl, AclError, Rules, edit, read_files_with};
 use crate::engine::broker::parts::catalog::seal::History;
 use crate::engine::broker::parts::catalog::table_file::TableFile;
 use crate::engine::protocol::request::signature::Credentials;
+use crate::engine::util::platform;
 use crate::engine::util::text::reading::{MAX_FILE_LEN, read_text};
 use crate::engine::util::text::versioned;
 use crate::engine::util::text_file::set_aside;
@@ -292,8 +293,7 @@ fn found_in(home: &Path) -> Result<Files, AclError> {
     let relative = |path: &Path| path.strip_prefix(home).unwrap_or(path).display().to_string();
     let files = read_files_with(home, |path| match read_text(path, MAX_FILE_LEN) {
         Err(error)
-            if error.kind() == io::ErrorKind::InvalidData
-                || error.raw_os_error() == Some(nix::libc::EIO) =>
+            if error.kind() == io::ErrorKind::InvalidData || platform::is_device_error(&error) =>
         {
             Ok(String::new())
         }

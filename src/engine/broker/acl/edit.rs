@@ -3,9 +3,7 @@
 //! A change replaces only the lines of the changed keys, raises the version of the file, and takes
 //! effect at once.
 
-use std::fs::OpenOptions;
 use std::io;
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use super::account::{ACCESS_KEY, ACCOUNTS, DATA_VERSION, SECRET_KEY, WHITE_LIST, check_keys};
@@ -14,6 +12,7 @@ use super::{Acl, AclError, Rules, default_file, read_files};
 use crate::engine::protocol::bodies::acl::PlainAccessConfig;
 use crate::engine::protocol::bodies::data_version::DataVersion;
 use crate::engine::util::addresses::Addresses;
+use crate::engine::util::platform;
 use crate::engine::util::text::reading::{MAX_FILE_LEN, Text};
 use crate::engine::util::text_file::Replacement;
 use crate::engine::util::yaml::rewriting::rewritten;
@@ -152,7 +151,7 @@ pub fn write(path: &Path, text: &str) -> io::Result<()> {
     if let Some(folder) = path.parent() {
         std::fs::create_dir_all(folder)?;
     }
-    OpenOptions::new().append(true).create(true).mode(0o600).open(path)?;
+    platform::private_file_options().append(true).create(true).open(path)?;
     let bytes =
         Text::read(path, MAX_FILE_LEN).map_or_else(|_| text.into(), |old| old.rewritten(text));
     Replacement::begin(path)?.finish_encoded(&bytes)

@@ -410,22 +410,25 @@ fn cores() -> i32 {
 }
 
 fn host_name() -> String {
-    let name = nix::unistd::gethostname().ok().and_then(|name| name.into_string().ok());
+    let name = platform::host_name();
     name.filter(|name| !name.is_empty()).unwrap_or_else(|| "DEFAULT_BROKER".to_owned())
 }
 
 fn default_store() -> String {
-    env("HOME").map_or_else(|| "store".to_owned(), |home| format!("{home}/store"))
+    platform::home_folder().unwrap_or_default().join("store").display().to_string()
 }
 
 /// An address of this machine that others can reach, chosen like Apache's
 /// `RemotingUtil.getLocalAddress`: no loopback address and no bridge, and `192.168.x.y` only if
 /// there is no other.
 fn local_address() -> String {
-    let Ok(interfaces) = nix::ifaddrs::getifaddrs() else { return Ipv4Addr::LOCALHOST.to_string() };
-    let addresses: Vec<Ipv4Addr> = interfaces
-        .filter(|i| !platform::is_bridge(&i.interface_name))
-        .filter_map(|i| i.address.and_then(|a| a.as_sockaddr_in().map(|a| a.ip())))
+    let addresses: Vec<Ipv4Addr> = platform::interfaces()
+        .into_iter()
+        .filter(|interface| !platform::is_bridge(&interface.name))
+        .filter_map(|interface| match interface.ip {
+            std::net::IpAddr::V4(ip) => Some(ip),
+            std::net::IpAddr::V6(_) => None,
+        })
         .filter(|ip| !ip.is_loopback())
         .collect();
     let wide = addresses.iter().find(|ip| !matches!(ip.octets(), [192, 168, ..] | [127, 0, ..]));

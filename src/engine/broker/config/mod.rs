@@ -44,7 +44,7 @@ impl ConfigValue for HourList {
     const EXPECTED: &'static str = "hours of the day from 00 to 23, separated by `;`";
 
     fn parse(text: &str) -> Option<Self> {
-        let hour = |text: &str| text.trim().parse().ok().filter(|hour| *hour < 24);
+        let hour = |text: &str| text.trim().parse::<u8>().ok().filter(|hour| *hour < 24);
         text.split(';').map(hour).collect::<Option<_>>().map(Self)
     }
 

@@ -13,6 +13,7 @@ use crate::engine::protocol::bodies::groups::heartbeat::{
     ConsumeFromWhere, ConsumeType, ConsumerData, MessageModel, SubscriptionData,
 };
 use crate::engine::protocol::names::{ClientId, GroupName, TopicName};
+use crate::engine::util::platform;
 
 /// Settings of a push consumer.
 #[derive(Clone, Debug)]
@@ -130,7 +131,8 @@ impl PushConfig {
             let home = std::env::home_dir().unwrap_or_default();
             home.join(".rocketmq_offsets")
         });
-        Place::File(base.join(id.as_str()).join(self.group.as_str()).join("offsets.json"))
+        let of_client = platform::folder_for(&base, id.as_str());
+        Place::File(platform::folder_for(&of_client, &self.group).join("offsets.json"))
     }
 
     pub fn consumer_data(&self, subscriptions: Vec<SubscriptionData>) -> ConsumerData {

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::sync::LazyLock;
 
 use crate::engine::protocol::message::unique_id::UniqueIds;
+use crate::engine::util::platform;
 
 /// Generator of the unique ids of this process.
 static UNIQUE_IDS: LazyLock<UniqueIds> =
@@ -19,17 +20,12 @@ pub fn unique_id() -> String {
 /// loopback nor link-local, IPv4 before IPv6. Returns 127.0.0.1 if there is none.
 pub fn local_ip() -> IpAddr {
     let mut v6 = None;
-    for interface in nix::ifaddrs::getifaddrs().into_iter().flatten() {
-        let Some(address) = interface.address else { continue };
-        if let Some(ip) = address.as_sockaddr_in().map(|a| a.ip()) {
-            if !ip.is_loopback() && !ip.is_link_local() {
-                return ip.into();
-            }
-        } else if let Some(ip) = address.as_sockaddr_in6().map(|a| a.ip())
-            && !ip.is_loopback()
-            && !ip.is_unicast_link_local()
-        {
-            v6.get_or_insert(IpAddr::from(ip));
+    for interface in platform::interfaces() {
+        match interface.ip {
+            ip if ip.is_loopback() => {}
+            IpAddr::V4(ip) if !ip.is_link_local() => return ip.into(),
+            IpAddr::V6(ip) if !ip.is_unicast_link_local() => _ = v6.get_or_insert(interface.ip),
+            _ => {}
         }
     }
     v6.unwrap_or(IpAddr::from([127, 0, 0, 1]))

@@ -21,6 +21,7 @@ use crate::engine::util::addresses::listening::{bindable, overlap};
 use crate::engine::util::config_keys::running::ChangedKeys;
 use crate::engine::util::config_keys::values::named_value;
 use crate::engine::util::config_keys::{ConfigValue, apache};
+use crate::engine::util::platform;
 use crate::engine::util::{properties, text_file};
 
 pub use self::released::{AddedKeys, NamesrvConfig};
@@ -45,7 +46,7 @@ impl ConfigValue for PortList {
     const STRICT: bool = true;
 
     fn parse(text: &str) -> Option<Self> {
-        text.split(';').map(|port| port.trim().parse().ok()).collect::<Option<_>>().map(Self)
+        text.split(';').map(|port| port.trim().parse::<u16>().ok()).collect::<Option<_>>().map(Self)
     }
 
     fn text(&self) -> Option<String> {
@@ -54,7 +55,7 @@ impl ConfigValue for PortList {
 }
 
 pub(crate) fn user_home() -> PathBuf {
-    std::env::var_os("HOME").map(PathBuf::from).unwrap_or_else(std::env::temp_dir)
+    platform::home_folder().unwrap_or_else(std::env::temp_dir)
 }
 
 impl keys::NamesrvConfig {

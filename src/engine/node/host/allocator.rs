@@ -5,10 +5,10 @@
 //! therefore keep hundreds of MiB. glibc reads its settings from the environment, and only when a
 //! program starts. The program therefore starts itself again with suitable settings.
 
-use std::os::unix::process::CommandExt;
 use std::process::Command;
 
 use crate::engine::store::release_free_memory;
+use crate::engine::util::platform;
 
 /// At most 4 heaps. Allocations of 1 MiB or more get a mapping of their own, which is returned to
 /// the system when they are freed. More than 8 MiB of free memory at the end of a heap is also
@@ -26,13 +26,15 @@ const TUNABLES: &str = "GLIBC_TUNABLES";
 /// the C library is not glibc. Must be called before the program prints or opens anything.
 pub fn settle() {
     let mut names = SETTINGS.iter().map(|(name, _)| *name).chain([TUNABLES]);
-    if !cfg!(target_env = "gnu") || names.any(|name| std::env::var_os(name).is_some()) {
+    if !cfg!(all(unix, target_env = "gnu")) || names.any(|name| std::env::var_os(name).is_some()) {
         return;
     }
     let mut words = std::env::args_os();
     if let (Ok(program), Some(name)) = (std::env::current_exe(), words.next()) {
-        // `exec` returns only if it fails. The node then runs with the default settings.
-        drop(Command::new(program).arg0(name).args(words).envs(SETTINGS).exec());
+        let mut command = Command::new(program);
+        platform::set_program_name(&mut command, name);
+        // After a failure, the node runs with the default settings.
+        drop(platform::replace_process(command.args(words).envs(SETTINGS)));
     }
 }
 

@@ -2,16 +2,10 @@
 
 use std::time::Duration;
 
-use nix::errno::Errno;
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use crate::engine::util::platform;
-
-/// Interval between checks whether a process has ended.
-const LOOK_AGAIN: Duration = Duration::from_millis(3);
+use crate::engine::util::platform::{self, PROCESS_CHECK_PAUSE, Signal};
 
 /// Identifies a process. The pid alone could later belong to another process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -48,7 +42,7 @@ impl ProcessId {
     pub(crate) async fn frozen(self, patience: Duration) {
         let deadline = Instant::now() + patience;
         while !self.is_frozen() && self.is_alive() && Instant::now() < deadline {
-            tokio::time::sleep(LOOK_AGAIN).await;
+            tokio::time::sleep(PROCESS_CHECK_PAUSE).await;
         }
     }
 
@@ -57,12 +51,7 @@ impl ProcessId {
         if !self.is_alive() {
             return Ok(false);
         }
-        let pid = i32::try_from(self.pid).map_err(std::io::Error::other)?;
-        match kill(Pid::from_raw(pid), signal) {
-            Ok(()) => Ok(true),
-            Err(Errno::ESRCH) => Ok(false),
-            Err(errno) => Err(errno.into()),
-        }
+        platform::send_signal(self.pid, signal)
     }
 
     /// Waits until the process has ended. Returns false if it still runs after `patience`.
@@ -72,7 +61,7 @@ impl ProcessId {
             if Instant::now() >= deadline {
                 return false;
             }
-            tokio::time::sleep(LOOK_AGAIN).await;
+            tokio::time::sleep(PROCESS_CHECK_PAUSE).await;
         }
         true
     }

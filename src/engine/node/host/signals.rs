@@ -1,20 +1,20 @@
 //! Signals that stop a node.
 
-use tokio::signal::unix::{Signal, SignalKind, signal};
+use crate::engine::util::platform::{Signal, SignalListener};
 
 /// Catches SIGTERM and SIGINT from its creation on.
 #[derive(Debug)]
 pub struct StopSignals {
-    terminate: Signal,
-    interrupt: Signal,
+    terminate: SignalListener,
+    interrupt: SignalListener,
 }
 
 impl StopSignals {
     /// Starts to catch the signals.
     pub fn new() -> std::io::Result<Self> {
         Ok(Self {
-            terminate: signal(SignalKind::terminate())?,
-            interrupt: signal(SignalKind::interrupt())?,
+            terminate: SignalListener::new(Signal::SIGTERM)?,
+            interrupt: SignalListener::new(Signal::SIGINT)?,
         })
     }
 

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::{Disk, Replacing, create_dir_durably};
+use crate::engine::util::platform;
 use crate::engine::util::text_file::{damaged_path, with_suffix};
 
 /// Number of failed reads after which a sector counts as bad.
@@ -103,7 +104,7 @@ impl DurableFile {
 pub fn unless_bad_sector<T>(mut read: impl FnMut() -> io::Result<T>) -> io::Result<Option<T>> {
     for _ in 0..READ_ATTEMPTS {
         match read() {
-            Err(error) if error.raw_os_error() == Some(nix::libc::EIO) => {}
+            Err(error) if platform::is_device_error(&error) => {}
             result => return result.map(Some),
         }
     }

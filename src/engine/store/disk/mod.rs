@@ -5,6 +5,7 @@
 
 pub mod durable_file;
 pub mod envelope;
+#[cfg(unix)]
 mod mapped_ranges;
 pub mod mmap;
 pub mod newest_copy;
@@ -12,22 +13,19 @@ pub mod open_files;
 pub mod sealed;
 pub mod two_copies;
 
-use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::fs::{self, File, OpenOptions};
 use std::io::{self, IoSlice};
-use std::os::unix::fs::{DirBuilderExt, FileExt};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::Bytes;
-use nix::errno::Errno;
-use nix::libc;
 
 use self::mmap::WritableRegion;
 use super::layout;
 use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::generics::SortIndirect;
-use crate::engine::util::platform;
+use crate::engine::util::platform::{self, LockMode};
 use crate::engine::util::text_file::Replacement;
 
 /// A file or folder in a folder.
@@ -116,6 +114,11 @@ pub trait DiskFile: Send + Sync {
     fn will_need(&self, _at: u64, _len: u64) {}
     /// Flushes everything written to the file to disk.
     fn sync_data(&self) -> io::Result<()>;
+    /// Like [`DiskFile::sync_data`], but the data may stay in the cache of the device until [`Disk::flush_device`].
+    #[doc(hidden)]
+    fn write_to_device(&self) -> io::Result<()> {
+        self.sync_data()
+    }
     /// Maps the first `len` bytes for reading. Later writes are visible in the mapping.
     fn map_read(&self, len: usize) -> io::Result<Bytes>;
     /// Maps the first `len` bytes for writing. Reserve their disk space before writing to them.
@@ -194,6 +197,11 @@ pub trait Disk: Send + Sync {
     /// supported.
     fn sync_all(&self, _path: &Path) -> io::Result<bool> {
         Ok(false)
+    }
+    /// Completes [`DiskFile::write_to_device`] for all files on the device that has the folder `path`.
+    #[doc(hidden)]
+    fn flush_device(&self, _path: &Path) -> io::Result<()> {
+        Ok(())
     }
     /// Disk space of the file system that contains `path`.
     fn space(&self, path: &Path) -> io::Result<DiskSpace>;
@@ -312,7 +320,7 @@ impl Drop for OsLock {
     fn drop(&mut self) {
         // Closing the file is not enough: the lock belongs to the open file, which a child process
         // shares until it executes its program.
-        if let Err(error) = platform::unlock(&self.0) {
+        if let Err(error) = platform::unlock_store(&self.0) {
             tracing::warn!(%error, "a lock was not given back");
         }
     }
@@ -338,11 +346,12 @@ impl Disk for OsDisk {
     ) -> io::Result<Arc<dyn DiskFile>> {
         let file =
             OpenOptions::new().read(true).write(true).create(true).truncate(true).open(scratch)?;
+        platform::make_sparse(&file);
         or_without(scratch, file.set_len(len))?;
         if durable {
             or_without(scratch, file.sync_all())?;
         }
-        or_without(scratch, fs::rename(scratch, path))?;
+        or_without(scratch, platform::rename_over(scratch, path))?;
         if durable && let Some(parent) = path.parent() {
             self.sync_dir(parent)?;
         }
@@ -379,11 +388,11 @@ impl Disk for OsDisk {
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        fs::rename(from, to)
+        platform::rename_over(from, to)
     }
 
     fn create_private_dir(&self, path: &Path) -> io::Result<()> {
-        DirBuilder::new().recursive(true).mode(0o700).create(path)
+        platform::private_folder_builder().recursive(true).create(path)
     }
 
     fn list(&self, path: &Path) -> io::Result<Vec<DirEntry>> {
@@ -442,7 +451,11 @@ impl Disk for OsDisk {
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
-        File::open(path)?.sync_all()
+        platform::sync_directory(path)
+    }
+
+    fn flush_device(&self, path: &Path) -> io::Result<()> {
+        platform::flush_device(path)
     }
 
     fn sync_all(&self, path: &Path) -> io::Result<bool> {
@@ -450,27 +463,23 @@ impl Disk for OsDisk {
     }
 
     fn space(&self, path: &Path) -> io::Result<DiskSpace> {
-        let stat = nix::sys::statvfs::statvfs(path)?;
-        let blocks = |n| platform::bytes_of(n, stat.fragment_size());
-        Ok(DiskSpace {
-            used: blocks(stat.blocks().saturating_sub(stat.blocks_free())),
-            available: blocks(stat.blocks_available()),
-        })
+        let space = platform::volume_space(path)?;
+        Ok(DiskSpace { used: space.total.saturating_sub(space.free), available: space.available })
     }
 
     fn lock(&self, path: &Path) -> io::Result<LockOutcome> {
         let file =
             OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path)?;
-        if !platform::try_lock(&file)? {
+        if !platform::try_lock_store(&file, LockMode::Exclusive)? {
             return held(&file);
         }
-        file.write_all_at(layout::LOCK_CONTENT, 0)?;
+        platform::write_all_at(&file, layout::LOCK_CONTENT, 0)?;
         Ok(LockOutcome::Taken(Box::new(OsLock(file))))
     }
 
     fn lock_to_read(&self, path: &Path) -> io::Result<LockOutcome> {
         let file = File::open(path)?;
-        match platform::try_lock_shared(&file)? {
+        match platform::try_lock_store(&file, LockMode::Shared)? {
             true => Ok(LockOutcome::Taken(Box::new(OsLock(file)))),
             false => held(&file),
         }
@@ -496,24 +505,11 @@ impl DiskFile for OsFile {
     }
 
     fn read_at(&self, out: &mut [u8], at: u64) -> io::Result<()> {
-        self.0.read_exact_at(out, at)
+        platform::read_exact_at(&self.0, out, at)
     }
 
-    fn write_at(&self, mut parts: &mut [IoSlice<'_>], mut at: u64) -> io::Result<()> {
-        while !parts.is_empty() {
-            let batch = parts.len().min(MAX_PARTS);
-            match nix::sys::uio::pwritev(&self.0, &parts[..batch], as_off(at)?) {
-                Ok(0) if parts.iter().all(|part| part.is_empty()) => return Ok(()),
-                Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
-                Ok(written) => {
-                    at += written as u64;
-                    IoSlice::advance_slices(&mut parts, written);
-                }
-                Err(Errno::EINTR) => {}
-                Err(error) => return Err(error.into()),
-            }
-        }
-        Ok(())
+    fn write_at(&self, parts: &mut [IoSlice<'_>], at: u64) -> io::Result<()> {
+        platform::write_parts_at(&self.0, parts, at)
     }
 
     fn reserve(&self, at: u64, len: u64) -> io::Result<()> {
@@ -544,6 +540,10 @@ impl DiskFile for OsFile {
         self.0.sync_data()
     }
 
+    fn write_to_device(&self) -> io::Result<()> {
+        platform::write_to_device(&self.0)
+    }
+
     fn map_read(&self, len: usize) -> io::Result<Bytes> {
         mmap::map_read(&self.0, len)
     }
@@ -551,13 +551,6 @@ impl DiskFile for OsFile {
     fn map_write(&self, len: usize) -> io::Result<Box<dyn WritableRegion>> {
         mmap::map_write(&self.0, len)
     }
-}
-
-/// Most parts of one write: `IOV_MAX` of Linux and macOS.
-const MAX_PARTS: usize = 1024;
-
-fn as_off(value: u64) -> io::Result<libc::off_t> {
-    libc::off_t::try_from(value).map_err(|_| io::ErrorKind::InvalidInput.into())
 }
 
 /// If `result` is an error, removes the file at `scratch`: it may occupy space on a full disk.

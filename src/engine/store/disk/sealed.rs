@@ -10,6 +10,7 @@ use super::envelope::{Envelope, Opened};
 use super::two_copies::{Codec, Numbered, Stored, TwoCopies, UNNUMBERED};
 use crate::engine::store::error::{IoContext, StoreError};
 use crate::engine::store::layout::{SECOND_COPY, UNFINISHED};
+use crate::engine::util::platform;
 use crate::engine::util::text_file::with_suffix;
 
 /// Start of the first line of a list in two copies. The generation follows.
@@ -69,7 +70,7 @@ impl ListCopies {
             Stored::NeverWritten => None,
             // The device may work again later, and a new list would overwrite the old one.
             Stored::Lost(contents) if contents.contains(&FileContent::BadSector) => {
-                return Err(io::Error::from_raw_os_error(nix::libc::EIO)).or_io("read", &path);
+                return Err(platform::device_error()).or_io("read", &path);
             }
             Stored::Lost(_) => {
                 report_damage(&path);

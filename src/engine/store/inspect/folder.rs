@@ -11,6 +11,7 @@ use crate::engine::store::disk::Disk;
 use crate::engine::store::error::{IoContext, StoreError};
 use crate::engine::store::layout;
 use crate::engine::util::generics::SortIndirect;
+use crate::engine::util::platform;
 
 /// A file that is named after the offset of its first byte.
 #[derive(Clone, Debug)]
@@ -100,7 +101,7 @@ pub(super) fn queue_folders(
             };
             let files = placed_files(disk, &dir, &kind, findings)?;
             check_row(&files, &kind, findings);
-            let topic = TopicName::from(topic.name.as_str());
+            let topic = TopicName::from(&*platform::name_of_folder(&topic.name));
             folders.push(QueueFolder { topic, id: QueueId(id), dir, files });
         }
     }

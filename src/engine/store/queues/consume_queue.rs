@@ -31,6 +31,7 @@ use crate::engine::store::disk::{Disk, DiskFile};
 use crate::engine::store::error::{IoContext, StoreError};
 use crate::engine::store::layout;
 use crate::engine::store::layout::{ExtUnit, UNIT_LEN, Unit};
+use crate::engine::util::platform;
 
 /// If at least this number of queues must be flushed, the whole file system is flushed instead.
 /// This is faster: 32,000 single flushes take seconds.
@@ -83,11 +84,11 @@ impl QueueFiles {
 
     /// Folder of a topic.
     pub fn topic_dir(&self, topic: &str) -> PathBuf {
-        self.root.join(topic)
+        platform::folder_for(&self.root, topic)
     }
 
     fn dir(&self, queue: &Queue) -> PathBuf {
-        self.root.join(queue.topic().as_str()).join(queue.id().to_string())
+        self.topic_dir(queue.topic()).join(queue.id().to_string())
     }
 
     fn path(&self, queue: &Queue, base: u64) -> PathBuf {
@@ -490,6 +491,17 @@ impl QueueFiles {
 
     /// Flushes what was written to the queue since its last flush.
     pub fn flush(&self, queue: &Queue) -> Result<(), StoreError> {
+        self.write_to_device(queue)?;
+        self.disk.flush_device(&self.root).or_io("flush", &self.root)
+    }
+
+    fn flush_each(&self, queues: &[Arc<Queue>]) -> Result<(), StoreError> {
+        let Some((last, others)) = queues.split_last() else { return Ok(()) };
+        others.iter().try_for_each(|queue| self.write_to_device(queue))?;
+        self.flush(last)
+    }
+
+    fn write_to_device(&self, queue: &Queue) -> Result<(), StoreError> {
         queue.dirty.store(false, Ordering::Release);
         let max = queue.max();
         let range = self.written_range(queue)?;
@@ -497,7 +509,7 @@ impl QueueFiles {
         base = base.max(range.first);
         while base < range.end && base < bytes(max) {
             let path = self.path(queue, base);
-            match self.file(queue, base).map(|file| file.sync_data()) {
+            match self.file(queue, base).map(|file| file.write_to_device()) {
                 Ok(result) => result.or_io("flush", &path)?,
                 Err(_) if queue.is_retired() => return Ok(()),
                 // The file was deleted by cleaning in the meantime.
@@ -517,7 +529,7 @@ impl QueueFiles {
     /// the whole file system instead, including the names of new files.
     pub fn flush_all(&self, queues: &[Arc<Queue>]) -> Result<(), StoreError> {
         if queues.len() < MANY_DIRTY {
-            return queues.iter().try_for_each(|queue| self.flush(queue));
+            return self.flush_each(queues);
         }
         let mut reached = Vec::with_capacity(queues.len());
         for queue in queues {
@@ -531,7 +543,7 @@ impl QueueFiles {
             self.new_names.lock().extend(names);
         }
         if !synced.or_io("flush", &self.root)? {
-            return queues.iter().try_for_each(|queue| self.flush(queue));
+            return self.flush_each(queues);
         }
         for (queue, max) in queues.iter().zip(reached) {
             // The queue may have become shorter in the meantime.

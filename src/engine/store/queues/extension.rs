@@ -20,6 +20,7 @@ use crate::engine::store::disk::{Disk, DiskFile, create_dir_durably, restore_fil
 use crate::engine::store::error::{IoContext, StoreError};
 use crate::engine::store::layout;
 use crate::engine::store::layout::{EXT_END_LEN, EXT_UNIT_HEAD_LEN, ExtUnit, UNIT_LEN, Unit};
+use crate::engine::util::platform;
 
 /// Bytes of the first read of a unit; a bit map for 32 groups takes 14 of them.
 const USUAL_LEN: usize = 64;
@@ -304,7 +305,7 @@ impl ExtFiles {
     /// Removes all extension files of a deleted topic. Its queues must have been passed to
     /// [`ExtFiles::forget`].
     pub fn remove_topic(&self, topic: &str) -> Result<(), StoreError> {
-        let dir = self.root.join(topic);
+        let dir = platform::folder_for(&self.root, topic);
         self.disk.remove_dir(&dir).or_io("remove", &dir)
     }
 
@@ -323,7 +324,7 @@ impl ExtFiles {
     }
 
     fn dir(&self, queue: &Queue) -> PathBuf {
-        self.root.join(queue.topic().as_str()).join(queue.id().to_string())
+        platform::folder_for(&self.root, queue.topic()).join(queue.id().to_string())
     }
 
     fn path(&self, queue: &Queue, base: u64) -> PathBuf {

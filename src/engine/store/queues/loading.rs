@@ -14,6 +14,7 @@ use crate::engine::protocol::names::{PhysicalOffset, QueueId, TopicName};
 use crate::engine::store::disk::Disk;
 use crate::engine::store::error::{IoContext, StoreError};
 use crate::engine::store::layout::Unit;
+use crate::engine::util::platform;
 
 /// Number of threads that load queues. More than most machines have processors, since they mainly
 /// wait for the disk.
@@ -45,7 +46,8 @@ impl Loading<'_> {
         let work = || {
             let mut loaded = Vec::new();
             while let Some(topic) = topics.get(next.fetch_add(1, Ordering::Relaxed)) {
-                let (name, dir) = (TopicName::from(topic.name.as_str()), root.join(&topic.name));
+                let name = TopicName::from(&*platform::name_of_folder(&topic.name));
+                let dir = root.join(&topic.name);
                 let entries = disk.list(&dir).or_io("list", &dir)?;
                 for entry in entries.iter().filter(|entry| entry.is_dir) {
                     // Like Java, skips names that are not numbers.

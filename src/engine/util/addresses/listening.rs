@@ -3,9 +3,10 @@
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 
-use nix::sys::socket::setsockopt;
-use nix::sys::socket::sockopt::Ipv6V6Only;
+use socket2::{Domain, SockRef, Socket, Type};
 use tokio::net::{TcpListener, TcpSocket};
+
+use crate::engine::util::platform;
 
 /// `ip`, or `0.0.0.0` in place of `::` on a machine without IPv6.
 pub fn bindable(ip: IpAddr) -> IpAddr {
@@ -25,14 +26,41 @@ pub(crate) fn overlap(one: SocketAddr, other: SocketAddr) -> bool {
     is_same_port && (covers(one.ip(), other.ip()) || covers(other.ip(), one.ip()))
 }
 
+/// Fails if a listener on `address` would share its port with another one. macOS and Windows permit that if only one
+/// of the two has all addresses, and clients would then reach the wrong server.
+pub(crate) fn refuse_shared_port(address: SocketAddr) -> io::Result<()> {
+    if !platform::SHARES_PORTS {
+        return Ok(());
+    }
+    let usual: [IpAddr; 3] =
+        [Ipv4Addr::LOCALHOST.into(), Ipv4Addr::UNSPECIFIED.into(), Ipv6Addr::UNSPECIFIED.into()];
+    for other in usual.map(|ip| SocketAddr::new(ip, address.port())) {
+        if overlap(address, other)
+            && let Err(error) = bind_for_a_moment(other)
+            && error.kind() == io::ErrorKind::AddrInUse
+        {
+            return Err(error);
+        }
+    }
+    Ok(())
+}
+
+/// Does not listen, which would make a firewall ask the user.
+fn bind_for_a_moment(address: SocketAddr) -> io::Result<()> {
+    let socket = Socket::new(Domain::for_address(address), Type::STREAM, None)?;
+    socket.set_reuse_address(platform::REUSES_ADDRESSES)?;
+    socket.bind(&address.into())
+}
+
 /// Listens on `address`. The kernel queues up to `backlog` connections. Call it on a runtime.
 pub fn listen(address: SocketAddr, backlog: u32) -> io::Result<TcpListener> {
+    refuse_shared_port(address)?;
     let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
     if address.is_ipv6() {
         // The default depends on the system.
-        setsockopt(&socket, Ipv6V6Only, &false)?;
+        SockRef::from(&socket).set_only_v6(false)?;
     }
-    socket.set_reuseaddr(true)?;
+    socket.set_reuseaddr(platform::REUSES_ADDRESSES)?;
     socket.bind(address)?;
     socket.listen(backlog)
 }

@@ -166,7 +166,7 @@ fn range_v4(text: &str) -> Option<Addresses> {
         return None;
     }
     let at = parts.iter().position(|part| part.contains(['*', '-'])).filter(|at| *at > 0)?;
-    let head: Option<Vec<u8>> = parts.iter().take(at).map(|part| part.parse().ok()).collect();
+    let head: Option<Vec<u8>> = parts.iter().take(at).map(|part| part.parse::<u8>().ok()).collect();
     let range = match parts.get(at)?.split_once('-') {
         None if parts.get(at) == Some(&"*") => 0..=u8::MAX,
         None => return None,

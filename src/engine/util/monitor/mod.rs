@@ -10,8 +10,6 @@ use http_body_util::Full;
 use hyper::body::Bytes;
 use hyper::header::{ACCEPT, CONTENT_TYPE, HeaderValue};
 use hyper::{Method, Request, Response, StatusCode};
-use nix::sys::resource::{UsageWho, getrusage};
-use nix::sys::time::TimeValLike;
 use prometheus_client::encoding::{EncodeMetric, MetricEncoder, NoLabelSet, prometheus_text, text};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::Counter;
@@ -57,10 +55,8 @@ impl Metrics {
         let labels = labels.into_iter().map(|(name, value)| (Cow::from(name), Cow::from(value)));
         let configured = configured.into_iter().map(|(name, value)| (name.into(), value.into()));
         let mut metrics = Self(Registry::with_labels(labels.chain(configured)));
-        if let Ok(usage) = getrusage(UsageWho::RUSAGE_SELF) {
-            let time = usage.user_time() + usage.system_time();
-            let seconds = time.num_microseconds() as f64 / 1e6;
-            metrics.counter("process_cpu_seconds", "CPU time of the process", seconds);
+        if let Some(time) = platform::cpu_time() {
+            metrics.counter("process_cpu_seconds", "CPU time of the process", time.as_secs_f64());
         }
         if let Some(bytes) = platform::resident_memory() {
             metrics.gauge("process_resident_memory_bytes", "Memory of the process", bytes as f64);

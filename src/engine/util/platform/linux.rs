@@ -10,6 +10,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
+use std::time::Duration;
 
 use nix::errno::Errno;
 use nix::fcntl::{FallocateFlags, FcntlArg, PosixFadviseAdvice, fallocate, fcntl, posix_fadvise};
@@ -21,7 +22,8 @@ use procfs::Current;
 use procfs::net::TcpState;
 use procfs::process::{FDTarget, Process, all_processes};
 
-use super::{CHUNK, FoundLock, first_byte, rewrite, write_zeros};
+use super::family::{as_off, first_byte};
+use super::{CHUNK, FoundLock, LockMode, rewrite, write_zeros};
 
 /// Names the owner of a port or lock in error messages if its process is not found.
 pub const UNKNOWN_PROCESS: &str = "a process this user cannot see";
@@ -34,6 +36,12 @@ pub const RESERVES_BY_WRITING: bool = false;
 
 /// Highest limit of open files that the system accepts for a process, if `getrlimit` does not tell it.
 pub const MAX_OPEN_FILES: Option<rlim_t> = None;
+
+/// Whether a listener on one address can bind beside another one on all addresses.
+pub(crate) const SHARES_PORTS: bool = false;
+
+/// Pause between two calls of [`process_start`] that wait for the end of a process.
+pub(crate) const PROCESS_CHECK_PAUSE: Duration = Duration::from_millis(3);
 
 /// Longest range in bytes that [`reserve`] writes on a file system without `fallocate`.
 const MOST_REWRITTEN: u64 = 8 << 20;
@@ -71,6 +79,19 @@ pub fn lock(file: &File) -> io::Result<()> {
 pub fn unlock(file: &File) -> io::Result<()> {
     fcntl(file, FcntlArg::F_OFD_SETLK(&first_byte(libc::F_UNLCK)))?;
     Ok(())
+}
+
+/// Locks the file of a store, so that a Java broker sees the lock. Returns false if it conflicts with another.
+pub(crate) fn try_lock_store(file: &File, mode: LockMode) -> io::Result<bool> {
+    match mode {
+        LockMode::Exclusive => try_lock(file),
+        LockMode::Shared => try_lock_shared(file),
+    }
+}
+
+/// Releases the lock of [`try_lock_store`].
+pub(crate) fn unlock_store(file: &File) -> io::Result<()> {
+    unlock(file)
 }
 
 /// Finds a lock of another open file.
@@ -165,8 +186,14 @@ pub fn will_need(file: &File, at: u64, len: u64) {
     }
 }
 
-fn as_off(value: u64) -> io::Result<libc::off_t> {
-    libc::off_t::try_from(value).map_err(|_| io::ErrorKind::InvalidInput.into())
+/// The first step of flushing several files. Their data is on disk after [`flush_device`].
+pub(crate) fn write_to_device(file: &File) -> io::Result<()> {
+    file.sync_data()
+}
+
+/// Does nothing: [`write_to_device`] has flushed the device.
+pub(crate) fn flush_device(_: &Path) -> io::Result<()> {
+    Ok(())
 }
 
 /// Flushes the file system that contains `path`. Returns false if that is not supported.

@@ -1,31 +1,91 @@
 //! Functions that need a different implementation on each operating system.
 //!
-//! `linux.rs` is used on Linux, and `portable.rs` on all other systems. To test `portable.rs` on
-//! Linux, build with the cargo feature `portable`. Both files have the same public functions. Code
-//! that is the same on all Unix systems does not belong here.
+//! Two modules are chosen at compile time, and each has the same functions in all its forms:
+//!
+//! - `family` is `unix.rs` or `windows/family.rs`: signals, child processes, permissions, folders of the user.
+//! - `system` is `linux.rs`, `portable.rs` for macOS, or `windows/system.rs`: locks, disk space, other processes.
+//!
+//! To test `portable.rs` on Linux, build with the cargo feature `portable`.
 
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
 mod cgroups;
+#[cfg(any(not(target_os = "linux"), feature = "portable"))]
+mod substitutes;
+#[cfg(windows)]
+mod windows;
+
+#[cfg(unix)]
+#[path = "unix.rs"]
+mod family;
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
 #[path = "linux.rs"]
 mod system;
-#[cfg(any(not(target_os = "linux"), feature = "portable"))]
+#[cfg(all(unix, any(not(target_os = "linux"), feature = "portable")))]
 #[path = "portable.rs"]
 mod system;
 
 use std::fs::File;
 use std::io;
-use std::os::unix::fs::FileExt;
+use std::net::IpAddr;
 
-use nix::libc;
-
+pub(crate) use self::family::{
+    HAS_DRIVES, REUSES_ADDRESSES, SCRIPT_KIND, Signal, SignalListener, cpu_time, detach,
+    device_error, exit_code, folder_for, has_reached_children, home_folder, host_name, interfaces,
+    is_device_error, is_out_of_descriptors, is_same_file, make_executable, make_sparse,
+    name_of_folder, open_files_limit, prepare_terminal, private_file_options,
+    private_folder_builder, raise_open_files_limit, read_exact_at, real_path, rename_over,
+    replace_process, restrict_file, restrict_path, send_signal, set_program_name, sync_directory,
+    temporary_state_folder, user_folder, volume_space, write_all_at, write_parts_at,
+};
 pub use self::system::{
     FLUSHES_MAPPINGS, MAX_OPEN_FILES, RESERVES_BY_WRITING, UNKNOWN_PROCESS, boot_id, command,
     exchange, find_lock, is_bridge, listener, lock, next_data, opener, own_memory, process_start,
     reserve, resident_memory, sync_file_system, total_memory, try_lock, try_lock_shared, unlock,
     will_need, zero,
 };
-pub(crate) use self::system::{is_frozen, memory_limit, overwrites_in_place};
+pub(crate) use self::system::{
+    PROCESS_CHECK_PAUSE, SHARES_PORTS, flush_device, is_frozen, memory_limit, overwrites_in_place,
+    try_lock_store, unlock_store, write_to_device,
+};
+#[cfg(windows)]
+use self::windows::{family, system};
+
+/// The size of a file system, in bytes.
+pub(crate) struct VolumeSpace {
+    pub(crate) total: u64,
+    pub(crate) free: u64,
+    /// The part of `free` that this user may fill.
+    pub(crate) available: u64,
+}
+
+/// An address of a network interface of this machine.
+pub(crate) struct Interface {
+    pub(crate) name: String,
+    pub(crate) ip: IpAddr,
+}
+
+/// The purposes for which a system gives each program a folder of the user.
+#[derive(Clone, Copy)]
+pub(crate) enum UserFolder {
+    Config,
+    State,
+    Cache,
+}
+
+/// The language of the scripts that a system runs.
+#[derive(Clone, Copy)]
+#[expect(dead_code, reason = "each system constructs one variant")]
+pub(crate) enum ScriptKind {
+    Shell,
+    Batch,
+}
+
+/// The lock of a store can be shared by readers.
+#[derive(Clone, Copy)]
+pub(crate) enum LockMode {
+    Exclusive,
+    Shared,
+}
 
 /// When the file was created, in milliseconds. A copy of it has another time. `None` if the file system
 /// does not record it.
@@ -42,26 +102,6 @@ pub struct FoundLock {
     pub pid: Option<u32>,
 }
 
-impl FoundLock {
-    /// The lock that `F_GETLK` or `F_OFD_GETLK` has written to `range`, if it has found one.
-    fn of(range: libc::flock) -> Option<Self> {
-        // The process is -1 for locks that belong to an open file and not to a process.
-        let pid = u32::try_from(range.l_pid).ok().filter(|pid| *pid > 0);
-        (range.l_type != libc::F_UNLCK as libc::c_short).then_some(Self { pid })
-    }
-}
-
-/// Describes a lock on the first byte, which Java's `FileChannel` locks too.
-fn first_byte(kind: impl Into<libc::c_int>) -> libc::flock {
-    libc::flock {
-        l_type: kind.into() as libc::c_short,
-        l_whence: libc::SEEK_SET as libc::c_short,
-        l_start: 0,
-        l_len: 1,
-        l_pid: 0,
-    }
-}
-
 /// Size in bytes of the `blocks` that `statvfs` reports. The type of their number differs.
 pub fn bytes_of(blocks: impl Into<u64>, block_len: u64) -> u64 {
     blocks.into().saturating_mul(block_len)
@@ -76,8 +116,8 @@ fn rewrite(file: &File, at: u64, len: u64) -> io::Result<()> {
     let mut done = 0;
     while done < len {
         let part = &mut chunk[..(len - done).min(CHUNK) as usize];
-        file.read_exact_at(part, at + done)?;
-        file.write_all_at(part, at + done)?;
+        read_exact_at(file, part, at + done)?;
+        write_all_at(file, part, at + done)?;
         done += part.len() as u64;
     }
     Ok(())
@@ -88,7 +128,7 @@ fn write_zeros(file: &File, at: u64, len: u64) -> io::Result<()> {
     let mut done = 0;
     while done < len {
         let part = &zeros[..(len - done).min(CHUNK) as usize];
-        file.write_all_at(part, at + done)?;
+        write_all_at(file, part, at + done)?;
         done += part.len() as u64;
     }
     Ok(())

@@ -10,16 +10,21 @@
 
 use std::fs::{File, TryLockError};
 use std::io;
-use std::net::SocketAddr;
-use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::process::Command;
+use std::time::Duration;
 
 use nix::fcntl::{FcntlArg, fcntl};
 use nix::libc;
 use nix::sys::resource::rlim_t;
 
-use super::{CHUNK, FoundLock, first_byte, rewrite, write_zeros};
+use super::family::first_byte;
+pub use super::substitutes::{
+    command, exchange, listener, next_data, opener, own_memory, reserve, resident_memory,
+    sync_file_system, total_memory, will_need, zero,
+};
+pub(crate) use super::substitutes::{memory_limit, overwrites_in_place};
+use super::{FoundLock, LockMode, sync_directory};
 use crate::engine::util::java_hash::string_hash;
 
 /// Names the owner of a port or lock in error messages if its process is not found.
@@ -35,6 +40,12 @@ pub const RESERVES_BY_WRITING: bool = true;
 /// Highest limit of open files that the system accepts for a process, if `getrlimit` does not tell it. On macOS, this is `OPEN_MAX`,
 /// although `getrlimit` reports that there is no limit (`setrlimit(2)`).
 pub const MAX_OPEN_FILES: Option<rlim_t> = Some(10_240);
+
+/// Whether a listener on one address can bind beside another one on all addresses.
+pub(crate) const SHARES_PORTS: bool = !cfg!(target_os = "linux");
+
+/// Pause between two calls of [`process_start`] that wait for the end of a process. Each call starts `ps`.
+pub(crate) const PROCESS_CHECK_PAUSE: Duration = Duration::from_millis(50);
 
 /// Locks `file`. Returns false if another open file has a lock.
 pub fn try_lock(file: &File) -> io::Result<bool> {
@@ -69,6 +80,19 @@ pub fn unlock(file: &File) -> io::Result<()> {
     file.unlock()
 }
 
+/// Locks the file of a store, so that a Java broker sees the lock. Returns false if it conflicts with another.
+pub(crate) fn try_lock_store(file: &File, mode: LockMode) -> io::Result<bool> {
+    match mode {
+        LockMode::Exclusive => try_lock(file),
+        LockMode::Shared => try_lock_shared(file),
+    }
+}
+
+/// Releases the lock of [`try_lock_store`].
+pub(crate) fn unlock_store(file: &File) -> io::Result<()> {
+    unlock(file)
+}
+
 /// Finds a lock of another open file. `file` must not be locked.
 pub fn find_lock(file: &File) -> io::Result<Option<FoundLock>> {
     let mut range = first_byte(libc::F_WRLCK);
@@ -84,61 +108,15 @@ pub fn find_lock(file: &File) -> io::Result<Option<FoundLock>> {
     Ok(found)
 }
 
-/// Reserves disk space for a range of `file`, without changing content or file size.
-pub fn reserve(file: &File, at: u64, len: u64) -> io::Result<()> {
-    rewrite(file, at, len)
+/// The first step of flushing several files. On macOS, `sync_data` would empty the cache of the whole device for
+/// each file.
+pub(crate) fn write_to_device(file: &File) -> io::Result<()> {
+    Ok(nix::unistd::fsync(file)?)
 }
 
-/// Whether the file system is known to need no further space for writes to a reserved range. That is
-/// never known here, and APFS copies on write.
-pub(crate) fn overwrites_in_place(_: &File) -> bool {
-    false
-}
-
-/// Fills a range of `file` with zeros. Does not write where the file has zeros already: this would
-/// need disk space for holes, and most of a log file is a hole.
-pub fn zero(file: &File, mut at: u64, len: u64) -> io::Result<()> {
-    let end = at + len;
-    while let Some(data) = next_data(file, at)?.filter(|data| *data < end) {
-        at = end.min(data + CHUNK);
-        write_zeros(file, data, at - data)?;
-    }
-    Ok(())
-}
-
-/// First position from `at` on that contains data; `None` if there are only zeros up to the end.
-/// Reads the file, because `SEEK_DATA` skips data on macOS if `at` is not at its beginning.
-pub fn next_data(file: &File, mut at: u64) -> io::Result<Option<u64>> {
-    let zeros = vec![0; CHUNK as usize];
-    let mut chunk = zeros.clone();
-    loop {
-        let len = match file.read_at(&mut chunk, at) {
-            Ok(0) => return Ok(None),
-            Ok(len) => len,
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
-            Err(error) => return Err(error),
-        };
-        // Comparing slices is many times faster than searching, and a log file has up to 1 GiB of zeros.
-        if chunk[..len] != zeros[..len]
-            && let Some(found) = chunk[..len].iter().position(|byte| *byte != 0)
-        {
-            return Ok(Some(at + found as u64));
-        }
-        at += len as u64;
-    }
-}
-
-/// Does nothing: reads are correct without this hint.
-pub fn will_need(_: &File, _: u64, _: u64) {}
-
-/// Returns false: flushing a whole file system is not supported.
-pub fn sync_file_system(_: &Path) -> io::Result<bool> {
-    Ok(false)
-}
-
-/// Returns false: exchanging two files atomically is not supported.
-pub fn exchange(_: &Path, _: &Path) -> io::Result<bool> {
-    Ok(false)
+/// Empties the cache of the device that has the folder at `path`.
+pub(crate) fn flush_device(path: &Path) -> io::Result<()> {
+    sync_directory(path)
 }
 
 /// A number that depends on the start time of the process `pid`. `None` if it has ended. A zombie
@@ -160,41 +138,6 @@ pub fn process_start(pid: u32) -> Option<u64> {
 pub(crate) fn is_frozen(pid: u32) -> bool {
     let output = Command::new("ps").args(["-o", "stat=", "-p", &pid.to_string()]).output();
     output.is_ok_and(|output| output.stdout.trim_ascii_start().starts_with(b"T"))
-}
-
-/// Returns `None`: other processes are unknown.
-pub fn command(_: u32) -> Option<Vec<String>> {
-    None
-}
-
-/// Returns `None`: the owner of a port is unknown.
-pub fn listener(_: SocketAddr) -> Option<u32> {
-    None
-}
-
-/// Returns `None`: it is unknown who has a file open.
-pub fn opener(_: &Path) -> Option<u32> {
-    None
-}
-
-/// Returns `None`: the memory of this process is unknown.
-pub fn resident_memory() -> Option<u64> {
-    None
-}
-
-/// Returns `None`: the memory of this process is unknown.
-pub fn own_memory() -> Option<u64> {
-    None
-}
-
-/// Returns `None`: the memory of this machine is unknown.
-pub fn total_memory() -> Option<u64> {
-    None
-}
-
-/// Returns `None`: there are no containers.
-pub(crate) fn memory_limit() -> Option<u64> {
-    None
 }
 
 /// Identifies the time since the machine was started, by the start time of the first process. If it

@@ -1,6 +1,8 @@
 //! Finds values in `.properties` files that mean something else than their author expects, because
 //! Java's format takes them literally.
 
+use crate::engine::util::platform::HAS_DRIVES;
+
 /// Keys whose value is a host without a port.
 const HOST_KEYS: [&str; 3] = ["brokerIP1", "brokerIP2", "bindAddress"];
 
@@ -35,7 +37,7 @@ impl Trap {
             (Self::Quotes, is_quoted),
             (Self::FullWidth, is_text && value.contains(is_full_width)),
             (Self::Invisible, value.contains(is_invisible)),
-            (Self::WindowsPath, is_text && has_drive(value)),
+            (Self::WindowsPath, is_text && has_drive(value) && !HAS_DRIVES),
             (Self::Backslash, loses_backslash(value)),
             (Self::Port, HOST_KEYS.contains(&key) && has_port(value)),
         ];

@@ -7,12 +7,11 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use nix::sys::signal::Signal;
-
 use crate::commands::cli::error::{CommandError, CommandResult, Kind};
 use crate::commands::cli::invocation::Cli;
 use crate::engine::node::host::process::ProcessId;
 use crate::engine::node::state_dir::run_dir;
+use crate::engine::util::platform::Signal;
 use crate::engine::util::text_file;
 
 /// The programs of the benchmark.

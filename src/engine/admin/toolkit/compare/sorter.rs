@@ -6,9 +6,9 @@ use std::collections::BinaryHeap;
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::ops::Range;
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::sync::Once;
 
+use crate::engine::util::platform;
 use crate::engine::util::text::INPUT_LOG;
 
 pub(super) type Entry = [u64; 4];
@@ -50,7 +50,7 @@ impl Tape {
             Some(file) => {
                 let mut page = vec![[[0; 8]; 4]; count.min(self.written - range.start)];
                 let at = (range.start * size_of::<Entry>()) as u64;
-                file.read_exact_at(page.as_flattened_mut().as_flattened_mut(), at)?;
+                platform::read_exact_at(file, page.as_flattened_mut().as_flattened_mut(), at)?;
                 page.into_iter().map(|entry| entry.map(u64::from_ne_bytes)).collect()
             }
             None => self.newest[range.start - self.written..][..count].to_vec(),
@@ -75,7 +75,8 @@ impl Tape {
 
 fn nameless_file() -> io::Result<File> {
     let path = std::env::temp_dir().join(format!("rmq-sort-{:016x}", rand::random::<u64>()));
-    let file = File::options().read(true).write(true).create_new(true).mode(0o600).open(&path)?;
+    let file =
+        platform::private_file_options().read(true).append(true).create_new(true).open(&path)?;
     fs::remove_file(path).map(|()| file)
 }
 

@@ -236,9 +236,8 @@ fn used_share(space: Result<DiskSpace, StoreError>) -> f64 {
 
 /// Size of the disk that contains `path`, and the space available to this user, in bytes.
 fn disk_bytes(path: &Path) -> Option<(u64, u64)> {
-    let disk = nix::sys::statvfs::statvfs(path).ok()?;
-    let bytes = |blocks| platform::bytes_of(blocks, disk.fragment_size());
-    Some((bytes(disk.blocks()), bytes(disk.blocks_available())))
+    let space = platform::volume_space(path).ok()?;
+    Some((space.total, space.available))
 }
 
 #[cfg(test)]

@@ -13,8 +13,6 @@ pub(crate) mod stable;
 pub mod thread;
 pub(in crate::engine::broker) mod wake_consumers;
 
-use std::fs::Permissions;
-use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
@@ -274,7 +272,7 @@ fn storage_of(
 fn open_journal(config: &BrokerConfig) -> std::io::Result<Journal> {
     let dir = Path::new(config.root()).join(GROUP_DIR);
     std::fs::create_dir_all(&dir)?;
-    std::fs::set_permissions(&dir, Permissions::from_mode(0o700))?;
+    platform::restrict_path(&dir)?;
     let mut journal = Journal::open(Arc::new(OsDisk), dir, ENTRIES_PER_FILE)?;
     // This file is never replaced.
     let mark = config.root().join(GROUP_MARKS_DIR).join("confirmed");

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use crate::engine::protocol::bodies::five::controller::Epoch;
 use crate::engine::protocol::names::PhysicalOffset;
+use crate::engine::util::text_file::sync_directory_of;
 
 /// Apache reads the backup if the file itself is missing or damaged.
 fn with_backup(file: &Path) -> [PathBuf; 2] {
@@ -73,8 +74,7 @@ fn parse(text: &str, log_end: PhysicalOffset) -> Option<Vec<Epoch>> {
 pub fn retire(file: &Path) -> io::Result<()> {
     for path in with_backup(file).into_iter().rev().filter(|path| path.exists()) {
         std::fs::rename(&path, with_suffix(&path, ".adopted"))?;
-        let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
-        std::fs::File::open(folder.unwrap_or(Path::new(".")))?.sync_all()?;
+        sync_directory_of(&path)?;
     }
     Ok(())
 }
