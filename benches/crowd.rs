@@ -140,8 +140,10 @@ impl Watch<'_> {
 
     /// Returns the anonymous memory of the broker in KiB.
     fn memory(&self) -> u64 {
-        let process = procfs::process::Process::new(self.pid).expect("the broker's process");
-        process.status().expect("its status").rssanon.unwrap_or(0)
+        let status = std::fs::read_to_string(format!("/proc/{}/status", self.pid)).expect("Linux");
+        let line =
+            status.lines().find_map(|line| line.strip_prefix("RssAnon:")).expect("its memory");
+        line.trim_end_matches("kB").trim().parse().expect("a number")
     }
 }
 

@@ -160,6 +160,5 @@ async fn client(address: String, window: usize, end: Instant) -> Waits {
 
 /// Anonymous memory of this process in KiB.
 fn memory() -> u64 {
-    let process = procfs::process::Process::myself().expect("this process");
-    process.status().expect("its status").rssanon.unwrap_or(0)
+    rmq::engine::util::platform::own_memory().expect("Linux") / 1024
 }

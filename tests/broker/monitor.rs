@@ -43,7 +43,10 @@ fn labels(line: &str) -> BTreeSet<&str> {
     labels.split("\",").filter_map(|label| Some(label.split_once("=\"")?.0)).collect()
 }
 
-#[cfg_attr(feature = "portable", ignore = "the memory of the process is unknown")]
+#[cfg_attr(
+    any(feature = "portable", not(target_os = "linux")),
+    ignore = "the memory of the process is unknown"
+)]
 #[tokio::test(flavor = "multi_thread")]
 async fn figures_have_the_names_and_labels_of_rocketmq_5() {
     let root = tempfile::tempdir().unwrap();

@@ -341,7 +341,10 @@ async fn a_restricted_broker_shows_all_topics_restricted() {
     broker.broker.stop().await;
 }
 
-#[cfg_attr(feature = "portable", ignore = "the process that has a port or lock is unknown")]
+#[cfg_attr(
+    any(feature = "portable", not(target_os = "linux")),
+    ignore = "the process that has a port or lock is unknown"
+)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_taken_port_is_named_with_its_holder() {
     let root = tempfile::tempdir().unwrap();

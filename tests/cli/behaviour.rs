@@ -206,7 +206,10 @@ fn a_group_goes_on_where_it_stopped() {
     assert_eq!(text(&looked.stdout).lines().count(), 10);
 }
 
-#[cfg_attr(feature = "portable", ignore = "the process that has a port or lock is unknown")]
+#[cfg_attr(
+    any(feature = "portable", not(target_os = "linux")),
+    ignore = "the process that has a port or lock is unknown"
+)]
 #[test]
 fn a_taken_port_and_a_store_in_use_name_their_holder() {
     let world = World::with_cluster();
@@ -272,7 +275,10 @@ fn started_and_stopped(world: &World, arguments: &[&str]) -> String {
     told
 }
 
-#[cfg_attr(feature = "portable", ignore = "the memory of the process is unknown")]
+#[cfg_attr(
+    any(feature = "portable", not(target_os = "linux")),
+    ignore = "the memory of the process is unknown"
+)]
 #[test]
 fn a_broker_tells_its_address_ports_and_memory() {
     let world = World::without_cluster();
@@ -307,6 +313,7 @@ fn a_broker_tells_its_address_ports_and_memory() {
 }
 
 /// Nodes need no heap size, and a first message does not reserve a gigabyte of disk.
+#[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
 #[test]
 fn nodes_start_small() {
     const MOST_KIB: u64 = 64 << 10;

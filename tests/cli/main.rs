@@ -176,7 +176,10 @@ fn context() {
     cases(&World::without_cluster()).case("tests/cli/context/*.trycmd").run();
 }
 
-#[cfg_attr(feature = "portable", ignore = "the process that has a port or lock is unknown")]
+#[cfg_attr(
+    any(feature = "portable", not(target_os = "linux")),
+    ignore = "the process that has a port or lock is unknown"
+)]
 #[test]
 fn life() {
     let world = World::without_cluster();

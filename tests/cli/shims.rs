@@ -89,7 +89,9 @@ fn the_quickstart_of_the_manual_runs_line_by_line() {
     broker.env("JAVA_OPT_EXT", property).env_remove("NAMESRV_ADDR");
     let broker = start(broker, "The broker[broker-a, 127.0.0.1:");
     for (node, class) in [(&namesrv, "NamesrvStartup"), (&broker, "BrokerStartup")] {
-        let shown_by_ps = std::fs::read_to_string(format!("/proc/{}/cmdline", node.id())).unwrap();
+        let ps =
+            Command::new("ps").args(["-ww", "-o", "args=", "-p", &node.id().to_string()]).output();
+        let shown_by_ps = text(&ps.unwrap().stdout);
         assert!(shown_by_ps.contains(class), "{shown_by_ps}");
     }
 

@@ -103,7 +103,10 @@ fn repair_asks_first_and_rebuild_says_what_it_made() {
     assert_eq!(made, "0\n875 messages in 18 queues, from 875 records up to offset 201664\n");
 }
 
-#[cfg_attr(feature = "portable", ignore = "the process that has a port or lock is unknown")]
+#[cfg_attr(
+    any(feature = "portable", not(target_os = "linux")),
+    ignore = "the process that has a port or lock is unknown"
+)]
 #[test]
 fn a_store_in_use_is_left_alone() {
     let world = World::without_cluster();

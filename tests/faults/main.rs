@@ -43,6 +43,7 @@
 //! The short run has a fixed seed, and a run with `RMQ_FAULTS_SECONDS` draws one. The same seed and length
 //! repeat the faults with their targets and times, but not the scheduling of threads by the machine. A
 //! failed run keeps its directory and prints the path.
+#![cfg(target_os = "linux")]
 #![allow(clippy::print_stdout)]
 
 mod addresses;

@@ -260,7 +260,10 @@ fn a_missing_file_is_reported() {
     assert!(error.contains("no/such.conf"), "{error}");
 }
 
-#[cfg_attr(feature = "portable", ignore = "the process that has a port or lock is unknown")]
+#[cfg_attr(
+    any(feature = "portable", not(target_os = "linux")),
+    ignore = "the process that has a port or lock is unknown"
+)]
 #[tokio::test]
 async fn a_port_in_use_is_reported_with_its_process() {
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();

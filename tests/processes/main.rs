@@ -5,15 +5,20 @@
 mod cluster;
 mod copies;
 mod damage;
+#[cfg(target_os = "linux")]
 mod extreme_requests;
 mod failover;
+#[cfg(target_os = "linux")]
 mod full_disk;
 mod group_members;
 mod growing;
 mod killed;
 mod killed_store;
+#[cfg(target_os = "linux")]
 mod memory;
+#[cfg(target_os = "linux")]
 mod mutated_frames;
+#[cfg(target_os = "linux")]
 mod ordinary_client;
 mod pairs;
 mod pops;

@@ -125,16 +125,19 @@ impl NodeProcess {
     }
 
     /// Returns what the kernel knows about the process.
+    #[cfg(target_os = "linux")]
     pub fn process(&self) -> procfs::process::Process {
         procfs::process::Process::new(self.0.id().cast_signed()).unwrap()
     }
 
     /// Returns the anonymous memory in MiB.
+    #[cfg(target_os = "linux")]
     pub fn memory(&self) -> u64 {
         self.process().status().unwrap().rssanon.unwrap() >> 10
     }
 
     /// Waits until the process uses less than `limit` MiB of anonymous memory.
+    #[cfg(target_os = "linux")]
     pub fn until_below(&self, limit: u64) {
         let mut wait = Wait::begin();
         while self.memory() >= limit {

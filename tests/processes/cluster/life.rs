@@ -200,7 +200,10 @@ async fn a_node_that_ignores_sigterm_is_killed() {
     assert_eq!(down.stopped, ["broker-a", "namesrv"]);
 }
 
-#[cfg_attr(feature = "portable", ignore = "the process that has a port or lock is unknown")]
+#[cfg_attr(
+    any(feature = "portable", not(target_os = "linux")),
+    ignore = "the process that has a port or lock is unknown"
+)]
 #[tokio::test]
 async fn a_taken_port_is_named_with_its_holder() {
     let bench = Bench::new();
@@ -216,7 +219,10 @@ async fn a_taken_port_is_named_with_its_holder() {
     assert!(matches!(error, ClusterError::NoCluster { .. }), "nothing was made: {error}");
 }
 
-#[cfg_attr(feature = "portable", ignore = "the process that has a port or lock is unknown")]
+#[cfg_attr(
+    any(feature = "portable", not(target_os = "linux")),
+    ignore = "the process that has a port or lock is unknown"
+)]
 #[tokio::test]
 async fn a_command_that_does_not_finish_is_named() {
     let mut bench = Bench::new();
@@ -233,7 +239,10 @@ async fn a_command_that_does_not_finish_is_named() {
     bench.clusters.down(&here(), true).await.unwrap();
 }
 
-#[cfg_attr(feature = "portable", ignore = "the process that has a port or lock is unknown")]
+#[cfg_attr(
+    any(feature = "portable", not(target_os = "linux")),
+    ignore = "the process that has a port or lock is unknown"
+)]
 #[tokio::test]
 async fn two_clusters_cannot_share_a_store() {
     let bench = Bench::new();

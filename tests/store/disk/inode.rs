@@ -7,13 +7,9 @@
 //! written again before.
 
 use std::collections::BTreeSet;
-use std::fs::File;
 use std::io::IoSlice;
-use std::os::fd::AsRawFd;
-use std::path::Path;
 use std::sync::Arc;
 
-use nix::sys::memfd::{MFdFlags, memfd_create};
 use parking_lot::Mutex;
 use rand::{RngExt, rngs::StdRng};
 use rmq::engine::store::{Disk, DiskFile, OsDisk};
@@ -65,9 +61,8 @@ impl Inode {
     /// Creates the file of which `content` is a copy.
     pub fn restore(content: &Content) -> Arc<Self> {
         let live = &content.live;
-        let file = File::from(memfd_create("file", MFdFlags::MFD_CLOEXEC).unwrap());
-        file.set_len(live.len() as u64).unwrap();
-        let bytes = OsDisk.open(Path::new(&format!("/proc/self/fd/{}", file.as_raw_fd()))).unwrap();
+        let bytes = nameless_file();
+        bytes.set_len(live.len() as u64).unwrap();
         if *live != vec![0; live.len()] {
             bytes.write_at(&mut [IoSlice::new(live)], 0).unwrap();
         }
@@ -236,4 +231,20 @@ impl Device {
         self.clean.copy_from_slice(live);
         self.written.clear();
     }
+}
+
+/// A file in memory, which is much faster to create than one on a disk.
+#[cfg(target_os = "linux")]
+fn nameless_file() -> Arc<dyn DiskFile> {
+    use std::os::fd::AsRawFd;
+
+    use nix::sys::memfd::{MFdFlags, memfd_create};
+
+    let file = memfd_create("file", MFdFlags::MFD_CLOEXEC).unwrap();
+    OsDisk.open(format!("/proc/self/fd/{}", file.as_raw_fd()).as_ref()).unwrap()
+}
+
+#[cfg(not(target_os = "linux"))]
+fn nameless_file() -> Arc<dyn DiskFile> {
+    OsDisk.open(tempfile::NamedTempFile::new().unwrap().path()).unwrap()
 }
