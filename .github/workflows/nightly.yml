@@ -12,7 +12,7 @@ permissions:
 jobs:
   full:
     runs-on: ubuntu-24.04
-    timeout-minutes: 240
+    timeout-minutes: 330
     env:
       # The folder that rust-cache keeps.
       CARGO_TARGET_DIR: ${{ github.workspace }}/target
@@ -25,6 +25,9 @@ jobs:
       - uses: Swatinem/rust-cache@6323deb102c322ba6fcbdcafc7e3dddab59af2b6 # v2.9.2
       # Tests run servers in user namespaces, which Ubuntu restricts.
       - run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
+      # The parts for other systems take their toolchain from conda-forge.
+      - name: Install micromamba
+        run: conda create -y -q -p "$RUNNER_TEMP/mamba" --override-channels -c conda-forge micromamba && sudo ln -s "$RUNNER_TEMP/mamba/bin/micromamba" /usr/local/bin/
       - run: .ci/full
 
   oldest-rust:

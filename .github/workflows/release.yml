@@ -170,3 +170,50 @@ jobs:
           sed -i /-apple-darwin/d SHA256SUMS
           sha256sum -- *.tar.gz >> SHA256SUMS
           gh release upload "$GITHUB_REF_NAME" --clobber -- *.tar.gz SHA256SUMS
+
+  windows:
+    needs: checks
+    runs-on: windows-2025
+    timeout-minutes: 120
+    defaults:
+      run:
+        shell: bash
+    env:
+      TARGET: x86_64-pc-windows-msvc
+      # Without this, the binary needs the libraries of Visual C++.
+      RUSTFLAGS: -Ctarget-feature=+crt-static
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+      - uses: ./.github/actions/rust
+      - run: cargo install --locked cargo-about@0.9.3 --features cli
+      - run: cargo build --locked --profile dist --target "$TARGET"
+      - run: tests/packages/first-lines "target/$TARGET/dist/rmq.exe"
+      - run: packaging/notices "$TARGET"
+      - run: packaging/archive.sh "target/$TARGET/dist/rmq.exe" "$TARGET" packages
+      - run: packaging/check "$TARGET" packages/*
+      - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
+        with:
+          name: packages-${{ env.TARGET }}
+          path: packages/*
+          if-no-files-found: error
+
+  # Waits for macOS, whatever its result, because both change the list of checksums.
+  release-windows:
+    needs: [release, windows, release-macos]
+    if: ${{ !cancelled() && needs.release.result == 'success' && needs.windows.result == 'success' }}
+    runs-on: ubuntu-24.04
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
+        with:
+          pattern: packages-*-windows-msvc
+          merge-multiple: true
+      - env:
+          GH_TOKEN: ${{ secrets.GITHUB_TOKEN }}
+          GH_REPO: ${{ github.repository }}
+        run: |
+          gh release download "$GITHUB_REF_NAME" --pattern SHA256SUMS
+          sed -i /-windows-msvc/d SHA256SUMS
+          sha256sum -- *.tar.gz >> SHA256SUMS
+          gh release upload "$GITHUB_REF_NAME" --clobber -- *.tar.gz SHA256SUMS

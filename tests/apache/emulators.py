@@ -1,0 +1,94 @@
+"""Runs the commands of an rmq binary that was built for another system."""
+import os
+import shutil
+import subprocess
+import tempfile
+from pathlib import Path
+
+import nodes
+
+# The beginning of an ELF file for aarch64, and the bits of it that count.
+ARM_MAGIC = r"\x7fELF\x02\x01\x01\x00\x00\x00\x00\x00\x00\x00\x00\x00\x02\x00\xb7\x00"
+ARM_MASK = r"\xff\xff\xff\xff\xff\xff\xff\x00\xff\xff\xff\xff\xff\xff\xff\xff\xfe\xff\xff\xff"
+# Rust's standard library needs this function, which Wine 8 lacks.
+RANDOM_LIBRARY = """
+#include <windows.h>
+BOOLEAN NTAPI SystemFunction036(PVOID, ULONG);
+__declspec(dllexport) BOOL WINAPI ProcessPrng(PBYTE data, SIZE_T len) { return SystemFunction036(data, len); }
+"""
+
+
+def output_of(result):
+    assert result.returncode == 0, f"{result.args} ended with {result.returncode}:\n{result.stdout[-1000:]}{result.stderr}"
+    return result.stdout
+
+
+def execute(command, stdin=""):
+    # Wine passes standard error on to every process, so a pipe would stay open as long as the nodes run.
+    with tempfile.TemporaryFile("w+") as errors:
+        result = subprocess.run(command, input=stdin, stdout=subprocess.PIPE, stderr=errors, text=True, timeout=120, check=False)
+        errors.seek(0)
+        result.stderr = errors.read()
+    return result
+
+
+class System:
+    can_freeze = True
+
+    def __init__(self, command):
+        self.command = command
+        # The path of the binary, as the system spells it.
+        self.program = command[-1]
+
+    def run(self, line, stdin=""):
+        return execute([*self.command, *line.split()], stdin)
+
+    def ok(self, line, stdin=""):
+        return output_of(self.run(line, stdin))
+
+    def start(self, line):
+        return subprocess.Popen([*self.command, *line.split()], stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+
+    def script(self, name, line):
+        return output_of(execute(["sh", f"bin/{name}", *line.split()]))
+
+    def own_path(self, path):
+        return Path(path)
+
+
+class Qemu(System):
+    """rmq starts its own binary, so the kernel must know qemu. The rule exists only in the namespace of this test."""
+
+    def __init__(self, binary):
+        super().__init__([binary])
+        rules = nodes.WORK / "binfmt"
+        rules.mkdir()
+        subprocess.run(["mount", "-t", "binfmt_misc", "none", rules], check=True)
+        (rules / "register").write_text(f":arm:M::{ARM_MAGIC}:{ARM_MASK}:{shutil.which('qemu-aarch64')}:")
+
+
+class Wine(System):
+    can_freeze = False
+
+    def __init__(self, binary):
+        program = nodes.WORK / "rmq.exe"
+        shutil.copy(binary, program)
+        super().__init__(["wine", program])
+        self.program = f"Z:{program}"
+        compiler = ["x86_64-w64-mingw32-gcc", "-shared", "-o", nodes.WORK / "bcryptprimitives.dll", "-x", "c", "-", "-ladvapi32"]
+        output_of(execute(compiler, RANDOM_LIBRARY))
+        os.environ.update(WINEPREFIX=str(nodes.WORK / "wine"), WINEDEBUG="-all", WINEDLLOVERRIDES="mscoree,mshtml=")
+        # rmq must find the folders of Windows by itself.
+        for name in ("RMQ_RUN_DIR", "ROCKETMQ_HOME"):
+            del os.environ[name]
+        (nodes.WORK / "wine").mkdir()
+        # Wine's own services must not inherit the pipes of a command.
+        quiet = {"stdin": subprocess.DEVNULL, "stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL}
+        subprocess.run(["wineserver", "--persistent"], check=True, **quiet)
+        subprocess.run(["wine", "wineboot", "--init"], check=True, **quiet)
+
+    def script(self, name, line):
+        return output_of(execute(["wine", "cmd", "/c", rf"bin\{name.removesuffix('.sh')}.cmd", *line.split()]))
+
+    def own_path(self, path):
+        return Path(output_of(execute(["wine", "winepath", "--unix", path])).strip())
