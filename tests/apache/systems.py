@@ -40,7 +40,8 @@ def card(system):
 
 
 def quickstart():
-    environment = {"JVM": f"-Duser.home={nodes.WORK} -XX:TieredStopAtLevel=1", "CP": f"{nodes.CACHE}/quickstart/*", "NAMESRV_ADDR": "127.0.0.1:9876"}
+    _, *options, _, class_path = nodes.java(nodes.CACHE / "quickstart")
+    environment = {"JVM": " ".join(options), "CP": class_path, "NAMESRV_ADDR": "127.0.0.1:9876"}
     suite = [nodes.ROOT / "tests/interop/quickstart/suite", nodes.WORK]
     lines = subprocess.run(suite, env=os.environ | environment, capture_output=True, text=True, check=True).stdout
     assert "not ok" not in lines and "ok Consumer prints 1,000 messages" in lines, lines
