@@ -7,10 +7,12 @@ use std::time::Duration;
 use nix::sys::signal::Signal;
 use rmq::engine::protocol::bodies::Body;
 use rmq::engine::protocol::bodies::route::TopicRouteData;
-use rmq::engine::protocol::grpc::definition::{Code, Message, MessageType, Role};
+use rmq::engine::protocol::grpc::definition::{
+    Broker, Code, Message, MessageQueue, MessageType, Role,
+};
 use rmq::engine::protocol::grpc::service::{
-    Command, QueryRouteRequest, QueryRouteResponse, SendMessageRequest, SendMessageResponse,
-    StatusResponse, TelemetryCommand,
+    Command, QueryRouteRequest, QueryRouteResponse, ReceiveMessageRequest, ReceiveMessageResponse,
+    Received, SendMessageRequest, SendMessageResponse, StatusResponse, TelemetryCommand,
 };
 use rmq::engine::protocol::request::table::RequestCode;
 use rmq::engine::remoting::frame::Request;
@@ -296,4 +298,70 @@ async fn an_order_configuration_keeps_message_groups_on_a_broker_that_is_down() 
             client.ask("SendMessage", SendMessageRequest { messages }).await;
         assert_eq!(code(answer.status) == Code::Ok, is_reachable, "{name}");
     }
+}
+
+/// Receives from `broker-a` as a push consumer does, whose messages stay invisible while it is online.
+async fn receive_once(
+    client: &Client,
+    group: &str,
+    attempt: &str,
+    timeout: Duration,
+) -> Vec<String> {
+    let broker = Some(Broker { name: "broker-a".to_owned(), ..Broker::default() });
+    let request = ReceiveMessageRequest {
+        group: resource(group),
+        message_queue: Some(MessageQueue {
+            topic: resource(TOPIC),
+            broker,
+            ..MessageQueue::default()
+        }),
+        batch_size: 8,
+        auto_renew: true,
+        attempt_id: Some(attempt.to_owned()),
+        long_polling_timeout: timeout.try_into().ok(),
+        ..ReceiveMessageRequest::default()
+    };
+    let parts: Vec<ReceiveMessageResponse> =
+        client.call("ReceiveMessage", request, Some(timeout)).await.unwrap();
+    let bodies = parts.into_iter().filter_map(|part| match part.content {
+        Some(Received::Message(message)) => String::from_utf8(message.body.to_vec()).ok(),
+        _ => None,
+    });
+    bodies.collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_push_consumer_that_repeats_its_request_gets_the_messages_of_the_lost_answer() {
+    let cluster = Cluster::start(Shape::OneBroker, Entrance::Proxy);
+    let client = Part::Consumer.connect(cluster.nodes[0].entrance).await.unwrap();
+    cluster.rmq("group create unordered");
+    cluster.rmq(&format!("offset reset unordered {TOPIC} --to first --new --yes"));
+    cluster.rmq(&format!("produce {TOPIC} m"));
+
+    for _ in 0..2 {
+        assert_eq!(
+            receive_once(&client, "unordered", "first", Duration::from_secs(8)).await,
+            ["m"]
+        );
+    }
+    assert!(receive_once(&client, "unordered", "second", Duration::from_secs(1)).await.is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_receive_that_the_proxy_repeats_ends_at_the_deadline_of_the_client() {
+    const TIMEOUT: Duration = Duration::from_secs(4);
+    let mut cluster = Cluster::start(Shape::OneBroker, Entrance::Proxy);
+    let client = Part::Consumer.connect(cluster.nodes[0].entrance).await.unwrap();
+    cluster.rmq(&format!("offset reset {GROUP} {TOPIC} --to first --new --yes"));
+    let deadline = tokio::time::Instant::now() + TIMEOUT;
+    let receiving =
+        tokio::spawn(async move { receive_once(&client, GROUP, "only", TIMEOUT).await });
+
+    tokio::time::sleep_until(deadline - TIMEOUT / 2).await;
+    cluster.kill(0);
+    cluster.run(0);
+    cluster.until_whole();
+    tokio::time::sleep_until(deadline).await;
+    cluster.rmq(&format!("produce {TOPIC} late"));
+    assert_eq!(receiving.await.unwrap(), [""; 0]);
 }

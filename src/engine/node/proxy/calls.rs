@@ -29,6 +29,7 @@ use crate::engine::protocol::grpc::shared::{
     Code, Endpoints, MessageQueue, Resource, Role, Settings, Status,
 };
 use crate::engine::remoting::limits;
+use crate::engine::remoting::passing::deadline::{deadline_of, set_deadline};
 use crate::engine::remoting::passing::link::{CLIENT_ID, Link, Links, MAX_LEN, SERVICE};
 use crate::engine::remoting::passing::liveness::NodeAddress;
 use crate::engine::remoting::passing::origin::{Entrance, Origin};
@@ -84,6 +85,8 @@ struct Call {
     ends: Ends,
     /// The headers for the broker.
     headers: HeaderMap,
+    /// When the client gives up.
+    deadline: Option<Instant>,
 }
 
 impl Calls {
@@ -151,7 +154,8 @@ impl Calls {
         if is_last {
             sessions.remove(&identity);
         }
-        Ok(Call { brokers: self.brokers.clone(), session, ends, headers })
+        let deadline = deadline_of(&headers);
+        Ok(Call { brokers: self.brokers.clone(), session, ends, headers, deadline })
     }
 }
 
@@ -218,7 +222,12 @@ impl Call {
     ) -> Result<Vec<Bytes>, tonic::Status> {
         let passing = async {
             let link = self.link(place).await.map_err(tonic::Status::unavailable)?;
-            link.pass(name, self.headers.clone(), request).await
+            let mut headers = self.headers.clone();
+            // After a failover, the next broker must not hand out messages when the client has given up.
+            if let Some(deadline) = self.deadline {
+                set_deadline(&mut headers, deadline);
+            }
+            link.pass(name, headers, request).await
         };
         let node = NodeAddress::of(&place.address);
         match self.brokers.directory.liveness.unless_hanging(&node, passing).await {

@@ -15,6 +15,7 @@ use crate::engine::protocol::grpc::shared::{Code, Status};
 use crate::engine::protocol::names::ClientId;
 use crate::engine::protocol::version::{Language, version_number};
 use crate::engine::remoting::http::Lifeline;
+use crate::engine::remoting::passing::deadline::deadline_of;
 use crate::engine::remoting::passing::link::CLIENT_ID;
 use crate::engine::remoting::passing::origin::{Entrance, Origin};
 use crate::engine::util::addresses::Ends;
@@ -118,8 +119,7 @@ pub fn identify(
     if session.access_key() != access_key.as_deref() {
         return Err(status(Code::Unauthorized, "another account uses this client id"));
     }
-    let deadline =
-        text("grpc-timeout").and_then(timeout).and_then(|t| Instant::now().checked_add(t));
+    let deadline = deadline_of(headers);
     let path = matches!(name, "ReceiveMessage" | "Heartbeat").then(|| {
         let (consumers, now) = (&broker.consumers, broker.pops.now());
         session.paths.lock().note_call(consumers, &session.client, (&origin, lifeline), now)
@@ -159,19 +159,4 @@ fn of_authorization<'h>(headers: &'h HeaderMap, name: &str) -> Option<&'h str> {
 /// Some clients add a region after the name of the account.
 fn claimed_account(headers: &HeaderMap) -> Option<&str> {
     of_authorization(headers, "Credential")?.split('/').next()
-}
-
-/// Parses the header `grpc-timeout`: a number with a unit.
-fn timeout(text: &str) -> Option<Duration> {
-    let (number, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
-    let number: u64 = number.parse().ok()?;
-    Some(match unit {
-        "H" => Duration::from_secs(number.checked_mul(3600)?),
-        "M" => Duration::from_secs(number.checked_mul(60)?),
-        "S" => Duration::from_secs(number),
-        "m" => Duration::from_millis(number),
-        "u" => Duration::from_micros(number),
-        "n" => Duration::from_nanos(number),
-        _ => return None,
-    })
 }

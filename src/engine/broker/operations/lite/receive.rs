@@ -23,7 +23,7 @@ use crate::engine::broker::operations::retry::bury;
 use crate::engine::broker::parts::lite::Reading;
 use crate::engine::broker::parts::lite::backlog::{Batch, Name, in_cursor};
 use crate::engine::broker::parts::lite::members::{Client, Member};
-use crate::engine::broker::parts::pop::cursor::{Delivery, Recipient};
+use crate::engine::broker::parts::pop::cursor::{Delivery, LONGEST_ATTEMPT, Recipient};
 use crate::engine::broker::stats::counter::Count;
 use crate::engine::protocol::bodies::five::lite_settings::Sharing;
 use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
@@ -38,8 +38,6 @@ use crate::engine::util::generics::spawn_blocking;
 const RETRY: Duration = Duration::from_millis(500);
 /// Most names that one search looks at.
 const MAX_LOOKS: usize = 4096;
-/// A longer id of a request is not remembered.
-const LONGEST_ATTEMPT: usize = 256;
 
 /// Messages that were taken for a consumer. Unless [`LiteReceipt::hand_over`] is called, dropping the value
 /// makes them visible again at once.

@@ -25,6 +25,8 @@ const MAX_OPEN: usize = 10_000;
 pub const RENEWAL_MS: i64 = 15_000;
 /// Milliseconds after a delivery from which the invisible time is not extended: 3 hours, as in Apache.
 const LONGEST_RENEWAL_MS: i64 = 3 * 60 * 60 * 1000;
+/// A longer id of a request is not remembered.
+pub const LONGEST_ATTEMPT: usize = 256;
 /// Most open messages in one [`Change`], so that it fits into a small record.
 const OPEN_IN_CHANGE: usize = 64;
 
@@ -95,7 +97,7 @@ enum Order {
 pub struct Recipient {
     /// If set, the messages stay invisible while this connection of a client lives.
     pub owner: Option<ClientId>,
-    /// Names a request for messages in order. A client repeats the request if the answer was lost,
+    /// Names a request. A client repeats the request if the answer was lost,
     /// and then receives the same messages at once.
     #[serde(skip)]
     pub attempt: Option<Arc<str>>,
@@ -280,6 +282,17 @@ impl Cursor {
             }
         }
         plan
+    }
+
+    /// Makes the messages visible that were sent in a lost answer to the request `attempt`. Their owner
+    /// does not know of them, and would otherwise keep them for hours.
+    pub fn take_back(&mut self, attempt: &str, now: TimestampMs) {
+        for open in self.open.values_mut() {
+            if open.recipient.attempt.as_deref() == Some(attempt) {
+                open.take_back(now);
+                self.earliest = self.earliest.min(now);
+            }
+        }
     }
 
     /// Whether `plan` can still be carried out at `now`.
@@ -571,6 +584,13 @@ impl Open {
         Self { visible, moved_ms: 0, ..self.clone() }
     }
 
+    /// The answer was lost, so the delivery does not count.
+    fn take_back(&mut self, now: TimestampMs) {
+        self.visible = now;
+        self.deliveries = (self.deliveries - 1).max(0);
+        self.recipient = Recipient::default();
+    }
+
     /// Adjusts the time at which the message is visible before `recipient` looks for messages.
     fn renew(
         &mut self,
@@ -580,9 +600,7 @@ impl Open {
     ) {
         let Recipient { owner, attempt } = &self.recipient;
         if attempt.is_some() && *attempt == recipient.attempt {
-            // The answer was lost, so the delivery does not count.
-            (self.visible, self.deliveries, self.recipient.attempt) =
-                (now, (self.deliveries - 1).max(0), None);
+            self.take_back(now);
         } else if self.visible <= now
             && now.since(self.popped) < LONGEST_RENEWAL_MS
             && owner.as_ref().is_some_and(is_online)

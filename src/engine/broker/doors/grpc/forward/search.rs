@@ -15,6 +15,7 @@ use crate::engine::broker::doors::grpc::status::status;
 use crate::engine::broker::parts::failover::{GroupPlace, Master};
 use crate::engine::protocol::bodies::route::{BrokerData, TopicRouteData};
 use crate::engine::protocol::grpc::shared::{Code, Status};
+use crate::engine::remoting::passing::deadline::set_deadline;
 use crate::engine::remoting::passing::link::Link;
 use crate::engine::remoting::passing::liveness::{Liveness, NodeAddress};
 use crate::engine::remoting::passing::origin::MAX_HOPS;
@@ -242,11 +243,7 @@ impl<'a> Search<'a> {
     /// The headers of the call, with the time that is left.
     pub fn headers(&self) -> HeaderMap {
         let mut headers = self.call.headers_for_next();
-        let left = self.deadline.saturating_duration_since(Instant::now()).as_millis();
-        // The header has at most 8 digits.
-        if let Ok(timeout) = format!("{}m", left.min(99_999_999)).parse() {
-            headers.insert("grpc-timeout", timeout);
-        }
+        set_deadline(&mut headers, self.deadline);
         headers
     }
 }

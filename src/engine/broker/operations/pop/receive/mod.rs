@@ -25,7 +25,9 @@ use crate::engine::broker::operations::progress::begins_at_first;
 use crate::engine::broker::operations::read_checks::{NotServed, check, create_group, read_limits};
 use crate::engine::broker::operations::retry::bury;
 use crate::engine::broker::parts::catalog::reading_modes::ReadingMode;
-use crate::engine::broker::parts::pop::cursor::{Cursor, Delivery, Recipient, Selection};
+use crate::engine::broker::parts::pop::cursor::{
+    Cursor, Delivery, LONGEST_ATTEMPT, Recipient, Selection,
+};
 use crate::engine::broker::parts::pop::member_filters::{Asking, OpenRequest, Roster};
 use crate::engine::broker::parts::pop::{Pops, Progress};
 use crate::engine::broker::parts::waiting::busy::{OVERLOAD, busy};
@@ -159,7 +161,12 @@ pub async fn receive(
         let topic = TopicName::from(subscription.topic);
         note_mode(broker, &group.group_name, std::iter::once(&topic), ReadingMode::InOrder);
     }
-    let attempt = options.recipient.attempt.filter(|_| in_order);
+    // Other deliveries hold up nothing, and expire by themselves.
+    let needs_attempt = in_order || options.recipient.owner.is_some();
+    let attempt = options
+        .recipient
+        .attempt
+        .filter(|attempt| needs_attempt && attempt.len() <= LONGEST_ATTEMPT);
     let own = broker.pops.of(subscription.topic, subscription.group);
     let is_member = || broker.consumers.is_member(subscription.group, connection.id());
     let was_member = is_member();
@@ -184,6 +191,7 @@ pub async fn receive(
         group,
         filter,
     });
+    request.take_back_lost_answer();
     if let Some(pause) = request.pause_to_gather(options.deadline) {
         tokio::time::sleep(pause).await;
     }
@@ -339,6 +347,17 @@ struct Request {
 }
 
 impl Request {
+    /// Covers all queues, because a search ends as soon as it has enough messages.
+    fn take_back_lost_answer(&self) {
+        let Some(attempt) = &self.recipient.attempt else { return };
+        let now = self.broker.pops.now();
+        for progress in [&self.own, &self.retries].into_iter().chain(&self.inherited) {
+            for id in self.queues(progress) {
+                progress.update(&self.broker.offsets, id, |cursor| cursor.take_back(attempt, now));
+            }
+        }
+    }
+
     /// How long the request waits for more messages before its first search.
     fn pause_to_gather(&self, deadline: Instant) -> Option<Duration> {
         // The next message of a message group comes only after an acknowledgement, so a pause would add up.
