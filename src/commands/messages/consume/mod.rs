@@ -3,6 +3,7 @@
 mod late_topics;
 pub(crate) mod live_group;
 mod probe;
+mod shown;
 mod tail;
 
 use std::collections::HashMap;
@@ -13,10 +14,11 @@ use futures_util::StreamExt;
 
 use self::live_group::{GroupUse, Role};
 use self::probe::{Probe, check_enabled};
+use self::shown::Shown;
 use self::tail::Printed;
 use super::answering::Answering;
 use super::message_format::{FORMAT_HELP, MessageFormat};
-use super::message_view::{MessageView, has_key, with_fields};
+use super::message_view::MessageView;
 use super::reading::{Batch, Reading};
 use crate::commands::administration::topic::several::{expand, is_pattern};
 use crate::commands::cli::command::{Command, JsonForm};
@@ -25,23 +27,17 @@ use crate::commands::cli::invocation::{Cli, interrupted};
 use crate::commands::cli::stopping::Stopping;
 use crate::commands::cli::values::{Start, duration, end, start};
 use crate::commands::content::{Content, ContentArgs};
-use crate::commands::output::Format;
-use crate::commands::output::progress::Bar;
-use crate::commands::output::stream::Stream;
 use crate::engine::client::consume::pull::PullConsumer;
 use crate::engine::client::consume::push::{PushConfig, PushConsumer, StartAt};
 use crate::engine::client::consume::subscription::Filter;
 use crate::engine::client::session::config::ClientConfig;
 use crate::engine::protocol::bodies::groups::heartbeat::MessageModel;
 use crate::engine::protocol::light::lite_queue;
-use crate::engine::protocol::message::received::ReceivedMessage;
 use crate::engine::protocol::name_rules::{TOOLS_GROUP, TRACE_TOPIC};
 use crate::engine::protocol::names::{MessageQueue, QueueId, QueueOffset, TopicName};
 
 /// Interval at which progress is stored while reading (`persistConsumerOffsetInterval`).
 const COMMIT_EVERY: Duration = Duration::from_secs(5);
-/// Format of a message with `-o wide`.
-const WIDE: &str = "%d{iso}  %t  %b:%q@%o  %m  [%g]  [%k]  %v";
 
 /// Receive messages as they arrive, alone or in a consumer group
 ///
@@ -586,104 +582,5 @@ impl<'c> Progress<'c> {
             }
         }
         Ok(())
-    }
-}
-
-/// Prints messages and counts them.
-struct Shown<'c> {
-    stream: Stream<'c>,
-    format: MessageFormat,
-    formatted: bool,
-    content: Content,
-    cli: &'c Cli,
-    shown: u64,
-    wanted: Option<u64>,
-    /// Number of messages that were received but cannot be decoded.
-    skipped: u64,
-    /// The value of `--key`.
-    key: Option<String>,
-    /// Counts the messages that were passed over since the last printed one.
-    search: Option<Search<'c>>,
-}
-
-struct Search<'c> {
-    bar: Bar<'c>,
-    passed: u64,
-}
-
-impl<'c> Shown<'c> {
-    fn new(
-        cli: &'c Cli,
-        format: Option<MessageFormat>,
-        wanted: Option<u64>,
-        content: Content,
-    ) -> CommandResult<Self> {
-        let formatted = format.is_some();
-        let text = if cli.out.format() == Format::Wide { WIDE } else { "%v" };
-        let format = format.map_or_else(|| text.parse(), Ok).map_err(CommandError::failed)?;
-        let stream = Stream::new(&cli.out);
-        Ok(Self {
-            stream,
-            format,
-            formatted,
-            content,
-            cli,
-            shown: 0,
-            wanted,
-            skipped: 0,
-            key: None,
-            search: None,
-        })
-    }
-
-    /// Prints `message` if it matches. Returns whether it does.
-    fn show(&mut self, message: &mut ReceivedMessage, queue: &MessageQueue) -> CommandResult<bool> {
-        if !has_key(message, self.key.as_deref()) || !self.content.accept(message, queue) {
-            self.pass_over();
-            return Ok(false);
-        }
-        self.search = None;
-        self.shown += 1;
-        let text = || match self.format.is_body() {
-            true => [&message.body[..], b"\n"].concat(),
-            false => with_fields(message, queue, self.shown, |fields| {
-                let mut text = Vec::new();
-                self.format.write(fields, &mut text);
-                text
-            }),
-        };
-        match (self.content.has_select(), self.formatted) {
-            (true, _) => self.content.print_selected(&mut self.stream, message, queue)?,
-            (_, true) => self.cli.out.raw(&text())?,
-            _ => self.stream.push(|| MessageView::new(message, queue), text)?,
-        }
-        Ok(true)
-    }
-
-    /// Notes a message that does not match. A long search shows its progress.
-    fn pass_over(&mut self) {
-        let out = &self.cli.out;
-        let search =
-            self.search.get_or_insert_with(|| Search { bar: Bar::new(out, None, true), passed: 0 });
-        search.passed += 1;
-        search.bar.set(search.passed);
-    }
-
-    fn is_enough(&self) -> bool {
-        self.wanted.is_some_and(|wanted| self.shown >= wanted)
-    }
-
-    fn finish(self) -> CommandResult {
-        drop(self.search);
-        self.content.report(self.cli);
-        if !self.formatted {
-            self.stream.finish()?;
-        }
-        match self.skipped {
-            0 => Ok(()),
-            skipped => Err(CommandError::failed(format!(
-                "messages that cannot be decoded were skipped: {skipped}"
-            ))),
-        }
     }
 }

@@ -3,7 +3,8 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use super::{Consume, Shown};
+use super::Consume;
+use super::shown::Shown;
 use crate::commands::cli::error::{CommandError, CommandResult};
 use crate::commands::messages::message_view::has_key;
 use crate::commands::messages::reading::Batch;

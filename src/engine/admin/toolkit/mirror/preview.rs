@@ -32,7 +32,7 @@ impl Mirror {
                 let position = &state.position;
                 let missing =
                     position.alignment.lock().forth.unmapped(position.next.0..position.max.0);
-                topic.messages = topic.messages.saturating_add(u64::try_from(missing).unwrap_or(0));
+                topic.messages = topic.messages.saturating_add(missing);
             }
         }
         topics
