@@ -52,6 +52,8 @@ pub struct LiteSession {
     moves: Mutex<VecDeque<AppliedMove>>,
     /// By consumer group.
     others: Mutex<HashMap<String, OtherBrokers>>,
+    /// Held while missed changes are sent, so that an older difference cannot overtake a newer one.
+    pub catching_up: tokio::sync::Mutex<()>,
 }
 
 /// A change on its way to another broker. Unless it is confirmed, dropping it notes it as missed.

@@ -32,6 +32,8 @@ use crate::engine::util::generics::{join_all, spawn};
 const CALL: &str = "SyncLiteSubscription";
 /// How long a call waits for another broker before that broker counts as behind.
 const TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a call waits for brokers that were behind before it. They may still be down.
+const SECOND_CHANCE: Duration = Duration::from_millis(250);
 /// Pause between two looks for brokers that are behind.
 const CATCH_UP_PERIOD: Duration = Duration::from_millis(500);
 
@@ -100,13 +102,13 @@ impl LiteConsumer {
             Ok(Change::Add(_)) | Err(_) => Names::new(),
         };
         let answer = change_here(call, parent, group, request).await?;
+        let template = SyncLiteSubscriptionRequest {
+            topic: request.topic.clone(),
+            group: request.group.clone(),
+            ..Default::default()
+        };
         if call.session.lite.begin_passing(group, &others) {
-            let template = SyncLiteSubscriptionRequest {
-                topic: request.topic.clone(),
-                group: request.group.clone(),
-                ..Default::default()
-            };
-            spawn(self.clone().keep_others_current(template));
+            spawn(self.clone().keep_others_current(template.clone()));
         }
         let timed = &call.clone().within(TIMEOUT);
         let moved = &moved;
@@ -125,7 +127,12 @@ impl LiteConsumer {
                 Ok(())
             });
         let mut refusals = join_all(passing).await.into_iter().filter_map(Result::err);
-        refusals.find(|refusal| !is_temporary(refusal)).map_or(Ok(answer), Err)
+        if let Some(refusal) = refusals.find(|refusal| !is_temporary(refusal)) {
+            return Err(refusal);
+        }
+        // Only this master knows what another one has missed, and it can fail right after its answer.
+        let _ = tokio::time::timeout(SECOND_CHANCE, self.catch_up_all(&others, &template)).await;
+        Ok(answer)
     }
 
     fn other_brokers(&self, route: &TopicRouteData) -> BTreeSet<BrokerName> {
@@ -165,8 +172,7 @@ impl LiteConsumer {
             loop {
                 tokio::time::sleep(CATCH_UP_PERIOD).await;
                 if let Ok(Some(route)) = broker.announcer().known_route(&self.parent, None).await {
-                    let others = self.other_brokers(&route);
-                    join_all(others.iter().map(|other| self.catch_up(other, &template))).await;
+                    self.catch_up_all(&self.other_brokers(&route), &template).await;
                 }
             }
         };
@@ -176,6 +182,15 @@ impl LiteConsumer {
             _ = session.until_ended() => {}
             _ = phase.wait_for(|phase| *phase == Phase::Closing) => {}
         }
+    }
+
+    async fn catch_up_all(
+        &self,
+        others: &BTreeSet<BrokerName>,
+        template: &SyncLiteSubscriptionRequest,
+    ) {
+        let _turn = self.call.session.lite.catching_up.lock().await;
+        join_all(others.iter().map(|other| self.catch_up(other, template))).await;
     }
 
     /// Sends `broker` the changes that it has missed. It keeps the names that only another master has sent it.
