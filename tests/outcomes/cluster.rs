@@ -399,7 +399,10 @@ impl Cluster {
 /// Prefers a directory in memory: on a disk, brokers spend most of a run waiting for flushes.
 fn temporary_directory() -> TempDir {
     const MEMORY: &str = "/dev/shm";
-    if statvfs(MEMORY).is_ok_and(|space| space.blocks_available() * space.block_size() > 1 << 30) {
+    if statvfs(MEMORY).is_ok_and(|space| {
+        rmq::engine::util::platform::bytes_of(space.blocks_available(), space.block_size())
+            > 1 << 30
+    }) {
         return tempfile::tempdir_in(MEMORY).unwrap();
     }
     tempfile::tempdir().unwrap()

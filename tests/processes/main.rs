@@ -8,7 +8,6 @@ mod damage;
 #[cfg(target_os = "linux")]
 mod extreme_requests;
 mod failover;
-#[cfg(target_os = "linux")]
 mod full_disk;
 mod group_members;
 mod growing;

@@ -10,7 +10,7 @@ use std::process::{Child, Command, Stdio};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use super::waiting::{Wait, until_ok};
+use super::waiting::until_ok;
 
 /// Returns the path of the binary under test: `RMQ_TEST_BINARY`, or the one that Cargo has built.
 fn binary() -> OsString {
@@ -139,7 +139,7 @@ impl NodeProcess {
     /// Waits until the process uses less than `limit` MiB of anonymous memory.
     #[cfg(target_os = "linux")]
     pub fn until_below(&self, limit: u64) {
-        let mut wait = Wait::begin();
+        let mut wait = super::waiting::Wait::begin();
         while self.memory() >= limit {
             wait.pause(format!("{} MiB, {limit} are allowed", self.memory()));
         }
