@@ -135,7 +135,9 @@ impl Admin {
         is_known: Option<bool>,
     ) -> Result<Place> {
         let session = self.session();
-        let (min, max) = tokio::try_join!(session.min_offset(queue), session.max_offset(queue))?;
+        let (min, max) = tokio::join!(session.min_offset(queue), session.max_offset(queue));
+        let min = min?;
+        let max = max?;
         let stored = match is_known {
             Some(true) => session.committed_offset(group, queue).await?,
             Some(false) => None,
