@@ -1,4 +1,4 @@
-"""Findings that the manual names as limits, and that Apache has too. They are printed, but do not fail the test."""
+"""Findings that the manual names as limits. They are printed, but do not fail the test."""
 import re
 
 MASTER_FAILS_WITHOUT_PROXY = r"(2m-2s|pairs) (broker|grpc-port) (down|kill)"

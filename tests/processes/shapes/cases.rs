@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::net::{Shutdown, TcpStream};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
 use rmq::engine::protocol::bodies::Body;
@@ -162,6 +162,26 @@ async fn a_frozen_master_holds_up_no_call_and_gets_the_subscriptions_later() {
     synchronize(port, subscription(Action::Add, &NAMES, None)).await;
     cluster.signal(1, Signal::SIGCONT);
     until("the broker has only the new names", || subscriptions(&cluster, 1) == 6);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_next_change_reaches_a_master_that_has_missed_one_before_it_is_answered() {
+    /// After this time, the first master answers without the other one.
+    const SECOND_CHANCE: Duration = Duration::from_millis(250);
+    let cluster = Cluster::start(Shape::TwoMasters, Entrance::Broker);
+    let port = cluster.nodes[0].port;
+    tokio::spawn(Part::LiteConsumer.stay_online(port));
+    synchronize(port, subscription(Action::Add, &["x"], None)).await;
+    cluster.signal(1, Signal::SIGSTOP);
+    synchronize(port, subscription(Action::Add, &["y"], None)).await;
+    cluster.signal(1, Signal::SIGCONT);
+
+    let began = Instant::now();
+    synchronize(port, subscription(Action::Add, &["z"], None)).await;
+    if began.elapsed() < SECOND_CHANCE {
+        assert_eq!(subscriptions(&cluster, 1), 3);
+    }
+    until("the broker has all names", || subscriptions(&cluster, 1) == 3);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -32,7 +32,7 @@ use crate::engine::util::generics::{join_all, spawn};
 const CALL: &str = "SyncLiteSubscription";
 /// How long a call waits for another broker before that broker counts as behind.
 const TIMEOUT: Duration = Duration::from_secs(1);
-/// How long a call waits for brokers that were behind before it. They may still be down.
+/// How long a call waits for brokers that were behind before it. They may still be frozen.
 const SECOND_CHANCE: Duration = Duration::from_millis(250);
 /// Pause between two looks for brokers that are behind.
 const CATCH_UP_PERIOD: Duration = Duration::from_millis(500);
@@ -114,10 +114,7 @@ impl LiteConsumer {
         let moved = &moved;
         let passing =
             call.session.lite.deliveries(group, &dropped).into_iter().map(|delivery| async move {
-                if route
-                    .broker(&delivery.broker)
-                    .is_none_or(|broker| broker.master_addr().is_none())
-                {
+                if !has_master(route, &delivery.broker) {
                     return Ok(());
                 }
                 if !moved.contains(&delivery.broker) {
@@ -131,8 +128,28 @@ impl LiteConsumer {
             return Err(refusal);
         }
         // Only this master knows what another one has missed, and it can fail right after its answer.
-        let _ = tokio::time::timeout(SECOND_CHANCE, self.catch_up_all(&others, &template)).await;
+        let _ = tokio::time::timeout(SECOND_CHANCE, self.catch_up_masters(others, &template)).await;
         Ok(answer)
+    }
+
+    /// Brings those of `brokers` up to date that have a master now. It does not wait for the others.
+    async fn catch_up_masters(
+        &self,
+        mut brokers: BTreeSet<BrokerName>,
+        template: &SyncLiteSubscriptionRequest,
+    ) {
+        let Call { broker, session, .. } = &self.call;
+        brokers.retain(|other| session.lite.missed(&self.group, other).is_some());
+        if brokers.is_empty() {
+            return;
+        }
+        let current = broker.announcer().known_route(&self.parent, Some(Duration::ZERO)).await;
+        if let Ok(Some(route)) = current {
+            brokers.retain(|other| has_master(&route, other));
+        }
+        if !brokers.is_empty() {
+            self.catch_up_all(&brokers, template).await;
+        }
     }
 
     fn other_brokers(&self, route: &TopicRouteData) -> BTreeSet<BrokerName> {
@@ -219,6 +236,10 @@ impl LiteConsumer {
         }
         call.session.lite.caught_up(&self.group, broker, &missed);
     }
+}
+
+fn has_master(route: &TopicRouteData, broker: &BrokerName) -> bool {
+    route.broker(broker).is_some_and(|broker| broker.master_addr().is_some())
 }
 
 async fn change_here(
