@@ -138,7 +138,16 @@ fn addresses_remain_and_invented_ones_are_reported() {
 /// Returns the lines about the metrics that only a pair has, or all other lines.
 fn metric_lines(of_pair: bool) -> String {
     let lines = list("metrics");
-    lines.split_inclusive('\n').filter(|line| line.starts_with("metric pair ") == of_pair).collect()
+    lines
+        .split_inclusive('\n')
+        .filter(|line| line.starts_with("metric pair ") == of_pair && exists_on_this_system(line))
+        .collect()
+}
+
+/// Only the code for Linux knows the memory of its process.
+fn exists_on_this_system(metric: &str) -> bool {
+    let is_linux = cfg!(all(target_os = "linux", not(feature = "portable")));
+    is_linux || !metric.contains("process_resident_memory_bytes")
 }
 
 #[test]
