@@ -10,9 +10,24 @@ permissions:
   contents: read
 
 jobs:
-  full:
+  parts:
     runs-on: ubuntu-24.04
-    timeout-minutes: 330
+    outputs:
+      names: ${{ steps.list.outputs.names }}
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+      - id: list
+        run: echo "names=$(.ci/full --list | jq -cRn '[inputs]')" >>"$GITHUB_OUTPUT"
+
+  # One job for each part, because a job may take at most six hours.
+  full:
+    needs: parts
+    strategy:
+      fail-fast: false
+      matrix:
+        part: ${{ fromJSON(needs.parts.outputs.names) }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 180
     env:
       # The folder that rust-cache keeps.
       CARGO_TARGET_DIR: ${{ github.workspace }}/target
@@ -27,8 +42,9 @@ jobs:
       - run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
       # The parts for other systems take their toolchain from conda-forge.
       - name: Install micromamba
+        if: contains(fromJSON('["arm", "macos", "windows"]'), matrix.part)
         run: conda create -y -q -p "$RUNNER_TEMP/mamba" --override-channels -c conda-forge micromamba && sudo ln -s "$RUNNER_TEMP/mamba/bin/micromamba" /usr/local/bin/
-      - run: .ci/full
+      - run: .ci/full ${{ matrix.part }}
 
   oldest-rust:
     runs-on: ubuntu-24.04
