@@ -7,9 +7,6 @@ from pathlib import Path
 
 import nodes
 
-# The beginning of an ELF file for aarch64, and the bits of it that count.
-ARM_MAGIC = r"\x7fELF\x02\x01\x01\x00\x00\x00\x00\x00\x00\x00\x00\x00\x02\x00\xb7\x00"
-ARM_MASK = r"\xff\xff\xff\xff\xff\xff\xff\x00\xff\xff\xff\xff\xff\xff\xff\xff\xfe\xff\xff\xff"
 # Rust's standard library needs this function, which Wine 8 lacks.
 RANDOM_LIBRARY = """
 #include <windows.h>
@@ -56,28 +53,19 @@ class System:
         return Path(path)
 
 
-class Qemu(System):
-    """rmq starts its own binary, so the kernel must know qemu. The rule exists only in the namespace of this test."""
-
-    def __init__(self, binary):
-        super().__init__([binary])
-        rules = nodes.WORK / "binfmt"
-        rules.mkdir()
-        subprocess.run(["mount", "-t", "binfmt_misc", "none", rules], check=True)
-        (rules / "register").write_text(f":arm:M::{ARM_MAGIC}:{ARM_MASK}:{shutil.which('qemu-aarch64')}:")
-
-
 class Wine(System):
     can_freeze = False
 
     def __init__(self, binary):
-        program = nodes.WORK / "rmq.exe"
+        # The scripts contain this path, and `cmd` reads them in the code page of its console.
+        program = nodes.WORK / "程序" / "rmq.exe"
+        program.parent.mkdir()
         shutil.copy(binary, program)
         super().__init__(["wine", program])
         self.program = f"Z:{program}"
-        compiler = ["x86_64-w64-mingw32-gcc", "-shared", "-o", nodes.WORK / "bcryptprimitives.dll", "-x", "c", "-", "-ladvapi32"]
+        compiler = ["x86_64-w64-mingw32-gcc", "-shared", "-o", program.with_name("bcryptprimitives.dll"), "-x", "c", "-", "-ladvapi32"]
         output_of(execute(compiler, RANDOM_LIBRARY))
-        os.environ.update(WINEPREFIX=str(nodes.WORK / "wine"), WINEDEBUG="-all", WINEDLLOVERRIDES="mscoree,mshtml=")
+        os.environ.update(WINEPREFIX=str(nodes.WORK / "wine"), WINEDEBUG="-all", WINEDLLOVERRIDES="mscoree,mshtml=", LC_ALL="C.UTF-8")
         # rmq must find the folders of Windows by itself.
         for name in ("RMQ_RUN_DIR", "ROCKETMQ_HOME"):
             del os.environ[name]

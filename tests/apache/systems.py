@@ -177,12 +177,12 @@ CHECKS = {check.__name__: check for check in (card, names, kills, scripts, freez
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("binary", type=Path, help="rmq for aarch64 Linux, linked statically, or rmq.exe")
+    parser.add_argument("binary", type=Path, help="rmq for aarch64 Linux, linked statically and run below .ci/with-qemu, or rmq.exe")
     parser.add_argument("--checks", nargs="+", choices=CHECKS, default=CHECKS)
     options = parser.parse_args()
     binary = options.binary.resolve()
     os.chdir(nodes.WORK)
-    system = emulators.Wine(binary) if binary.suffix == ".exe" else emulators.Qemu(binary)
+    system = emulators.Wine(binary) if binary.suffix == ".exe" else emulators.System([binary])
     failed = False
     for name in options.checks:
         try:
