@@ -57,15 +57,14 @@ class Wine(System):
     can_freeze = False
 
     def __init__(self, binary):
-        # The scripts contain this path, and `cmd` reads them in the code page of its console.
-        program = nodes.WORK / "程序" / "rmq.exe"
-        program.parent.mkdir()
+        # The scripts contain this path. It must be ASCII, because the `cmd` of Wine 8 reads them in one code page, whatever `chcp` says.
+        program = nodes.WORK / "rmq.exe"
         shutil.copy(binary, program)
         super().__init__(["wine", program])
         self.program = f"Z:{program}"
         compiler = ["x86_64-w64-mingw32-gcc", "-shared", "-o", program.with_name("bcryptprimitives.dll"), "-x", "c", "-", "-ladvapi32"]
         output_of(execute(compiler, RANDOM_LIBRARY))
-        os.environ.update(WINEPREFIX=str(nodes.WORK / "wine"), WINEDEBUG="-all", WINEDLLOVERRIDES="mscoree,mshtml=", LC_ALL="C.UTF-8")
+        os.environ.update(WINEPREFIX=str(nodes.WORK / "wine"), WINEDEBUG="-all", WINEDLLOVERRIDES="mscoree,mshtml=")
         # rmq must find the folders of Windows by itself.
         for name in ("RMQ_RUN_DIR", "ROCKETMQ_HOME"):
             del os.environ[name]
