@@ -61,6 +61,12 @@ def names(system):
         system.ok(f"topic delete {topics.pop(0)} --yes")
 
 
+def files(system):
+    """The configuration of a broker on Linux, checked on another system."""
+    Path("linux.conf").write_text("brokerName=broker-a\nstorePathRootDir=/opt/rocketmq/store\n")
+    assert "relative-path" not in system.ok("doctor config linux.conf")
+
+
 def send_until(stopping, numbers, acknowledged):
     """Sends numbered messages, and connects again after each kill."""
     fields = {"producerGroup": "P", "topic": "Load", "defaultTopic": "TBW102", "defaultTopicQueueNums": 4, "sysFlag": 0, "flag": 0, "bornTimestamp": 1}
@@ -172,7 +178,7 @@ def apache(system):
     name_server.stop()
 
 
-CHECKS = {check.__name__: check for check in (card, names, kills, scripts, freezing, apache)}
+CHECKS = {check.__name__: check for check in (card, names, files, kills, scripts, freezing, apache)}
 
 
 def main():

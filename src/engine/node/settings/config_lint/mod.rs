@@ -276,7 +276,8 @@ impl CheckedFile {
         ] {
             let value = self.given(key).unwrap_or_default().to_owned();
             let mut parts = value.split(',').map(str::trim).filter(|part| !part.is_empty());
-            if let Some(part) = parts.find(|part| Path::new(part).is_relative()) {
+            // On Windows, `is_relative` also holds for `/opt/store` in the file of a broker on Linux.
+            if let Some(part) = parts.find(|part| !Path::new(part).has_root()) {
                 let found = format!(
                     "the relative path `{part}` depends on the directory in which the broker is started"
                 );
