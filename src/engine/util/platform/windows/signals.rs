@@ -19,6 +19,7 @@ use super::calls;
 /// A signal, with its name and number on Linux.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
+#[allow(clippy::upper_case_acronyms, reason = "the names of the type for Unix")]
 pub enum Signal {
     /// Asks a process to end, like Ctrl-C.
     SIGINT = 2,
