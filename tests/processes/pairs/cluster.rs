@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::fs::File;
+use std::io::{ErrorKind, Write};
+use std::net::TcpStream;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
@@ -10,11 +12,11 @@ use rmq::engine::protocol::bodies::lists::KvTable;
 use rmq::engine::protocol::request::table::RequestCode;
 use rmq::engine::remoting::frame::{Frame, Request};
 
-use crate::support::connection::Peer;
+use crate::support::connection::{Peer, read_frame};
 use crate::support::node_process::{self, NodeProcess};
 use crate::support::ports::free_ports;
 use crate::support::requests::{create_topic, send};
-use crate::support::waiting::{eventually, until, until_ok};
+use crate::support::waiting::{PATIENCE, eventually, until, until_ok};
 
 pub const QUEUE: (&str, i32) = ("T", 0);
 
@@ -200,9 +202,17 @@ impl Cluster {
         answer.map(|answer| KvTable::decode(answer.body()).unwrap().table).unwrap_or_default()
     }
 
+    /// `None` while the port is closed. A broker that has waited for its group closes it, with all
+    /// connections, before it serves.
     pub fn try_ask(&self, broker: usize, request: &Request) -> Option<Frame> {
-        std::net::TcpStream::connect(("127.0.0.1", self.ports[broker])).ok()?;
-        Some(Peer::local(self.ports[broker]).ask(request))
+        let mut stream = TcpStream::connect(("127.0.0.1", self.ports[broker])).ok()?;
+        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        let sent = stream.write_all(&request.encode(1, false));
+        match sent.and_then(|()| read_frame(&mut stream)) {
+            Ok(answer) => Some(answer),
+            Err(error) if error.kind() == ErrorKind::WouldBlock => panic!("no answer: {error}"),
+            Err(_) => None,
+        }
     }
 
     /// Repeats `request` until the broker confirms it.
