@@ -10,6 +10,7 @@ use rmq::engine::client::error::ClientError;
 use rmq::engine::client::produce::outgoing::Message;
 use rmq::engine::client::produce::producer::{Producer, QueueChoice, SendStatus};
 use rmq::engine::protocol::bodies::Body;
+use rmq::engine::protocol::message::batch::decode_batch;
 use rmq::engine::protocol::message::compression::Compression;
 use rmq::engine::protocol::message::properties::{property, property_value};
 use rmq::engine::protocol::names::{QueueId, QueueOffset};
@@ -270,15 +271,65 @@ async fn a_batch_is_one_request() {
     assert_eq!(sent.msg_id, ids);
     let request = &broker.seen(RequestCode::SendBatchMessage)[0];
     assert_eq!(field(request, "m"), "true");
-    let bodies: Vec<Vec<u8>> = rmq::engine::protocol::message::batch::decode_batch(request.body())
-        .map(|message| message.unwrap().body.to_vec())
-        .collect();
+    let bodies: Vec<Vec<u8>> =
+        decode_batch(request.body()).map(|message| message.unwrap().body.to_vec()).collect();
     assert_eq!(bodies, [b"one", b"two"]);
     let mixed = [Message::new("T", "one"), Message::new("U", "two")];
     assert!(producer.send_batch(&mixed, &QueueChoice::Any).await.is_err());
     let delayed = [Message::new("T", "one").with_delay_level(1)];
     assert!(producer.send_batch(&delayed, &QueueChoice::Any).await.is_err());
     assert!(producer.send_batch(&[], &QueueChoice::Any).await.is_err());
+}
+
+/// Apache 4.8.0 to 4.9.2 append their own property without a separator.
+#[tokio::test]
+async fn the_last_property_in_a_batch_survives_what_a_broker_appends() {
+    let broker = taking().await;
+    let (producer, _namesrv) = producer_of(&[("a", broker.address())], 1).await;
+    let batch = [
+        Message::new("T", "x"),
+        Message::new("T", "x").with_tag("paid"),
+        Message::new("T", "x").with_keys(["k1", "k2"]),
+        Message::new("T", "x").with_property("region", "north").unwrap(),
+    ];
+    producer.send_batch(&batch, &QueueChoice::Any).await.unwrap();
+
+    let request = &broker.seen(RequestCode::SendBatchMessage)[0];
+    let stored: Vec<String> = decode_batch(request.body())
+        .map(|message| format!("{}CLUSTER\u{1}Shop\u{2}", message.unwrap().properties))
+        .collect();
+    assert_eq!(property_value(&stored[0], property::UNIQUE_KEY), Some(batch[0].unique_id()));
+    assert_eq!(property_value(&stored[1], property::TAGS), Some("paid"));
+    assert_eq!(property_value(&stored[2], property::KEYS), Some("k1 k2"));
+    assert_eq!(property_value(&stored[3], "region"), Some("north"));
+}
+
+/// Apache checks the length of the properties only for a single message.
+#[tokio::test]
+async fn properties_that_leave_no_room_for_the_broker_are_sent_only_alone() {
+    let broker = taking().await;
+    let (producer, _namesrv) = producer_of(&[("a", broker.address())], 1).await;
+    let long = Message::new("T", "x").with_property("p", &"v".repeat(32_715)).unwrap();
+
+    let batch = [long.clone()];
+    let error = producer.send_batch(&batch, &QueueChoice::Any).await.unwrap_err();
+    assert!(error.to_string().contains("send the message alone"), "{error}");
+    assert!(broker.seen(RequestCode::SendBatchMessage).is_empty());
+
+    producer.send(&long).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_tag_or_key_cannot_add_a_property() {
+    let broker = taking().await;
+    let (producer, _namesrv) = producer_of(&[("a", broker.address())], 1).await;
+    let tagged = Message::new("T", "x").with_tag("paid\u{2}DELAY\u{1}18");
+    let keyed = Message::new("T", "x").with_keys(["k1\u{2}", "k2"]);
+    for message in [tagged, keyed] {
+        let error = producer.send(&message).await.unwrap_err();
+        assert!(error.to_string().contains("contains the separator"), "{error}");
+    }
+    assert!(broker.seen(SEND).is_empty());
 }
 
 #[tokio::test]

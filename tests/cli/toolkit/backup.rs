@@ -57,6 +57,21 @@ fn two_brokers_are_restored_into_one() {
 }
 
 #[test]
+fn properties_that_are_too_long_for_a_batch_are_sent_and_restored() {
+    let world = World::with_cluster();
+    let value = "v".repeat(32_550);
+    world.ok("topic create Orders --queues 1");
+    world.ok(&format!("produce Orders %i --count 3 --property long={value}"));
+    until_stored(&world, "Orders", 3);
+
+    world.ok("backup create all.rmq");
+    world.ok("backup restore all.rmq --rename Orders=Copy");
+
+    let copies = world.ok("consume Copy --from first --count 3 -f %v:%p{long}");
+    assert_eq!(copies, format!("1:{value}\n2:{value}\n3:{value}\n"));
+}
+
+#[test]
 fn a_killed_restore_continues_without_duplicates() {
     let ((source, file), target) = (backed_up(World::with_cluster()), World::with_cluster());
     let mut restore = start(&target, "backup restore -");

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use crate::engine::client::error::{ClientError, Result};
 use crate::engine::client::session::identity::unique_id;
-use crate::engine::protocol::message::properties::{property, push_property};
+use crate::engine::protocol::message::properties::{PROPERTY_SEPARATOR, property, push_property};
 use crate::engine::protocol::message::record::MAX_PROPERTIES_LEN;
 use crate::engine::protocol::name_rules::check_topic;
 use crate::engine::protocol::names::{RETRY_TOPIC_PREFIX, TopicName};
@@ -108,8 +108,8 @@ impl Message {
     /// Checks the message against the limits of brokers.
     ///
     /// # Errors
-    /// The topic name is invalid, the body is empty or longer than 4 MiB, or the properties are
-    /// longer than 32767 bytes.
+    /// The topic name is invalid, the body is empty or longer than 4 MiB, the properties are
+    /// longer than 32767 bytes, or a tag or key contains the byte 0x02.
     pub fn check(&self) -> Result<()> {
         check_topic(&self.topic)?;
         let illegal = |problem| ClientError::IllegalMessage {
@@ -122,6 +122,11 @@ impl Message {
         if self.body.len() > MAX_BODY_LEN {
             let len = self.body.len();
             return Err(illegal(format!("the body has {len} bytes, at most {MAX_BODY_LEN} fit")));
+        }
+        for (name, value) in &self.properties {
+            if value.contains(PROPERTY_SEPARATOR) {
+                return Err(illegal(format!("the value of {name} contains the separator 0x02")));
+            }
         }
         let properties: usize = self.properties.iter().map(|(n, v)| n.len() + v.len() + 2).sum();
         if properties > MAX_PROPERTIES_LEN {

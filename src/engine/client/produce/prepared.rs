@@ -8,7 +8,7 @@ use crate::engine::client::error::{ClientError, Result};
 use crate::engine::client::session::namespace::with_namespace;
 use crate::engine::client::session::route::DEFAULT_TOPIC_QUEUES;
 use crate::engine::protocol::headers::messages::send::SendMessageHeader;
-use crate::engine::protocol::message::batch::{BatchMessage, decode_batch};
+use crate::engine::protocol::message::batch::{BatchBody, BatchMessage, decode_batch};
 use crate::engine::protocol::message::compression::{DEFLATED_FLAGS, deflate};
 use crate::engine::protocol::message::properties::{property, property_value, push_property};
 use crate::engine::protocol::message::sys_flag;
@@ -99,14 +99,14 @@ impl Prepared {
                 return Err(illegal("all messages of a batch must wait alike"));
             }
         }
-        let mut body = Vec::with_capacity(messages.clone().map(|m| m.body.len() + 128).sum());
+        let mut body = BatchBody::with_capacity(messages.clone().map(|m| m.body.len() + 128).sum());
         for message in messages.clone() {
             let properties = properties_in(namespace, message);
-            let (flag, text) = (message.flag, message.body.as_ref());
-            BatchMessage { flag, body: text, properties: &properties }
-                .encode(&mut body)
-                .map_err(|limit| illegal(&limit.to_string()))?;
+            let part =
+                BatchMessage { flag: message.flag, body: &message.body, properties: &properties };
+            body.push(part).map_err(|problem| illegal(&problem.to_string()))?;
         }
+        let body = body.into_bytes();
         if body.len() > MAX_BODY_LEN {
             return Err(illegal(&format!(
                 "the batch has {} bytes, at most {MAX_BODY_LEN} fit",

@@ -10,11 +10,16 @@
 //! | 4 + n | body |
 //! | 2 + n | properties text |
 
+use super::properties::PROPERTY_SEPARATOR;
 use super::record::{MAX_PROPERTIES_LEN, RecordLimit};
 use crate::engine::util::cursor::{Cursor, OutOfBytes};
 
 /// Bytes of a message with empty body and properties.
 const FIXED_LEN: usize = 4 + 4 + 4 + 4 + 4 + 2;
+
+/// Bytes that a broker may append to the properties of each message: `CLUSTER` with its value, and
+/// the properties of the request.
+const ROOM_FOR_BROKER: usize = 256;
 
 /// One message of a batch. Borrows from the body of the batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,7 +57,8 @@ pub enum BatchError {
 }
 
 impl BatchMessage<'_> {
-    /// Appends the message to the body of a batch.
+    /// Appends the message to the body of a batch, with exactly these properties. Apache 4.8.0 to
+    /// 4.9.2 alter the last property unless a separator follows it.
     pub fn encode(&self, out: &mut Vec<u8>) -> Result<(), RecordLimit> {
         let too_long = RecordLimit::Properties(self.properties.len());
         if self.properties.len() > MAX_PROPERTIES_LEN {
@@ -69,6 +75,61 @@ impl BatchMessage<'_> {
         out.extend_from_slice(&properties_len.to_be_bytes());
         out.extend_from_slice(self.properties.as_bytes());
         Ok(())
+    }
+}
+
+/// The body of a batch that every release of Apache stores unaltered.
+///
+/// From 4.8.0 on, Apache appends its own properties to those of each message. Up to 4.9.2, it writes
+/// no separator before them. It also does not check the resulting length, and acknowledges a record
+/// that nobody can read if the length overflows.
+#[derive(Default)]
+pub(crate) struct BatchBody {
+    bytes: Vec<u8>,
+    /// Buffer for the properties of one message.
+    properties: String,
+}
+
+/// Error returned when a message cannot be added to a [`BatchBody`].
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Unbatchable {
+    /// No request can contain the message.
+    #[error(transparent)]
+    TooLong(#[from] RecordLimit),
+    /// A broker may accept the message in a request of its own.
+    #[error(
+        "the properties have {0} bytes, at most {most} fit into a batch; send the message alone",
+        most = MAX_PROPERTIES_LEN - ROOM_FOR_BROKER
+    )]
+    NoRoomForBroker(usize),
+}
+
+impl BatchBody {
+    pub(crate) fn with_capacity(len: usize) -> Self {
+        Self { bytes: Vec::with_capacity(len), properties: String::new() }
+    }
+
+    /// Appends `message`, with a separator after its last property.
+    pub(crate) fn push(&mut self, message: BatchMessage<'_>) -> Result<(), Unbatchable> {
+        let len = message.properties.len();
+        if len > MAX_PROPERTIES_LEN {
+            return Err(RecordLimit::Properties(len).into());
+        }
+        if len > MAX_PROPERTIES_LEN - ROOM_FOR_BROKER {
+            return Err(Unbatchable::NoRoomForBroker(len));
+        }
+
+        self.properties.clear();
+        self.properties.push_str(message.properties);
+        if len > 0 && !self.properties.ends_with(PROPERTY_SEPARATOR) {
+            self.properties.push(PROPERTY_SEPARATOR);
+        }
+        let terminated = BatchMessage { properties: &self.properties, ..message };
+        Ok(terminated.encode(&mut self.bytes)?)
+    }
+
+    pub(crate) fn into_bytes(self) -> Vec<u8> {
+        self.bytes
     }
 }
 

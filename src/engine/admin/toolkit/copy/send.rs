@@ -7,6 +7,7 @@ use super::names::Names;
 use crate::engine::admin::toolkit::transfer::site::{PRODUCER_GROUP, Site};
 use crate::engine::client::error::{ClientError, Result, unreadable};
 use crate::engine::protocol::headers::messages::send::{SendMessageHeader, SendMessageReply};
+use crate::engine::protocol::message::batch::BatchBody;
 use crate::engine::protocol::message::properties::{
     RESENT_TO, properties, property, push_property,
 };
@@ -81,9 +82,9 @@ pub(crate) enum Content<'c> {
     /// The properties of the only message.
     Single(&'c str),
     /// The encoded messages.
-    Batch(Vec<u8>),
+    Batch(BatchBody),
     /// Encoded messages with a delay of their own each. Only brokers of rmq accept them.
-    DelayedBatch(Vec<u8>),
+    DelayedBatch(BatchBody),
 }
 
 /// How many of `records`, from the first on, can share a request. At least 1.
@@ -106,11 +107,11 @@ pub(crate) fn request(queue: &MessageQueue, first: &Record<'_>, content: Content
         Content::Single(properties) => {
             (RequestKind::SendMessageV2, properties, first.body.to_vec())
         }
-        Content::Batch(body) => (RequestKind::SendBatchMessage, "", body),
+        Content::Batch(body) => (RequestKind::SendBatchMessage, "", body.into_bytes()),
         Content::DelayedBatch(body) => {
             push_property(&mut marks, property::DELAY, "1");
             push_property(&mut marks, property::OWN_DELAYS, "true");
-            (RequestKind::SendBatchMessage, marks.as_str(), body)
+            (RequestKind::SendBatchMessage, marks.as_str(), body.into_bytes())
         }
     };
     let header = SendMessageHeader {

@@ -14,7 +14,7 @@ use crate::engine::admin::toolkit::transfer::error::{CopyError, Result};
 use crate::engine::admin::toolkit::transfer::reading::id_of;
 use crate::engine::admin::toolkit::transfer::site::{Attempts, Site};
 use crate::engine::client::error::ClientError;
-use crate::engine::protocol::message::batch::BatchMessage;
+use crate::engine::protocol::message::batch::{BatchBody, BatchMessage, Unbatchable};
 use crate::engine::protocol::message::record::Record;
 use crate::engine::protocol::names::{MessageQueue, RETRY_TOPIC_PREFIX};
 use crate::engine::protocol::request::responses::ResponseCode;
@@ -91,7 +91,12 @@ impl Writer {
         }
         let batch = self.batch(missing);
         if !batch.is_empty() {
-            match send(&site, &address, &self.request(batch)?).await {
+            let Some(request) = self.request(batch)? else {
+                self.uses_batches = false;
+                self.connection = connection;
+                return Ok(());
+            };
+            match send(&site, &address, &request).await {
                 Err(ClientError::Broker {
                     code: ResponseCode::MessageIllegal | ResponseCode::RequestCodeNotSupported,
                     ..
@@ -115,8 +120,10 @@ impl Writer {
         &missing[..batch_len(consecutive.map(|(record, _)| record))]
     }
 
-    fn request(&self, batch: &[Record<'_>]) -> Result<Request> {
-        let (mut text, mut body) = (String::new(), Vec::new());
+    /// Returns `None` if a message of `batch` needs a request of its own.
+    fn request(&self, batch: &[Record<'_>]) -> Result<Option<Request>> {
+        let mut text = String::new();
+        let mut body = BatchBody::default();
         let (Survey { queue, log, .. }, since) = (&self.survey, self.survey.since(&batch[0]));
         let sending = (&*queue.topic, queue.queue_id, batch[0].born_timestamp);
         for record in batch {
@@ -124,15 +131,20 @@ impl Writer {
             Stamp::new(log, record, since).write(&mut text, record, sending);
             // Even one message is sent as a batch, for which brokers never choose another queue.
             if !self.uses_batches || record.encoded_len() > BATCH_LEN {
-                return Ok(request(queue, record, Content::Single(&text)));
+                return Ok(Some(request(queue, record, Content::Single(&text))));
             }
             let message = BatchMessage { flag: record.flag, body: record.body, properties: &text };
-            message.encode(&mut body).map_err(|limit| ClientError::IllegalMessage {
-                topic: queue.topic.to_string(),
-                problem: format!("message {}: {limit}", id_of(record)),
-            })?;
+            match body.push(message) {
+                Ok(()) => {}
+                Err(Unbatchable::NoRoomForBroker(_)) => return Ok(None),
+                Err(Unbatchable::TooLong(limit)) => {
+                    let topic = queue.topic.to_string();
+                    let problem = format!("message {}: {limit}", id_of(record));
+                    return Err(ClientError::IllegalMessage { topic, problem }.into());
+                }
+            }
         }
-        Ok(request(queue, &batch[0], Content::Batch(body)))
+        Ok(Some(request(queue, &batch[0], Content::Batch(body))))
     }
 }
 

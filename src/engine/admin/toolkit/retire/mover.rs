@@ -19,7 +19,7 @@ use crate::engine::admin::toolkit::transfer::site::Site;
 use crate::engine::client::error::{ClientError, Result as ClientResult};
 use crate::engine::protocol::bodies::growing::{AddedTopic, AddedTopics, MOVED, MOVED_UNREAD};
 use crate::engine::protocol::bodies::topic_config::TopicConfig;
-use crate::engine::protocol::message::batch::BatchMessage;
+use crate::engine::protocol::message::batch::{BatchBody, BatchMessage};
 use crate::engine::protocol::message::properties::{property, property_value, with_properties};
 use crate::engine::protocol::message::record::Record;
 use crate::engine::protocol::name_rules::{TIMER_TOPIC, TOOLS_GROUP};
@@ -231,11 +231,11 @@ impl MessageMover {
 
     /// `None` if a message does not fit into a batch.
     fn batch_request(&self, queue: &MessageQueue, batch: &[&MovedMessage<'_>]) -> Option<Request> {
-        let mut body = Vec::new();
+        let mut body = BatchBody::default();
         for message in batch {
             let Record { flag, body: content, .. } = message.record;
             let properties = &message.properties(&self.leaving);
-            BatchMessage { flag, body: content, properties }.encode(&mut body).ok()?;
+            body.push(BatchMessage { flag, body: content, properties }).ok()?;
         }
         let first = batch.first()?;
         let content = match first.form {
