@@ -17,6 +17,7 @@ mod killed_store;
 mod memory;
 #[cfg(target_os = "linux")]
 mod mutated_frames;
+mod online_consumers;
 #[cfg(target_os = "linux")]
 mod ordinary_client;
 mod pairs;

@@ -67,7 +67,12 @@ fn pop(topic: &str, max: i32, invisible_time: i64) -> Request {
 }
 
 /// Receives messages of `topic`: their bodies, and the requests that acknowledge them.
-fn receive(peer: &mut Peer, topic: &str, max: i32, invisible_time: i64) -> Vec<(String, Request)> {
+pub fn receive(
+    peer: &mut Peer,
+    topic: &str,
+    max: i32,
+    invisible_time: i64,
+) -> Vec<(String, Request)> {
     let answer = peer.ask(&pop(topic, max, invisible_time));
     let reply: PopMessageReply = answer.header().unwrap();
     let (messages, error) = decode_records(answer.body_bytes());

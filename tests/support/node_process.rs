@@ -120,8 +120,20 @@ impl NodeProcess {
 
     /// Stops the process with SIGTERM, and returns whether it ended without an error.
     pub fn stop(&mut self) -> bool {
-        kill(Pid::from_raw(self.0.id().cast_signed()), Signal::SIGTERM).unwrap();
+        self.signal(Signal::SIGTERM);
         self.0.wait().unwrap().success()
+    }
+
+    pub fn freeze(&self) {
+        self.signal(Signal::SIGSTOP);
+    }
+
+    pub fn thaw(&self) {
+        self.signal(Signal::SIGCONT);
+    }
+
+    fn signal(&self, signal: Signal) {
+        kill(Pid::from_raw(self.0.id().cast_signed()), signal).unwrap();
     }
 
     /// Returns what the kernel knows about the process.

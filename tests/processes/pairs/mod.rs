@@ -1,6 +1,6 @@
 //! Brokers in controller mode: how they find each other, fail over, and refuse what would be unsafe.
 
-mod cluster;
+pub mod cluster;
 mod last_copy;
 
 use std::fs;

@@ -161,6 +161,11 @@ impl Command for Recover {
             }
             Ok(lost)
         })?;
+        cli.out.warn(
+            "consumers that store their own offsets, such as broadcasting ones, can be ahead of the \
+             recovered log and skip new messages. Move them back; `rmq doctor` prints the commands \
+             for broadcasting groups",
+        );
         change(cli, &group, &lost.iter().map(|member| removing(member)).collect::<Vec<_>>())
     }
 }

@@ -10,6 +10,7 @@ pub mod lite;
 pub mod losses;
 pub mod policies;
 pub mod pop;
+pub mod positions;
 pub mod presence;
 pub mod progress;
 pub mod read_checks;

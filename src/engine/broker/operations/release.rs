@@ -79,17 +79,13 @@ pub fn unread(
     ends: &[QueueEnd],
 ) -> Result<(), Reply> {
     check_ends(broker, topic, ends)?;
-    let has_members = broker.consumers.subscription(group, topic).is_some();
     for &QueueEnd { id, end } in ends {
         let place = (&**group, &**topic, id);
         if broker.offsets.get(group, topic, id) >= Some(end) {
             continue;
         }
+        // A member that pulls would go on at its own offset, and commit that.
         broker.offsets.guards.note_release(place, end);
-        if has_members {
-            // A member that pulls would go on at its own offset, and commit that.
-            broker.offsets.resets.note(place, end);
-        }
         // A cursor that only finds a new offset takes it for that of a member that pulls, and its
         // acknowledgements no longer count.
         if let Some(cursors) = broker.pops.get(topic, group) {

@@ -140,6 +140,7 @@ pub fn clone_offsets(
             continue;
         }
         for (queue, offset) in broker.offsets.of_group(&header.src_group, topic) {
+            broker.offsets.guards.end_for_move((&header.dest_group, topic, queue), offset);
             broker.bookkeeper().before_move((&header.dest_group, topic, queue), offset);
             commit(broker, &header.dest_group, topic, queue, offset)?;
             broker.pops.move_group(&broker.offsets, (&header.dest_group, topic, queue), offset);

@@ -149,11 +149,10 @@ pub fn closed(broker: &Broker, connection: &Arc<Connection>) {
     presence::disconnected(broker, connection);
 }
 
-/// Drops clients that sent no heartbeat in the two minutes before `now`, and old guards of resets.
+/// Drops clients that sent no heartbeat in the two minutes before `now`.
 pub fn expire(broker: &Broker, now: Instant) {
     for group in broker.consumers.expire(now, SILENCE_LIMIT) {
         broker.filters.unregister(&group, TimestampMs::now());
     }
     broker.producers.expire(now, SILENCE_LIMIT);
-    broker.offsets.guards.expire(now);
 }

@@ -51,6 +51,9 @@ pub fn change_members(broker: &Arc<Broker>, connection: &Arc<Connection>, reques
         let lost = header.lost.iter().flat_map(|names| names.split_terminator(','));
         let lost: BTreeSet<u64> = lost.map(member).collect::<Result<_, _>>()?;
         let is_recovery = header.lost.is_some();
+        if is_recovery {
+            broker.offsets.positions.expect_loss();
+        }
         Ok(async move {
             let step = match (new, old) {
                 (Some((id, address)), _) => {

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use crate::engine::broker::Broker;
 use crate::engine::broker::operations::blocking::run_blocking;
 use crate::engine::broker::operations::lifecycle;
+use crate::engine::broker::operations::positions::{self, CommitVerdict};
 use crate::engine::broker::operations::progress::{begins_at_first, start_of};
 use crate::engine::broker::parts::catalog::light_offsets::Reader;
 use crate::engine::broker::parts::online::consumers::Consumers;
@@ -76,6 +77,7 @@ pub fn query(
     // A negative offset counts as none, as in Apache's ConsumerManageProcessor.
     let stored = broker.offsets.get(&consumer_group, &topic, queue_id);
     if let Some(offset) = stored.filter(|offset| offset.0 >= 0) {
+        broker.offsets.positions.note_told((&consumer_group, &topic, queue_id), connection.id());
         return Ok(offset_reply(offset));
     }
     // The Java client 5.0 wants none, and would skip the messages that a mark has kept for its group.
@@ -86,6 +88,7 @@ pub fn query(
     if (wants_default || is_kept())
         && let Some(offset) = start_of(broker, (&consumer_group, &topic, queue_id))
     {
+        positions::note_lookup(broker, connection, &topic, queue_id);
         return Ok(offset_reply(offset));
     }
     Err(not_found())
@@ -161,15 +164,21 @@ pub fn update(
         return Ok(Reply::success().and_fields(FieldList::default()));
     }
     let place = (&*consumer_group, &*topic, queue_id);
-    if broker.offsets.resets.is_pending(place)
-        || !broker.offsets.guards.admits(place, commit_offset)
-    {
-        // A commit that another broker passes on has no member, but operators wait for an answer.
-        if request.is_oneway() || is_member(&broker.consumers, &consumer_group, connection) {
-            return Ok(Reply::success().and_fields(FieldList::default()));
+    // A commit that another broker passes on has no member, but operators wait for an answer.
+    if request.is_oneway() || is_member(&broker.consumers, &consumer_group, connection) {
+        match positions::check_commit(broker, connection, place, commit_offset) {
+            CommitVerdict::Accept => {}
+            CommitVerdict::Ignore => return Ok(Reply::success().and_fields(FieldList::default())),
+            CommitVerdict::AdvanceTo(offset) => {
+                broker.offsets.advance(&consumer_group, &topic, queue_id, offset);
+                return Ok(Reply::success().and_fields(FieldList::default()));
+            }
         }
-        broker.offsets.resets.take(place);
-        broker.offsets.guards.remove(place);
+    } else {
+        broker.offsets.guards.end_for_move(place, commit_offset);
+        if broker.offsets.get(&consumer_group, &topic, queue_id) > Some(commit_offset) {
+            broker.offsets.count_move();
+        }
     }
     if is_move(&broker.consumers, &consumer_group, connection, request) {
         broker.bookkeeper().before_move(place, commit_offset);

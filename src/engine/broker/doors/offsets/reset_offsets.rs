@@ -7,13 +7,14 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use tokio::task::JoinSet;
 
 use crate::engine::broker::Broker;
 
 use crate::engine::broker::operations::lifecycle;
+use crate::engine::broker::parts::catalog::move_guards::Stage;
 use crate::engine::broker::parts::online::consumers::Consumers;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::groups::heartbeat::ConsumeType;
@@ -64,7 +65,9 @@ pub fn reset(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Re
     }
     let body = ResetOffsetBody { offset_table };
     if !broker.settings().is_slave() {
-        move_group(broker, &header, &body, has_pull_consumer(&broker.consumers, &header))?;
+        let has_pull_consumer = has_pull_consumer(&broker.consumers, &header);
+        let stage = if has_pull_consumer { Stage::Untold } else { Stage::Told };
+        move_group(broker, &header, &body, stage)?;
     }
     // Like Apache, forwards all fields except `isForce`.
     tell_members(&broker.consumers, &ResetOffsetHeader { is_force: false, ..header }, &body);
@@ -82,23 +85,26 @@ fn has_pull_consumer(consumers: &Consumers, header: &ResetOffsetHeader) -> bool 
     })
 }
 
-/// Stores the new offsets of the group. With `redirects`, the next pull of each queue is moved there too.
+/// Stores the new offsets of the group, and guards them against its members, which are at `stage`.
 fn move_group(
     broker: &Broker,
-    ResetOffsetHeader { topic, group, .. }: &ResetOffsetHeader,
+    header: &ResetOffsetHeader,
     body: &ResetOffsetBody,
-    redirects: bool,
+    stage: Stage,
 ) -> Result<(), Reply> {
+    let ResetOffsetHeader { topic, group, .. } = header;
+    // The members of a broadcast commit nothing.
+    let has_committing_members = broker
+        .consumers
+        .subscription(group, topic)
+        .is_some_and(|subscribed| !subscribed.broadcasting);
+
     for (queue, offset) in &body.offset_table.0 {
         let place = (&**group, &**topic, queue.queue_id);
-        match redirects {
-            true => broker.offsets.resets.note(place, *offset),
-            false => drop(broker.offsets.resets.take(place)),
+        if has_committing_members {
+            broker.offsets.guards.note_reset(place, *offset, stage);
         }
         lifecycle::move_group(broker, place, *offset);
-        if broker.consumers.is_online(group) {
-            broker.offsets.guards.note_reset(place, *offset, Instant::now());
-        }
     }
     lifecycle::confirm_moves(broker, group, std::slice::from_ref(topic))
 }
@@ -153,10 +159,8 @@ fn reset_in_broker(
         let (broker_name, topic) = (config.broker_name.as_str().into(), topic.clone());
         body.offset_table.insert(MessageQueue { broker_name, queue_id, topic }, target);
     }
-    let is_broadcast = broadcasts(&broker.consumers, header);
-    let pulls = broker.consumers.subscription(group, topic).is_some() && !is_broadcast;
-    move_group(broker, header, &body, pulls)?;
-    if is_broadcast {
+    move_group(broker, header, &body, Stage::Untold)?;
+    if broadcasts(&broker.consumers, header) {
         // Each member has offsets of its own in every queue.
         tell_members(&broker.consumers, header, &body);
     }

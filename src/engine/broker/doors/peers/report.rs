@@ -9,7 +9,8 @@ use crate::engine::broker::Broker;
 use crate::engine::broker::acl::Offer;
 use crate::engine::broker::operations::caller::Caller;
 use crate::engine::broker::operations::journals;
-use crate::engine::broker::parts::catalog::slave_progress::Consumed;
+use crate::engine::broker::operations::positions::{self, CommitVerdict};
+use crate::engine::broker::parts::catalog::slave_progress::{Consumed, FirstPull};
 use crate::engine::broker::parts::tables::returned::Returned;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::names::QueueOffset;
@@ -20,6 +21,7 @@ use crate::engine::remoting::frame::{Frame, Reply};
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Report {
+    pub first_pulls: Vec<FirstPull>,
     /// From a slave.
     pub consumed: Vec<Consumed>,
     tables: Option<Returned>,
@@ -34,8 +36,10 @@ impl Body for Report {}
 impl Report {
     /// The report of `broker`, with its tables if the master `needs_tables`. Blocks.
     pub fn of(broker: &Broker, needs_tables: bool) -> Self {
+        let first_pulls = broker.offsets.first_pulls_on_slave();
         if let Some(group) = broker.group.get() {
             return Self {
+                first_pulls,
                 member: group.member.storage.member,
                 wants_all_settings: group.changes.asks_for_all(),
                 accounts: broker.acl.as_ref().and_then(|acl| acl.offer()),
@@ -43,17 +47,22 @@ impl Report {
             };
         }
         if !needs_tables {
-            return Self { consumed: broker.offsets.consumed_on_slave(), ..Self::default() };
+            return Self {
+                first_pulls,
+                consumed: broker.offsets.consumed_on_slave(),
+                ..Self::default()
+            };
         }
         let consumed = broker.offsets.pairs().into_iter().flat_map(|(topic, group)| {
             broker.offsets.of_group(&group, &topic).into_iter().map(move |(queue, to)| Consumed {
                 place: (group.clone(), topic.clone(), queue),
                 from: Some(QueueOffset(0)),
                 to,
+                moves_seen: None,
             })
         });
         let tables = broker.tables().offer();
-        Self { consumed: consumed.collect(), tables: Some(tables), ..Self::default() }
+        Self { first_pulls, consumed: consumed.collect(), tables: Some(tables), ..Self::default() }
     }
 }
 
@@ -77,14 +86,15 @@ pub fn answer(broker: &Broker, connection: &Connection, request: &Frame) -> Resu
             let remark = "this member does not lead its group";
             return Err(Reply::refuse(ResponseCode::ServiceNotAvailable, remark));
         }
+        if !report.first_pulls.is_empty() && is_member() {
+            note_first_pulls(broker, connection, &report.first_pulls);
+        }
         return Ok(Reply::with_body(broker.offsets.to_answer()));
     }
     if !broker.settings().is_slave() && Caller::of(&broker.acl, connection, request).is_broker() {
-        for part in &report.consumed {
-            let (_, topic, queue) = &part.place;
-            if part.to <= broker.store.max_offset(topic, *queue) {
-                broker.offsets.continue_after(part);
-            }
+        note_first_pulls(broker, connection, &report.first_pulls);
+        for part in report.consumed {
+            continue_after(broker, connection, part);
         }
         report.tables.map_or(Ok(()), |tables| restore(broker, tables))?;
     }
@@ -93,6 +103,29 @@ pub fn answer(broker: &Broker, connection: &Connection, request: &Frame) -> Resu
     let offsets = broker.offsets.to_answer();
     broker.offsets.save_behind(&broker.store);
     Ok(Reply::with_body(offsets))
+}
+
+fn note_first_pulls(broker: &Broker, slave: &Connection, pulls: &[FirstPull]) {
+    for pull in pulls {
+        let (group, topic, queue) = &pull.place;
+        if broker.topics.get(topic).is_some() && broker.groups.get(group).is_some() {
+            positions::note_read_on_slave(broker, slave, (group, topic, *queue), pull.offset);
+        }
+    }
+}
+
+/// Commits the progress that a group has made on a slave.
+fn continue_after(broker: &Broker, slave: &Connection, mut part: Consumed) {
+    let (group, topic, queue) = &part.place;
+    // The consumer can have committed an offset of messages that both brokers lack.
+    if let CommitVerdict::AdvanceTo(offset) =
+        positions::check_against_log(broker, slave, (group, topic, *queue), part.to)
+    {
+        part.to = offset;
+    }
+    if part.to <= broker.store.max_offset(topic, *queue) {
+        broker.offsets.continue_after(&part);
+    }
 }
 
 fn restore(broker: &Broker, returned: Returned) -> Result<(), Reply> {

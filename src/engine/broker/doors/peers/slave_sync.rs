@@ -27,6 +27,7 @@ use super::queue_ends;
 use super::queue_ends::Page;
 use super::report::Report;
 use crate::engine::broker::Broker;
+use crate::engine::broker::parts::catalog::slave_progress::FirstPull;
 use crate::engine::broker::parts::tables::master_copy::{CopiedProgress, Copying, MasterCopy};
 use crate::engine::broker::parts::tables::{Kind, NotApplied};
 use crate::engine::protocol::bodies::health::HealthReport;
@@ -354,6 +355,9 @@ impl Round<'_> {
         self.trust.check(self.broker)?;
         let offsets = self.ask(&request).await?;
         self.broker.offsets.forget_reported(&report.consumed);
+        for FirstPull { place: (group, topic, queue), .. } in &report.first_pulls {
+            self.broker.offsets.forget_pull_on_slave((group, topic, *queue));
+        }
         Ok(offsets)
     }
 

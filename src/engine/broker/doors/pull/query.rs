@@ -12,6 +12,7 @@ use crate::engine::broker::acl::Actions;
 use crate::engine::broker::operations::blocking::run_blocking;
 use crate::engine::broker::operations::caller::Caller;
 use crate::engine::broker::operations::light::read::OpenQueue;
+use crate::engine::broker::operations::positions::note_lookup;
 use crate::engine::broker::parts::appends::hidden_messages::is_withdrawn;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::consume_queue::{ConsumeQueueBody, ConsumeQueueData};
@@ -195,10 +196,11 @@ pub fn consume_queue(
 /// SEARCH_OFFSET_BY_TIMESTAMP (29).
 pub fn search_offset(
     broker: &Broker,
-    _: &Arc<Connection>,
+    connection: &Arc<Connection>,
     request: &Frame,
 ) -> Result<Reply, Reply> {
     let SearchOffsetHeader { topic, queue_id, timestamp } = request.header()?;
+    note_lookup(broker, connection, &topic, queue_id);
     let light = is_light_queue(&topic).then(|| OpenQueue::open(broker, &topic)).transpose()?;
     let since = |time| match &light {
         Some(queue) => queue.first_stored_since(time),
@@ -226,13 +228,19 @@ pub fn await_dispatch(store: &Store) {
 /// GET_MAX_OFFSET (30). Unlike Apache's, the result includes every message that was acknowledged
 /// before the request, unless dispatch takes longer than `DISPATCH_PATIENCE`. Under SYNC_FLUSH this
 /// applies to messages whose producer waits for the flush.
-pub fn max_offset(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
+pub fn max_offset(
+    broker: &Broker,
+    connection: &Arc<Connection>,
+    request: &Frame,
+) -> Result<Reply, Reply> {
     let header: TopicQueueHeader = request.header()?;
     await_dispatch(&broker.store);
     if is_light_queue(&header.topic) {
         return Ok(offset_reply(OpenQueue::open(broker, &header.topic)?.end()));
     }
-    Ok(offset_reply(broker.store.max_offset(&header.topic, header.queue_id)))
+    let end = broker.store.max_offset(&header.topic, header.queue_id);
+    note_lookup(broker, connection, &header.topic, header.queue_id);
+    Ok(offset_reply(end))
 }
 
 /// Serves GET_MIN_OFFSET (31). Only a light queue needs a blocking thread.

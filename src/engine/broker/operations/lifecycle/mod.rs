@@ -7,7 +7,7 @@ pub mod new_queues;
 use std::time::Duration;
 
 use super::pop::apache_deliveries;
-use super::{light, lite};
+use super::{light, lite, positions};
 use crate::engine::broker::Broker;
 use crate::engine::broker::operations::journals;
 use crate::engine::broker::operations::policies::purge;
@@ -35,6 +35,7 @@ pub fn become_master(broker: &Broker) {
     purge::follow_or_warn(broker);
 
     // The notes have set the offsets that they know. The others come from a table, or from Apache.
+    positions::take_over(broker);
     limit_offsets_to_log(broker);
     lite::follow::begin_groups_of_apache(broker);
     broker.pops.is_ready.send_replace(true);
@@ -63,13 +64,13 @@ fn limit_offsets_to_log(broker: &Broker) {
         broker.offsets.limit_to(&|topic: &str, queue| broker.store.max_offset(topic, queue));
     if lowered > 0 {
         tracing::warn!(lowered, "committed offsets were beyond the ends of their queues");
-        broker.offsets.save_behind(&broker.store);
     }
+    broker.offsets.save_behind(&broker.store);
 }
 
 /// Makes a group receive every message of a queue from `offset` on. [`confirm_moves`] saves that.
 pub fn move_group(broker: &Broker, place: GroupQueue<'_>, offset: QueueOffset) {
-    broker.offsets.guards.remove(place);
+    broker.offsets.guards.end_for_move(place, offset);
     broker.bookkeeper().before_move(place, offset);
     broker.pops.move_group(&broker.offsets, place, offset);
 }
@@ -146,6 +147,10 @@ fn save_moves(broker: &Broker) -> bool {
 /// crash leaves no offsets for the queues of a new topic with this name.
 pub fn forget_topic(broker: &Broker, topic: &str) {
     broker.offsets.note_move("", topic);
+    if !broker.offsets.groups_of(topic).is_empty() {
+        broker.offsets.count_move();
+    }
+    broker.offsets.positions.forget_topic(topic);
     journals::forget_topic(broker, topic);
     broker.offsets.starts.retain(|own, _| own != topic);
     broker.offsets.retain_readers(&|_, own| own != topic);
@@ -156,6 +161,10 @@ pub fn forget_topic(broker: &Broker, topic: &str) {
 /// Forgets the progress of `group` in all topics.
 pub fn forget_group(broker: &Broker, group: &str) {
     broker.offsets.note_move(group, "");
+    if !broker.offsets.topics_of(group).is_empty() {
+        broker.offsets.count_move();
+    }
+    broker.offsets.positions.forget_group(group, broker.consumers.is_online(group));
     journals::forget_group(broker, group);
     broker.offsets.retain_readers(&|own, _| own != group);
     broker.offsets.remove_group(group);

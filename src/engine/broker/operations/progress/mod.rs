@@ -46,7 +46,12 @@ pub fn waiting_offsets(
 
 /// Brokers and tools keep offsets of their own, and a deleted group can leave some behind.
 pub fn is_of_users(groups: &Groups, group: &str) -> bool {
-    !is_system_group(group) && !BUILT_IN_GROUPS.contains(&group) && groups.get(group).is_some()
+    !is_built_in(group) && groups.get(group).is_some()
+}
+
+/// Whether `group` belongs to the broker or its tools.
+pub fn is_built_in(group: &str) -> bool {
+    is_system_group(group) || BUILT_IN_GROUPS.contains(&group)
 }
 
 /// Whether an operator has named `topic` in the mark of `group`.

@@ -2,17 +2,19 @@
 //!
 //! The table is persisted in `config/topics.json` (`versioned_table.rs`).
 
-pub mod commit_guards;
 mod found_files;
+mod group_queue_map;
 pub mod groups;
 mod joining;
 pub mod light_offsets;
 pub mod losses;
+pub mod move_guards;
 pub mod new_topics;
+pub mod offset_table;
 pub mod offsets;
+pub mod positions;
 pub mod reading_modes;
 mod recent_changes;
-pub mod resets;
 pub mod seal;
 pub mod settings;
 pub mod slave_progress;

@@ -9,19 +9,21 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
 use parking_lot::{Mutex, RwLock};
-use serde::{Deserialize, Serialize};
 
-use super::commit_guards::CommitGuards;
-use super::light_offsets::{LightOffsets, LightPart, LightTable};
+use super::light_offsets::{LightOffsets, LightPart};
+use super::move_guards::{MoveGuards, SavedGuards};
+use super::offset_table::MarkedTable;
+use super::positions::Positions;
 use super::reading_modes::{ReadingModes, SeenMode};
-use super::resets::{ResetList, Resets};
-use super::slave_progress::{Consumed, MasterVersions, SlaveProgress};
+use super::slave_progress::{Consumed, FirstPull, MasterVersions, SlaveProgress, queue_key};
 use super::table_file::{TableFile, TableFolder};
 use crate::engine::broker::config::keys::BrokerConfig;
-use crate::engine::broker::parts::catalog::losses::{LossList, Losses, VersionedLosses};
+use crate::engine::broker::parts::catalog::losses::{
+    GroupQueue, LossList, Losses, VersionedLosses,
+};
 use crate::engine::broker::parts::catalog::starts::Starts;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::groups::offsets::{
@@ -51,67 +53,11 @@ const MAX_MOVED: usize = 10_000;
 type Queues = Arc<Mutex<BTreeMap<QueueId, QueueOffset>>>;
 type Table = HashMap<TopicName, HashMap<GroupName, Queues>>;
 
-/// The table as rmq saves it and sends it to slaves.
-#[derive(Default, Serialize, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-pub(in crate::engine::broker) struct MarkedTable {
-    pub offset_table: BTreeMap<String, BTreeMap<QueueId, QueueOffset>>,
-    /// See [`Offsets::agrees_with_cursors`]. Apache drops this key when it writes the file.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub agrees_with_cursors: bool,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub resets: ResetList,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub reading_modes: Vec<SeenMode>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub losses: LossList,
-    /// See [`VersionedLosses::version`].
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub losses_version: Option<u64>,
-    /// This key and the next are the [`SlaveProgress`].
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    consumed_on_slave: Vec<Consumed>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    master_versions: Option<MasterVersions>,
-    /// This key and the next are the offsets in light queues. Apache has the first one too.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub lmq_offset_table: LightTable,
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    lmq_is_partial: bool,
-}
-
-impl Body for MarkedTable {}
-
-impl MarkedTable {
-    /// Takes out the offsets in light queues. Apache sorts them by the name of the group instead.
-    pub fn take_light(&mut self) -> LightPart {
-        let mut offsets = std::mem::take(&mut self.lmq_offset_table);
-        self.offset_table.retain(|key, queues| {
-            let is_light = is_light_queue(key);
-            if is_light && let Some(offset) = queues.get(&QueueId(0)) {
-                offsets.insert(key.clone(), *offset);
-            }
-            !is_light
-        });
-        offsets.retain(|key, offset| {
-            let is_light = is_light_queue(key);
-            if !is_light {
-                self.offset_table
-                    .entry(key.clone())
-                    .or_insert_with(|| [(QueueId(0), *offset)].collect_sorted());
-            }
-            is_light
-        });
-        LightPart { offsets, is_partial: self.lmq_is_partial }
-    }
-}
-
 /// The committed offsets of all consumer groups.
 pub struct Offsets {
     pub(in crate::engine::broker) file: TableFile,
-    /// Moves of groups that their pulling members have not followed yet.
-    pub(in crate::engine::broker) resets: Resets,
-    pub(in crate::engine::broker) guards: CommitGuards,
+    pub(in crate::engine::broker) guards: MoveGuards,
+    pub(in crate::engine::broker) positions: Positions,
     pub(in crate::engine::broker) modes: ReadingModes,
     pub(in crate::engine::broker) losses: Losses,
     pub(in crate::engine::broker) starts: Starts,
@@ -121,6 +67,10 @@ pub struct Offsets {
     /// The groups and topics that operators have moved since the start. An empty name stands for all.
     /// Locked before `table`.
     moved: Mutex<HashSet<(GroupName, TopicName)>>,
+    /// See [`MarkedTable::move_count`]. A slave has the count of its master.
+    move_count: AtomicU64,
+    /// The moves before the start, which `moved` lacks.
+    earlier_moves: u64,
     unknown_keys: UnknownKeys,
     table: RwLock<Table>,
     /// Approximate size of the saved table in bytes.
@@ -142,17 +92,21 @@ impl Offsets {
         let light = LightOffsets::default();
         light.adopt(saved.take_light());
         light.take_changed();
-        let MarkedTable { offset_table, agrees_with_cursors, resets, master_versions, .. } = saved;
+        let guards = saved.take_guards();
+        let earlier_moves = saved.move_count.unwrap_or(0);
+        let MarkedTable { offset_table, agrees_with_cursors, master_versions, .. } = saved;
         let offsets = Self {
             file,
-            resets: Resets::default(),
-            guards: CommitGuards::default(),
+            guards: MoveGuards::default(),
+            positions: Positions::default(),
             modes: ReadingModes::default(),
             losses: Losses::default(),
             starts: Starts::default(),
             light,
             on_slave: Mutex::default(),
             moved: Mutex::default(),
+            move_count: AtomicU64::new(earlier_moves),
+            earlier_moves,
             unknown_keys,
             table: RwLock::default(),
             len: AtomicUsize::new(0),
@@ -161,7 +115,10 @@ impl Offsets {
             saving: Mutex::default(),
         };
         let dropped = offsets.adopt(ConsumerOffsetTable { offset_table });
-        offsets.resets.extend(resets);
+        offsets.guards.adopt(guards, &|_| true);
+        offsets.guards.take_changed();
+        offsets.positions.adopt(saved.unchecked_groups, &|_| true);
+        offsets.positions.take_changed();
         offsets.modes.extend(saved.reading_modes);
         let version = saved.losses_version.unwrap_or(0);
         offsets.losses.replace(VersionedLosses { version, losses: saved.losses });
@@ -170,7 +127,7 @@ impl Offsets {
             let parts = saved.consumed_on_slave.into_iter();
             let consumed = parts.map(|part| (part.place.clone(), part)).collect_sorted();
             *offsets.on_slave.lock() =
-                SlaveProgress { consumed, master_versions, master_keys: BTreeSet::new() };
+                SlaveProgress { consumed, master_versions, ..SlaveProgress::default() };
         }
         // The next save removes dropped entries from the file, and the state of a former slave.
         let is_promoted = !is_slave && master_versions.is_some();
@@ -204,18 +161,18 @@ impl Offsets {
         dropped
     }
 
-    /// Like [`Offsets::adopt`] for the offsets of the master, with their `resets`. Keeps the progress that the
+    /// Like [`Offsets::adopt`] for the offsets of the master, with their `guards`. Keeps the progress that the
     /// master does not know yet.
     pub(in crate::engine::broker) fn adopt_from_master(
         &self,
         other: ConsumerOffsetTable,
-        resets: ResetList,
+        guards: SavedGuards,
     ) {
-        let before = self.resets.to_list();
         let on_slave = self.on_slave.lock();
-        self.resets.retain(|group, topic| !other.offset_table.contains_key(&key_of(topic, group)));
-        self.resets.extend(resets);
-        self.changed.fetch_or(self.resets.to_list() != before, Ordering::AcqRel);
+        let is_covered = |(group, topic, _): GroupQueue<'_>| {
+            other.offset_table.contains_key(&key_of(topic, group))
+        };
+        self.guards.adopt(guards, &is_covered);
         self.adopt(other);
         for ((group, topic, queue), part) in &on_slave.consumed {
             if part.continues(self.get(group, topic, *queue)) {
@@ -234,7 +191,8 @@ impl Offsets {
     ) {
         let mut on_slave = self.on_slave.lock();
         let from = self.get(group, topic, queue).or(first);
-        let new = Consumed { place: (group.into(), topic.into(), queue), from, to };
+        let moves_seen = Some(self.move_count.load(Ordering::Acquire));
+        let new = Consumed { place: queue_key((group, topic, queue)), from, to, moves_seen };
         on_slave.consumed.entry(new.place.clone()).or_insert(new).to = to;
         self.commit(group, topic, queue, to);
     }
@@ -252,6 +210,31 @@ impl Offsets {
                 self.changed.store(true, Ordering::Release);
             }
         }
+    }
+
+    /// On a slave: remembers for the master where a group has begun to pull.
+    pub(in crate::engine::broker) fn note_pull_on_slave(
+        &self,
+        place: GroupQueue<'_>,
+        offset: QueueOffset,
+    ) {
+        let first_pulls = &mut self.on_slave.lock().first_pulls;
+        if first_pulls.get_mut(place).is_none() {
+            first_pulls.insert(place, offset);
+        }
+    }
+
+    /// Lets the next pull on a slave count as the first one.
+    pub(in crate::engine::broker) fn forget_pull_on_slave(&self, place: GroupQueue<'_>) {
+        self.on_slave.lock().first_pulls.remove(place);
+    }
+
+    pub(in crate::engine::broker) fn first_pulls_on_slave(&self) -> Vec<FirstPull> {
+        let mut pulls = Vec::new();
+        self.on_slave.lock().first_pulls.for_each(&mut |place, offset| {
+            pulls.push(FirstPull { place: queue_key(place), offset: *offset });
+        });
+        pulls
     }
 
     /// See [`SlaveProgress::master_versions`].
@@ -280,6 +263,20 @@ impl Offsets {
         moved.insert((group.into(), topic.into()));
     }
 
+    /// Call it for a move that repeats messages. After a restart, the count shows which progress on a
+    /// slave is older than the move.
+    pub(in crate::engine::broker) fn count_move(&self) {
+        self.move_count.fetch_add(1, Ordering::AcqRel);
+        self.touch();
+    }
+
+    /// On a slave: adopts the count of the master.
+    pub(in crate::engine::broker) fn adopt_move_count(&self, count: Option<u64>) {
+        let count = count.unwrap_or(0);
+        let before = self.move_count.swap(count, Ordering::AcqRel);
+        self.changed.fetch_or(before != count, Ordering::AcqRel);
+    }
+
     /// Replaces the ledger by that of the master.
     pub(in crate::engine::broker) fn adopt_losses(&self, losses: LossList, version: Option<u64>) {
         let losses = VersionedLosses { version: version.unwrap_or(0), losses };
@@ -290,15 +287,14 @@ impl Offsets {
         self.changed.fetch_or(self.modes.extend(modes), Ordering::AcqRel);
     }
 
-    /// Keeps only the resets, guards and modes whose group and topic `is_kept` accepts.
+    /// Keeps only the guards and modes whose group and topic `is_kept` accepts.
     pub(in crate::engine::broker) fn retain_readers(&self, is_kept: &dyn Fn(&str, &str) -> bool) {
-        self.resets.retain(is_kept);
-        self.guards.retain(is_kept);
+        self.guards.retain(&|(group, topic, _), _| is_kept(group, topic));
         let has_removed = self.modes.retain(|seen| is_kept(&seen.group, &seen.topic));
         self.changed.fetch_or(has_removed, Ordering::AcqRel);
     }
 
-    /// Lets the next save write the table, whose resets or losses have changed.
+    /// Lets the next save write the table, whose losses have changed.
     pub(in crate::engine::broker) fn touch(&self) {
         self.changed.store(true, Ordering::Release);
     }
@@ -308,7 +304,8 @@ impl Offsets {
         let (group, topic, queue) = &part.place;
         let moved = self.moved.lock();
         let names = [(&**group, &**topic), (group, ""), ("", topic), ("", "")];
-        let is_moved = self.resets.is_pending((group, topic, *queue))
+        let is_moved = self.guards.is_pending((group, topic, *queue))
+            || part.moves_seen.is_some_and(|seen| seen < self.earlier_moves)
             || names
                 .into_iter()
                 .any(|(group, topic)| moved.contains(&(group.into(), topic.into())));
@@ -388,7 +385,7 @@ impl Offsets {
         }
     }
 
-    /// Lowers each offset to the `end` of its queue, and drops the resets that a commit has followed.
+    /// Lowers each offset to the `end` of its queue, and ends the guards of moves that a commit has followed.
     /// Returns the number of changed offsets.
     pub(in crate::engine::broker) fn limit_to(
         &self,
@@ -405,11 +402,8 @@ impl Offsets {
             }
         }
         self.changed.fetch_or(lowered > 0, Ordering::AcqRel);
-        for ((group, topic, queue), offset) in self.resets.to_list() {
-            if self.get(&group, &topic, queue) != Some(offset) {
-                self.resets.take((&group, &topic, queue));
-            }
-        }
+        self.guards
+            .retain(&|(group, topic, queue), target| self.get(group, topic, queue) == Some(target));
         lowered
     }
 
@@ -501,15 +495,20 @@ impl Offsets {
     /// large for one frame, the answer contains only a part of it, which starts at a random entry.
     /// Over time, slaves receive all parts.
     pub fn to_answer(&self) -> Vec<u8> {
-        let table = self.marked(self.light.part());
-        let body = table.encode();
+        let mut table = self.marked(self.light.part());
+        let mut body = table.encode();
+        if body.len() > MAX_ANSWER_LEN && !table.unchecked_groups.is_empty() {
+            // A slave that is promoted begins checks of its own.
+            table.unchecked_groups.clear();
+            body = table.encode();
+        }
         if body.len() <= MAX_ANSWER_LEN {
             return body;
         }
-        let mut entries: Vec<_> = table.offset_table.into_iter().collect();
+        let mut entries: Vec<_> = std::mem::take(&mut table.offset_table).into_iter().collect();
         let start = rand::random_range(0..entries.len().max(1));
         entries.rotate_left(start);
-        let mut part = MarkedTable { offset_table: BTreeMap::new(), ..table };
+        let mut part = table;
         while !part.losses.is_empty() && part.encode().len() > MAX_ANSWER_LEN / 2 {
             part.losses.truncate(part.losses.len() / 2);
         }
@@ -549,26 +548,31 @@ impl Offsets {
     }
 
     fn marked(&self, light: LightPart) -> MarkedTable {
-        let agrees_with_cursors = self.agrees_with_cursors();
-        let offset_table = self.to_table().offset_table;
+        let mut table = MarkedTable::default();
+        table.agrees_with_cursors = self.agrees_with_cursors();
+        // Read before the offsets, so that the table has every move that it counts.
+        let move_count = self.move_count.load(Ordering::Acquire);
+        table.move_count = (move_count > 0).then_some(move_count);
+        table.offset_table = self.to_table().offset_table;
+        table.set_guards(self.guards.to_saved(&|_| true));
+        table.unchecked_groups = self.positions.to_saved();
+        table.reading_modes = self.modes.to_list();
+
         let VersionedLosses { version, losses } = self.losses.to_versioned();
-        MarkedTable {
-            offset_table,
-            agrees_with_cursors,
-            resets: self.resets.to_list(),
-            reading_modes: self.modes.to_list(),
-            losses,
-            losses_version: (version > 0).then_some(version),
-            lmq_offset_table: light.offsets,
-            lmq_is_partial: light.is_partial,
-            ..MarkedTable::default()
-        }
+        table.losses = losses;
+        table.losses_version = (version > 0).then_some(version);
+        table.lmq_offset_table = light.offsets;
+        table.lmq_is_partial = light.is_partial;
+        table
     }
 
     /// Like [`Offsets::save`]. Copies the table, calls `prepare`, and writes the copy if that succeeds.
     pub(in crate::engine::broker) fn save_after(&self, prepare: &dyn Fn() -> bool) {
         let _saving = self.saving.lock();
-        let is_changed = self.changed.swap(false, Ordering::AcqRel) | self.light.take_changed();
+        let is_changed = self.changed.swap(false, Ordering::AcqRel)
+            | self.light.take_changed()
+            | self.guards.take_changed()
+            | self.positions.take_changed();
         if !is_changed && self.file.is_saved() {
             return;
         }

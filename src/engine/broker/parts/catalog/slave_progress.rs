@@ -5,10 +5,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use super::group_queue_map::GroupQueueMap;
+use super::losses::GroupQueue;
 use crate::engine::protocol::names::{GroupName, QueueId, QueueOffset, TopicName};
 
 /// A group, a topic and a queue.
 pub type QueueKey = (GroupName, TopicName, QueueId);
+
+pub fn queue_key((group, topic, queue): GroupQueue<'_>) -> QueueKey {
+    (group.into(), topic.into(), queue)
+}
 
 /// A part of a queue that a group has consumed on a slave.
 #[derive(Clone, Serialize, Deserialize)]
@@ -17,6 +23,17 @@ pub struct Consumed {
     /// The offset that the group had before; `None` if the client has chosen where to begin.
     pub from: Option<QueueOffset>,
     pub to: QueueOffset,
+    /// The number of moves on the master that the slave knew of when this part began. Releases before
+    /// 0.1.4 do not count them.
+    #[serde(default, rename = "movesSeen", skip_serializing_if = "Option::is_none")]
+    pub moves_seen: Option<u64>,
+}
+
+/// The offset from which a consumer group reads a queue on a slave.
+#[derive(Serialize, Deserialize)]
+pub struct FirstPull {
+    pub place: QueueKey,
+    pub offset: QueueOffset,
 }
 
 impl Consumed {
@@ -33,6 +50,8 @@ impl Consumed {
 pub struct SlaveProgress {
     /// The parts that the master does not know yet.
     pub consumed: BTreeMap<QueueKey, Consumed>,
+    /// The first pulls since the last report. They are not saved.
+    pub first_pulls: GroupQueueMap<QueueOffset>,
     /// `None` until tables were copied.
     pub master_versions: Option<MasterVersions>,
     /// The keys in the table of offsets that was last copied. They are not saved.

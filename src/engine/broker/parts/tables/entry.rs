@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::NotApplied;
 use crate::engine::broker::parts::catalog::losses::LossList;
-use crate::engine::broker::parts::catalog::resets::ResetList;
+use crate::engine::broker::parts::catalog::move_guards::SavedGuards;
 use crate::engine::broker::parts::failover::changes::{Changed, ChangedProgress, Changes};
 use crate::engine::broker::parts::online::order_locks::Owners;
 use crate::engine::consensus::local::Scope;
@@ -104,8 +104,9 @@ pub struct Added {
     pub consumers: Vec<(GroupName, Option<ConsumerConnection>)>,
     /// The offsets that an operator has set.
     pub offsets: ConsumerOffsetTable,
-    /// Those of `offsets` that the members of their consumer group have not followed yet.
-    pub resets: ResetList,
+    /// The guards of the moves in `offsets`.
+    #[serde(flatten)]
+    pub guards: SavedGuards,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub losses: Option<LossList>,
     /// For members whose log begins after the last message of a queue.

@@ -151,11 +151,7 @@ pub async fn receive(
             format!("{} is a lite group, whose members are lite consumers", group.group_name);
         return Err(Reply::refuse(ResponseCode::NoPermission, remark));
     }
-    // The cursors have followed a move already.
-    broker
-        .offsets
-        .resets
-        .retain(|group, topic| (group, topic) != (subscription.group, subscription.topic));
+    broker.offsets.guards.note_cursors(subscription.group, subscription.topic);
     let in_order = options.in_order.unwrap_or(group.consume_message_orderly);
     if in_order && !group.consume_message_orderly {
         let topic = TopicName::from(subscription.topic);

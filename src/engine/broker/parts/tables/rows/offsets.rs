@@ -1,4 +1,4 @@
-//! The committed offsets, the resets and the ledger of losses as a row of the registry.
+//! The committed offsets, the guards of moves and the ledger of losses as a row of the registry.
 //!
 //! Commits of consumers reach other brokers only as copies of the whole table. In a failover group, the
 //! moves of operators and the ledger are also in entries.
@@ -8,8 +8,9 @@ use std::mem;
 use bytes::Bytes;
 
 use crate::engine::broker::parts::catalog::losses::VersionedLosses;
-use crate::engine::broker::parts::catalog::offsets::{MarkedTable, Offsets, key_of};
-use crate::engine::broker::parts::catalog::resets::ResetList;
+use crate::engine::broker::parts::catalog::move_guards::SavedGuards;
+use crate::engine::broker::parts::catalog::offset_table::MarkedTable;
+use crate::engine::broker::parts::catalog::offsets::{Offsets, key_of};
 use crate::engine::broker::parts::catalog::table_file::TableFile;
 use crate::engine::broker::parts::failover::changes::Changes;
 use crate::engine::broker::parts::tables::entry::{Entry, Selection};
@@ -77,9 +78,9 @@ impl Table for Offsets {
                 entry.added.offsets.offset_table.insert(key_of(topic, group), queues);
             }
         }
-        let mut resets = self.resets.to_list();
-        resets.retain(|((group, topic, _), _)| moved.contains(&(topic.clone(), group.clone())));
-        entry.added.resets = resets;
+        entry.added.guards = self
+            .guards
+            .to_saved(&|(group, topic, _)| moved.contains(&(topic.into(), group.into())));
         if selection.is_whole() || selection.progress.losses {
             entry.added.losses = Some(self.losses.to_list());
         }
@@ -90,15 +91,17 @@ impl Table for Offsets {
             let mut table = MarkedTable::decode(&progress.offsets)?;
             self.light.adopt(table.take_light());
             self.note_modes(mem::take(&mut table.reading_modes));
-            let MarkedTable { offset_table, resets, .. } = table;
-            adopt_from_entry(self, follower.changes, ConsumerOffsetTable { offset_table }, resets);
+            adopt_positions(self, &mut table);
+            let guards = table.take_guards();
+            let offsets = ConsumerOffsetTable { offset_table: table.offset_table };
+            adopt_from_entry(self, follower.changes, offsets, guards);
         }
         let moved = mem::take(&mut entry.added.offsets);
         let new_losses = entry.added.losses.take_if(|losses| *losses != self.losses.to_list());
         if moved.offset_table.is_empty() && new_losses.is_none() {
             return Ok(());
         }
-        adopt_from_entry(self, follower.changes, moved, mem::take(&mut entry.added.resets));
+        adopt_from_entry(self, follower.changes, moved, mem::take(&mut entry.added.guards));
         if let Some(losses) = new_losses {
             self.adopt_losses(losses, None);
         }
@@ -112,11 +115,21 @@ fn adopt_from_entry(
     offsets: &Offsets,
     changes: &Changes,
     table: ConsumerOffsetTable,
-    resets: ResetList,
+    guards: SavedGuards,
 ) {
     let mut adopted = changes.adopted_moves.lock();
     *adopted += 1;
-    offsets.adopt_from_master(table, resets);
+    offsets.adopt_from_master(table, guards);
+}
+
+/// Adopts the open checks of consumers' positions from a whole `table` of the master.
+fn adopt_positions(offsets: &Offsets, table: &mut MarkedTable) {
+    let unchecked = mem::take(&mut table.unchecked_groups);
+    let listed = &table.offset_table;
+    offsets
+        .positions
+        .adopt(unchecked, &|(group, topic, _)| listed.contains_key(&key_of(topic, group)));
+    offsets.positions.note_master();
 }
 
 fn decode_copy(answers: &[Bytes]) -> Result<MasterCopy, BodyError> {
@@ -144,8 +157,11 @@ fn adopt_copy(Tables { topics, groups, offsets, .. }: Tables<'_>, mut table: Mar
         .modes
         .retain(|seen| topics.get(&seen.topic).is_some() && groups.get(&seen.group).is_some());
     offsets.note_modes(mem::take(&mut table.reading_modes));
-    let MarkedTable { offset_table, agrees_with_cursors, resets, losses, losses_version, .. } =
-        table;
+    adopt_positions(offsets, &mut table);
+    let guards = table.take_guards();
+    let MarkedTable {
+        offset_table, agrees_with_cursors, losses, losses_version, move_count, ..
+    } = table;
     offsets.adopt_losses(losses, losses_version);
     let listed_before = offsets.replace_master_keys(offset_table.keys().cloned().collect_sorted());
     offsets.retain(&|topic, group| {
@@ -153,7 +169,8 @@ fn adopt_copy(Tables { topics, groups, offsets, .. }: Tables<'_>, mut table: Mar
         let exists = topics.get(topic).is_some() && groups.get(group).is_some();
         exists || offset_table.contains_key(&key) || !listed_before.contains(&key)
     });
-    offsets.adopt_from_master(ConsumerOffsetTable { offset_table }, resets);
+    offsets.adopt_from_master(ConsumerOffsetTable { offset_table }, guards);
+    offsets.adopt_move_count(move_count);
     offsets.file.note_complete();
     offsets.set_agrees_with_cursors(agrees_with_cursors);
 }

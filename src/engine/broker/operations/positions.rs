@@ -1,0 +1,263 @@
+//! Decides whether the position and the commits of a pulling consumer count, or are outdated by a move
+//! of its consumer group or by a log that has got shorter.
+//!
+//! `parts/catalog/move_guards.rs` and `parts/catalog/positions.rs` have the state and the rules.
+
+use std::collections::{BTreeMap, HashMap};
+use std::ops::Range;
+
+use crate::engine::broker::Broker;
+use crate::engine::broker::operations::progress::is_built_in;
+use crate::engine::broker::parts::catalog::losses::GroupQueue;
+use crate::engine::broker::parts::catalog::move_guards::{Pull, Stage};
+use crate::engine::broker::parts::catalog::positions::{Asker, Claim, Unexplained};
+use crate::engine::broker::parts::catalog::reading_modes::ReadingMode;
+use crate::engine::protocol::headers::messages::pull::PullMessageHeader;
+use crate::engine::protocol::message::sys_flag;
+use crate::engine::protocol::names::{QueueId, QueueOffset};
+use crate::engine::remoting::connection::Connection;
+
+/// Where a consumer continues instead of the offset that it has asked for.
+pub enum Redirect {
+    /// The consumer drops the messages that it has fetched, and begins at the offset of its group.
+    Restart(QueueOffset),
+    /// The consumer keeps these messages. Only it knows which of them it has finished.
+    Continue(QueueOffset),
+}
+
+/// What becomes of the commit of a consumer.
+pub enum CommitVerdict {
+    Accept,
+    /// The offset is from before a move.
+    Ignore,
+    /// The offset is from a longer log. It proves only that the messages before this offset are finished.
+    AdvanceTo(QueueOffset),
+}
+
+/// Begins the checks of a new master. Call it before messages are accepted, and before the committed
+/// offsets are lowered to the ends of their queues.
+pub fn take_over(broker: &Broker) {
+    let Broker { offsets, store, .. } = broker;
+    let committed = |(group, topic, queue): GroupQueue<'_>| offsets.get(group, topic, queue);
+    if !offsets.positions.take_over(&committed) {
+        return;
+    }
+
+    let mut ends = HashMap::new();
+    for topic in broker.topics.table().select(|_| true) {
+        ends.insert(topic.topic_name.clone(), BTreeMap::new());
+    }
+    for (topic, queue, end) in store.queue_ends() {
+        ends.entry(topic).or_default().insert(queue, end);
+    }
+
+    for (topic, group) in offsets.pairs() {
+        if !ends.contains_key(&topic) || is_built_in(&group) {
+            continue;
+        }
+        for (queue, offset) in offsets.of_group(&group, &topic) {
+            let end = store.max_offset(&topic, queue);
+            offsets.positions.keep_checking((&group, &topic, queue), end, offset);
+        }
+    }
+    offsets.positions.check_all(ends);
+}
+
+/// Checks the offset of a pull. Does not block.
+pub fn check_pull(
+    broker: &Broker,
+    connection: &Connection,
+    header: &PullMessageHeader<'_>,
+    was_held: bool,
+) -> Option<Redirect> {
+    let offsets = &broker.offsets;
+    let place = (&*header.consumer_group, &*header.topic, header.queue_id);
+    let pull = Pull { offset: header.queue_offset, connection: connection.id(), was_held };
+
+    if needs_check(broker, connection, place) {
+        // A pending move replaces the position anyway.
+        let unexplained = if offsets.guards.is_pending(place) {
+            None
+        } else {
+            unexplained_pull(broker, connection, header)
+        };
+        let committed = offsets.get(&header.consumer_group, &header.topic, header.queue_id);
+        offsets.positions.trust(place, connection.id(), committed);
+
+        if let Some(unexplained) = unexplained {
+            tracing::warn!(group = %header.consumer_group, topic = %header.topic,
+                queue = %header.queue_id, asked = %header.queue_offset, end = %unexplained.shared_end,
+                "a consumer has read messages that the log has lost, and is taken back");
+            if broadcasts(broker, header) {
+                return Some(Redirect::Continue(unexplained.shared_end));
+            }
+            take_group_back(broker, header, unexplained);
+        }
+    }
+
+    let target = offsets.guards.redirect(place, pull)?;
+    offsets.forget_pull_on_slave(place);
+    Some(Redirect::Restart(target))
+}
+
+fn needs_check(broker: &Broker, connection: &Connection, place: GroupQueue<'_>) -> bool {
+    let (group, _, _) = place;
+    !broker.offsets.positions.is_trusted(place, connection.id())
+        && !broker.settings().is_slave()
+        && !is_built_in(group)
+}
+
+fn unexplained_pull(
+    broker: &Broker,
+    connection: &Connection,
+    header: &PullMessageHeader<'_>,
+) -> Option<Unexplained> {
+    let place = (&*header.consumer_group, &*header.topic, header.queue_id);
+    let claim = claim_of(broker, connection, place, header.queue_offset);
+    let is_before_queue = claim.offset <= broker.store.min_offset(&header.topic, header.queue_id);
+    if is_before_queue || !continues_reading(broker, header, &claim) {
+        return None;
+    }
+
+    broker.offsets.positions.check(place, &claim).err()
+}
+
+/// Whether a pull continues where a consumer has stopped. Tools choose their offsets freely.
+fn continues_reading(broker: &Broker, header: &PullMessageHeader<'_>, claim: &Claim) -> bool {
+    if carried_commit(header).is_some() || header.sys_flag & sys_flag::PULL_LITE != 0 {
+        return true;
+    }
+
+    // These signs also fit a program that has been given an offset, so they count only where it can
+    // have read before the takeover.
+    let uses_heartbeats = header.sys_flag & sys_flag::PULL_SUBSCRIPTION == 0;
+    (uses_heartbeats || claim.committed.is_some())
+        && broker.offsets.positions.existed_at_takeover(&header.topic)
+}
+
+fn carried_commit(header: &PullMessageHeader<'_>) -> Option<QueueOffset> {
+    let has_commit = header.sys_flag & sys_flag::PULL_COMMIT_OFFSET != 0;
+    (has_commit && header.commit_offset > QueueOffset(0)).then_some(header.commit_offset)
+}
+
+fn broadcasts(broker: &Broker, header: &PullMessageHeader<'_>) -> bool {
+    let PullMessageHeader { consumer_group: group, topic, .. } = header;
+    if let Some(subscribed) = broker.consumers.subscription(group, topic) {
+        return subscribed.broadcasting;
+    }
+    // A lite pull consumer pulls before its first heartbeat.
+    let broadcasting = broker.offsets.modes.groups(&(**topic).into(), ReadingMode::Broadcast);
+    broadcasting.iter().any(|name| **name == **group)
+}
+
+/// Moves the group of a pull to the first message that it has not certainly finished.
+fn take_group_back(broker: &Broker, header: &PullMessageHeader<'_>, unexplained: Unexplained) {
+    let PullMessageHeader { consumer_group: group, topic, queue_id: queue, .. } = header;
+    let offsets = &broker.offsets;
+
+    let mut by_group = offsets.get(group, topic, *queue);
+    if !offsets.positions.existed_at_takeover(topic) {
+        // `check_against_log` may have accepted an offset of the lost log.
+        by_group = by_group.map(|offset| offset.min(unexplained.delivered_to));
+    }
+    let by_member = carried_commit(header).map(|offset| offset.min(unexplained.shared_end));
+    let target = by_group.max(by_member).unwrap_or(unexplained.shared_end).max(QueueOffset(0));
+
+    offsets.guards.note_reset((group, topic, *queue), target, Stage::Untold);
+    offsets.commit(group, topic, *queue, target);
+}
+
+/// Notes the offsets that a pull has passed.
+pub fn note_read(broker: &Broker, place: GroupQueue<'_>, read: Range<QueueOffset>) {
+    if broker.settings().is_slave() {
+        broker.offsets.note_pull_on_slave(place, read.start);
+    } else {
+        broker.offsets.positions.note_read(place, read.end);
+    }
+    broker.offsets.guards.note_read(place, read);
+}
+
+/// On a master: notes that a member reads on a slave from `offset` on, so that it can return with any
+/// later offset. The slave has the same log.
+pub fn note_read_on_slave(
+    broker: &Broker,
+    slave: &Connection,
+    place: GroupQueue<'_>,
+    offset: QueueOffset,
+) {
+    let offsets = &broker.offsets;
+    offsets.guards.note_read_on_slave(place, offset);
+    if offsets.positions.check(place, &claim_of(broker, slave, place, offset)).is_ok() {
+        offsets.positions.note_read(place, QueueOffset(i64::MAX));
+    }
+}
+
+/// Checks an offset that a consumer commits. Does not block.
+pub fn check_commit(
+    broker: &Broker,
+    connection: &Connection,
+    place: GroupQueue<'_>,
+    offset: QueueOffset,
+) -> CommitVerdict {
+    if !broker.offsets.guards.admit_commit(place, offset) {
+        return CommitVerdict::Ignore;
+    }
+    check_against_log(broker, connection, place, offset)
+}
+
+/// Like [`check_commit`], without regard to moves.
+pub fn check_against_log(
+    broker: &Broker,
+    connection: &Connection,
+    place: GroupQueue<'_>,
+    offset: QueueOffset,
+) -> CommitVerdict {
+    let (_, topic, _) = place;
+    let offsets = &broker.offsets;
+    if !needs_check(broker, connection, place) {
+        return CommitVerdict::Accept;
+    }
+    // Clients can commit for any names. The limit of the table of offsets also limits the positions.
+    let claim = claim_of(broker, connection, place, offset);
+    if claim.committed.is_none() && offsets.is_full() {
+        return CommitVerdict::Accept;
+    }
+
+    match offsets.positions.check(place, &claim) {
+        Err(unexplained) if offsets.positions.existed_at_takeover(topic) => {
+            CommitVerdict::AdvanceTo(unexplained.shared_end)
+        }
+        // In a newer topic, the offset is more likely the choice of an application. If a consumer pulls
+        // there without having asked for it, the pull takes the group back.
+        Err(_) | Ok(()) => CommitVerdict::Accept,
+    }
+}
+
+/// Notes that a client has asked for an offset of a queue, and may now pull or commit anywhere in it.
+pub fn note_lookup(broker: &Broker, connection: &Connection, topic: &str, queue: QueueId) {
+    if broker.store.max_offset(topic, queue) == QueueOffset(0) {
+        return;
+    }
+    let asker = if i32::from(connection.local().port()) == broker.settings().vip_port() {
+        Asker::Host(connection.peer().ip())
+    } else {
+        Asker::Connection(connection.id())
+    };
+    broker.offsets.positions.note_lookup(topic, queue, asker);
+}
+
+fn claim_of(
+    broker: &Broker,
+    connection: &Connection,
+    place: GroupQueue<'_>,
+    offset: QueueOffset,
+) -> Claim {
+    let (group, topic, queue) = place;
+    Claim {
+        offset,
+        connection: connection.id(),
+        host: connection.peer().ip(),
+        committed: broker.offsets.get(group, topic, queue),
+        queue_end: broker.store.max_offset(topic, queue),
+    }
+}

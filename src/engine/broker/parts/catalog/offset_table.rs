@@ -1,0 +1,96 @@
+//! The content of `config/consumerOffset.json`: Apache's table of offsets, and the keys that rmq adds.
+
+use std::collections::BTreeMap;
+use std::mem;
+
+use serde::{Deserialize, Serialize};
+
+use super::light_offsets::{LightPart, LightTable};
+use super::losses::LossList;
+use super::move_guards::{MoveList, SavedGuards};
+use super::positions::UncheckedGroup;
+use super::reading_modes::SeenMode;
+use super::slave_progress::{Consumed, MasterVersions, QueueKey};
+use crate::engine::protocol::bodies::Body;
+use crate::engine::protocol::light::is_light_queue;
+use crate::engine::protocol::names::{QueueId, QueueOffset};
+use crate::engine::util::generics::CollectSorted;
+
+/// The table as rmq saves it and sends it to slaves.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(in crate::engine::broker) struct MarkedTable {
+    pub offset_table: BTreeMap<String, BTreeMap<QueueId, QueueOffset>>,
+    /// See `Offsets::agrees_with_cursors`. Apache drops this key when it writes the file.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub agrees_with_cursors: bool,
+    /// This key and the next two are the [`SavedGuards`].
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    resets: MoveList,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    followed_moves: MoveList,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    releases: Vec<QueueKey>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unchecked_groups: Vec<UncheckedGroup>,
+    /// How often operators have moved a group back, or have deleted offsets.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub move_count: Option<u64>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub reading_modes: Vec<SeenMode>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub losses: LossList,
+    /// See `VersionedLosses::version`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub losses_version: Option<u64>,
+    /// This key and the next are the `SlaveProgress`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) consumed_on_slave: Vec<Consumed>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) master_versions: Option<MasterVersions>,
+    /// This key and the next are the offsets in light queues. Apache has the first one too.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub lmq_offset_table: LightTable,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) lmq_is_partial: bool,
+}
+
+impl Body for MarkedTable {}
+
+impl MarkedTable {
+    pub fn set_guards(&mut self, guards: SavedGuards) {
+        self.resets = guards.resets;
+        self.followed_moves = guards.followed_moves;
+        self.releases = guards.releases;
+    }
+
+    pub fn take_guards(&mut self) -> SavedGuards {
+        SavedGuards {
+            resets: mem::take(&mut self.resets),
+            followed_moves: mem::take(&mut self.followed_moves),
+            releases: mem::take(&mut self.releases),
+        }
+    }
+
+    /// Takes out the offsets in light queues. Apache sorts them by the name of the group instead.
+    pub fn take_light(&mut self) -> LightPart {
+        let mut offsets = mem::take(&mut self.lmq_offset_table);
+        self.offset_table.retain(|key, queues| {
+            let is_light = is_light_queue(key);
+            if is_light && let Some(offset) = queues.get(&QueueId(0)) {
+                offsets.insert(key.clone(), *offset);
+            }
+            !is_light
+        });
+        offsets.retain(|key, offset| {
+            let is_light = is_light_queue(key);
+            if !is_light {
+                self.offset_table
+                    .entry(key.clone())
+                    .or_insert_with(|| [(QueueId(0), *offset)].collect_sorted());
+            }
+            is_light
+        });
+        LightPart { offsets, is_partial: self.lmq_is_partial }
+    }
+}

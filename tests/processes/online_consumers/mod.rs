@@ -1,0 +1,95 @@
+//! Consumers stay online while an operator restores, promotes, recovers and resets. They keep their
+//! positions and repeat their last commits, as the Java clients do.
+
+mod consumer;
+mod moves;
+mod shorter_logs;
+mod whole_logs;
+
+use std::fs;
+use std::path::PathBuf;
+use std::process::Command;
+
+use rmq::engine::protocol::names::QueueOffset;
+use rmq::engine::protocol::request::table::RequestCode;
+
+use crate::pairs::cluster::{Cluster, QUEUE};
+use crate::support::connection::Peer;
+use crate::support::requests::{committed, create_topic, field, request};
+use crate::support::waiting::until;
+
+const SLAVE: &str = "brokerId=1 brokerRole=SLAVE";
+
+/// A cluster whose broker 0 is a master with the topic.
+fn with_master() -> Cluster {
+    let mut cluster = Cluster::new();
+    start(&mut cluster, 0, "");
+    cluster.confirmed(0, &create_topic(QUEUE.0));
+    cluster
+}
+
+/// Starts a master or a slave, and waits until it serves.
+fn start(cluster: &mut Cluster, broker: usize, settings: &str) {
+    cluster.start_plain(broker, settings);
+    until("the broker serves", || !cluster.figures(broker).is_empty());
+}
+
+fn restart(cluster: &mut Cluster, broker: usize) {
+    cluster.stop(broker);
+    start(cluster, broker, "");
+}
+
+/// Sends the messages `PREFIX-0` and so on, and returns their bodies when consumers can read them.
+fn send(cluster: &Cluster, broker: usize, prefix: &str, count: usize) -> Vec<String> {
+    let bodies = Vec::from_iter((0..count).map(|number| format!("{prefix}-{number}")));
+    for body in &bodies {
+        cluster.send(broker, body);
+    }
+    until("the messages are in their queue", || {
+        let stored = Peer::local(cluster.ports[broker]).read_queue(QUEUE.0, QUEUE.1);
+        stored.last().map(|message| &*message.body) == bodies.last().map(String::as_bytes)
+    });
+    bodies
+}
+
+/// Waits until a slave serves `count` messages of the topic.
+fn until_copied(cluster: &Cluster, slave: usize, count: usize) {
+    until("the slave has the topic and its messages", || {
+        let answer = Peer::local(cluster.ports[slave]).pull(QUEUE.0, QUEUE.1, QueueOffset(0), 1);
+        field(&answer, "maxOffset") == Some(count as i64)
+    });
+}
+
+fn end_of_queue(cluster: &Cluster, broker: usize) -> i64 {
+    let fields = format!("topic={},queueId={}", QUEUE.0, QUEUE.1);
+    let answer = cluster.try_ask(broker, &request(RequestCode::GetMaxOffset, &fields));
+    field(&answer.unwrap(), "offset").unwrap()
+}
+
+/// The offset that `group` has on a broker.
+fn offset_of(cluster: &Cluster, broker: usize, group: &str) -> Option<i64> {
+    let mut query = committed(group, QUEUE);
+    query.fields.set("setZeroIfNotFound", "false");
+    field(&cluster.try_ask(broker, &query)?, "offset")
+}
+
+/// A copy of a store, such as a backup of the disk.
+struct Snapshot {
+    store: PathBuf,
+}
+
+impl Snapshot {
+    /// The broker must not run.
+    fn of(cluster: &Cluster, broker: usize) -> Self {
+        let store = cluster.store(broker);
+        let copied =
+            Command::new("cp").arg("-a").arg(&store).arg(store.with_extension("copy")).status();
+        assert!(copied.unwrap().success());
+        Self { store }
+    }
+
+    fn put_back(self) {
+        fs::remove_dir_all(&self.store).unwrap();
+        fs::rename(self.store.with_extension("copy"), &self.store).unwrap();
+    }
+}
