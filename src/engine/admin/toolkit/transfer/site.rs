@@ -247,5 +247,43 @@ pub(crate) fn is_temporary(error: &ClientError) -> bool {
         error.response_code(),
         Some(ResponseCode::SystemBusy | ResponseCode::ServiceNotAvailable)
     );
-    is_busy || error.is_unreachable() || matches!(error, ClientError::NoBroker { .. })
+    is_busy
+        || error.is_unreachable()
+        || matches!(error, ClientError::NoBroker { .. })
+        || is_status_of_starting_broker(error)
+}
+
+/// A broker of Apache throws this exception until it has taken the first sample of its rates,
+/// about a second after its start.
+fn is_status_of_starting_broker(error: &ClientError) -> bool {
+    let ClientError::Broker { request, code: ResponseCode::SystemError, remark, .. } = error else {
+        return false;
+    };
+    *request == RequestKind::GetBrokerRuntimeInfo.to_code()
+        && remark.starts_with("java.util.NoSuchElementException")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{ClientError, RequestKind, ResponseCode, is_temporary};
+
+    fn system_error(request: RequestKind, remark: &str) -> ClientError {
+        ClientError::Broker {
+            request: request.to_code(),
+            code: ResponseCode::SystemError,
+            remark: remark.to_owned(),
+            broker: None,
+            address: String::new(),
+        }
+    }
+
+    #[test]
+    fn a_broker_of_apache_that_has_just_started_is_waited_for() {
+        let no_sample = "java.util.NoSuchElementException, java.util.LinkedList.getLast";
+        let status = RequestKind::GetBrokerRuntimeInfo;
+
+        assert!(is_temporary(&system_error(status, no_sample)));
+        assert!(!is_temporary(&system_error(status, "java.lang.NullPointerException")));
+        assert!(!is_temporary(&system_error(RequestKind::SendMessageV2, no_sample)));
+    }
 }
