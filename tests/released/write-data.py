@@ -1,10 +1,11 @@
 #!/usr/bin/env python3
 """Writes a local cluster with a released binary and packs its files. See README.md.
 
-Usage: write-data.py RMQ RELEASE [{slaves|group|future|rescued|users|policies|pair|lite} {stopped|killed}]
+Usage: write-data.py RMQ RELEASE [{slaves|group|future|rescued|users|policies|pair|alone|lite} {stopped|killed}]
 Without layout and ending, it writes all archives of a release.
 """
 
+import contextlib
 import json
 import os
 import shutil
@@ -17,7 +18,7 @@ import time
 from pathlib import Path
 
 if len(sys.argv) == 3:
-    for layout in ("slaves", "group", "future", "rescued", "users", "policies", "pair", "lite"):
+    for layout in ("slaves", "group", "future", "rescued", "users", "policies", "pair", "alone", "lite"):
         for ending in ("stopped", "killed"):
             subprocess.run([sys.executable, *sys.argv, layout, ending], check=True)
     sys.exit()
@@ -26,7 +27,8 @@ RMQ, RELEASE, LAYOUT, ENDING = sys.argv[1:]
 # tests/cli/released/data.rs replaces this directory and these ports.
 ROOT = Path("/tmp/rmq-data")
 NAMESRV_PORT, BASE_PORT = 11400, 11404
-if LAYOUT == "pair":
+IS_PAIR = LAYOUT in ("pair", "alone")
+if IS_PAIR:
     # The controller takes the second port after that of the name server.
     BASE_PORT += 4
 ENV = {
@@ -48,7 +50,7 @@ SETTINGS = {
 }
 TOPOLOGIES = {"slaves": "2m-2s-sync", "group": "dledger", "future": "single", "rescued": "2m-2s-sync", "users": "single"}
 TOPOLOGIES |= {"policies": "single", "lite": "single"}
-SHAPE = ["--masters", 1, "--copies", 2, "--failover"] if LAYOUT == "pair" else ["--topology", TOPOLOGIES[LAYOUT]]
+SHAPE = ["--masters", 1, "--copies", 2, "--failover"] if IS_PAIR else ["--topology", TOPOLOGIES[LAYOUT]]
 if LAYOUT == "lite":
     SETTINGS |= {"enableLmq": "true", "enableMultiDispatch": "true"}
 if LAYOUT in ("users", "policies"):
@@ -77,6 +79,8 @@ users:
 kv:
   shop: {region: north}
 """
+# The members 2^62 + 2^32 + N for N = 0 and 1, as the variable-length integers of a journal.
+LOCAL_WITNESSES = [bytes.fromhex("808080809080808040"), bytes.fromhex("818080809080808040")]
 YEAR_MS = 365 * 86_400_000
 SHIFT_MS = 50 * YEAR_MS if LAYOUT == "future" else 0
 
@@ -285,9 +289,32 @@ def write_rescued(address: str) -> dict[str, int]:
     return {}
 
 
-def write_messages(address: str) -> dict[str, int]:
+def has_local_witness() -> bool:
+    """Whether the journal of a broker names the local witness of n0 or n1."""
+    journals = [journal.read_bytes() for journal in ROOT.rglob("entries-*")]
+    return any(number in journal for journal in journals for number in LOCAL_WITNESSES)
+
+
+def leave_alone(leader_address: str) -> dict[str, str]:
+    """Kills the follower of a pair, and waits until the leader has taken its local witness."""
+    brokers = [row for row in rmq("ps") if row["role"] == "broker"]
+    leader = next(row["node"] for row in brokers if row["address"] == leader_address)
+    follower = next(row["node"] for row in brokers if row["node"] != leader)
+    assert not has_local_witness(), "the leader was alone before"
+    rmq("kill", follower)
+
+    deadline = time.monotonic() + 60
+    while not has_local_witness():
+        assert time.monotonic() < deadline, "the leader takes no local witness"
+        time.sleep(1)
+    return {"leader": leader}
+
+
+def write_messages(address: str) -> dict[str, int | str]:
     broker = Broker(address)
     facts = write_settled(broker, address)
+    if LAYOUT == "alone":
+        facts |= leave_alone(address)
     if RELEASE != "ec4eeba":
         facts |= write_unfinished(broker, rmq("topic", "route", "Jobs")[0]["brokerName"])
     broker.send("Delayed", "due", DELAY=2)
@@ -306,7 +333,9 @@ def write():
     if ENDING == "killed":
         for stop in (signal.SIGSTOP, signal.SIGKILL):
             for pid in pids:
-                os.kill(pid, stop)
+                # The follower of a leader that is alone has ended already.
+                with contextlib.suppress(ProcessLookupError):
+                    os.kill(pid, stop)
         time.sleep(1)
     return facts
 

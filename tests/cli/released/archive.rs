@@ -3,6 +3,7 @@
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
+use std::time::UNIX_EPOCH;
 
 use flate2::read::GzDecoder;
 use serde_json::Value;
@@ -107,16 +108,18 @@ fn move_members(journal: &Path, world: &World) {
     }
 }
 
+/// The checksum of the content of a `state.json`.
+fn checksum(mut state: Value) -> u32 {
+    state.as_object_mut().unwrap().remove("checksum");
+    if let Some(boot_id) = state.pointer_mut("/complete/InMemory") {
+        *boot_id = Value::Null;
+    }
+    state.sort_all_objects();
+    crc32fast::hash(state.to_string().as_bytes())
+}
+
 /// Replaces the addresses of the members in a `state.json` that has them.
 fn move_state(file: &Path, world: &World) {
-    let checksum = |mut state: Value| {
-        state.as_object_mut().unwrap().remove("checksum");
-        if let Some(boot_id) = state.pointer_mut("/complete/InMemory") {
-            *boot_id = Value::Null;
-        }
-        state.sort_all_objects();
-        crc32fast::hash(state.to_string().as_bytes())
-    };
     let bytes = fs::read(file).unwrap();
     let old: Value = serde_json::from_slice(&bytes).unwrap();
     let mut new: Value = serde_json::from_slice(&with_new_ports(&bytes, HOST, world)).unwrap();
@@ -124,6 +127,22 @@ fn move_state(file: &Path, world: &World) {
         assert_eq!(old["checksum"], checksum(old.clone()));
         new["checksum"] = checksum(new.clone()).into();
         fs::write(file, new.to_string()).unwrap();
+    }
+}
+
+/// Makes the unpacked `store` of a member look like the original, as in an upgrade. A member
+/// recognizes a copy by the creation time of one file.
+pub fn mark_as_original(store: &Path) {
+    let Ok(created) = store.join("group-marks/confirmed").metadata().unwrap().created() else {
+        return;
+    };
+    let identity = u64::try_from(created.duration_since(UNIX_EPOCH).unwrap().as_millis()).unwrap();
+
+    for file in ["group/state.json", "group-marks/state.json"].map(|name| store.join(name)) {
+        let mut state: Value = serde_json::from_slice(&fs::read(&file).unwrap()).unwrap();
+        state["identity"] = identity.into();
+        state["checksum"] = checksum(state.clone()).into();
+        fs::write(file, state.to_string()).unwrap();
     }
 }
 

@@ -15,7 +15,7 @@ use rmq::engine::util::clock::TimestampMs;
 use rmq::engine::util::platform::boot_id;
 use serde_json::{Value, json};
 
-use super::archive::{set_boot, unpack, unpack_each};
+use super::archive::{mark_as_original, set_boot, unpack, unpack_each};
 use crate::support::connection::Peer;
 use crate::support::waiting::{eventually, until_ok};
 use crate::world::World;
@@ -41,6 +41,11 @@ impl Cluster {
 
     /// Starts the unpacked cluster, and waits until `copies` brokers offer the topic `Orders`.
     fn start(world: World, copies: usize) -> Self {
+        Self::start_with(world, &["up"], copies)
+    }
+
+    /// Like [`Cluster::start`], with the command `lines` that start the nodes.
+    fn start_with(world: World, lines: &[&str], copies: usize) -> Self {
         let facts = std::fs::read(world.path().join("facts.json")).unwrap();
         let facts = serde_json::from_slice(&facts).unwrap();
         let mut cluster = Self { world, facts, ports: Vec::new() };
@@ -50,7 +55,9 @@ impl Cluster {
             ["staging", false, "staging.invalid:9876"]
         ]);
         assert_eq!(cluster.rows("context list", &["name", "current", "namesrv"]), Ok(contexts));
-        cluster.rows("up", &[]).unwrap_or_else(|error| panic!("{error}"));
+        for line in lines {
+            cluster.rows(line, &[]).unwrap_or_else(|error| panic!("{error}"));
+        }
         cluster.ports = eventually("all copies are registered", || {
             let routes = cluster.rows("topic route Orders", &["brokerAddrs"]).ok()?;
             let mut brokers: Vec<_> = routes[0][0].as_object()?.iter().collect();
@@ -249,6 +256,32 @@ fn open_pair(archive: &str, boot_id: Option<&str>) -> Cluster {
     Cluster::start(world, 2)
 }
 
+/// Unpacks a pair whose leader was alone, as an upgrade finds it.
+fn unpack_lone_leader(archive: &str) -> World {
+    let world = World::for_archive();
+    let files = unpack(archive, &world);
+    if archive.ends_with("-killed") {
+        set_boot(&files, &boot_id().unwrap());
+    }
+    for node in ["broker-a", "broker-a-s"] {
+        mark_as_original(&world.path().join("state/rmq/clusters/default/store").join(node));
+    }
+    world
+}
+
+/// Starts the leader that was alone, without the other broker and without a controller. Only its
+/// local witness can give it a majority.
+fn open_lone_leader(archive: &str) -> Cluster {
+    let world = unpack_lone_leader(archive);
+    let file = world.path().join("state/rmq/clusters/default/conf/namesrv.conf");
+    let settings = std::fs::read_to_string(&file).unwrap();
+    let controller = "enableControllerInNamesrv=true\n";
+    assert!(settings.contains(controller), "{settings}");
+    std::fs::write(file, settings.replace(controller, "")).unwrap();
+
+    Cluster::start_with(world, &["start namesrv", "start broker-a"], 1)
+}
+
 /// A timer can be at most a year ahead, so these brokers ran with a clock that was 50 years ahead.
 fn check_future(archive: &str) {
     let cluster = Cluster::open(archive, 1);
@@ -272,18 +305,24 @@ fn killed_masters_and_slaves_of_ec4eeba_open_whole() {
 }
 
 #[test]
-fn a_stopped_pair_opens_whole() {
-    open_pair("385247a-pair-stopped", None).check_all();
+fn a_stopped_lone_leader_needs_no_other_server() {
+    open_lone_leader("0dd4006e-alone-stopped").check_all();
 }
 
 #[test]
-fn a_killed_pair_opens_whole() {
-    open_pair("385247a-pair-killed", Some(&boot_id().unwrap())).check_all();
+fn a_killed_lone_leader_needs_no_other_server() {
+    open_lone_leader("0dd4006e-alone-killed").check_all();
+}
+
+/// The follower lacks the last messages, and gets them from the leader.
+#[test]
+fn a_pair_whose_leader_was_alone_opens_whole() {
+    Cluster::start(unpack_lone_leader("0dd4006e-alone-stopped"), 2).check_all();
 }
 
 #[test]
-fn a_killed_pair_opens_whole_after_a_reboot() {
-    open_pair("385247a-pair-killed", Some("an earlier boot")).check_all();
+fn a_pair_whose_lone_leader_was_killed_opens_whole() {
+    Cluster::start(unpack_lone_leader("0dd4006e-alone-killed"), 2).check_all();
 }
 
 /// The slave has the waiting messages only in its folder `rescued`. Its store replaces the master's.
@@ -344,7 +383,35 @@ macro_rules! release {
     };
 }
 
+/// Defines the tests of the archives `$release-pair-ENDING`.
+macro_rules! pair {
+    ($module:ident, $release:literal) => {
+        mod $module {
+            use super::{boot_id, open_pair};
+
+            #[test]
+            fn a_stopped_pair_opens_whole() {
+                open_pair(concat!($release, "-pair-stopped"), None).check_all();
+            }
+
+            #[test]
+            fn a_killed_pair_opens_whole() {
+                let this_boot = boot_id().unwrap();
+                open_pair(concat!($release, "-pair-killed"), Some(&this_boot)).check_all();
+            }
+
+            #[test]
+            fn a_killed_pair_opens_whole_after_a_reboot() {
+                open_pair(concat!($release, "-pair-killed"), Some("an earlier boot")).check_all();
+            }
+        }
+    };
+}
+
 release!(format_2, "bf524d3");
 release!(format_3, "17a4d60");
 release!(format_4, "format4");
 release!(version_0_1_2, "385247a");
+pair!(pair_of_0_1_2, "385247a");
+release!(version_0_1_3, "0dd4006e");
+pair!(pair_of_0_1_3, "0dd4006e");
