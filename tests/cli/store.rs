@@ -103,6 +103,19 @@ fn repair_asks_first_and_rebuild_says_what_it_made() {
     assert_eq!(made, "0\n875 messages in 18 queues, from 875 records up to offset 201664\n");
 }
 
+#[test]
+fn rebuild_makes_no_index_whose_sizes_it_would_have_to_guess() {
+    let world = World::without_cluster();
+    let index = java_store(&world, "java-4.9.7-clean").join("index");
+    // The length for 500 slots and 3,000 entries, which other settings can also produce.
+    let file = fs::read_dir(&index).unwrap().next().unwrap().unwrap().path();
+    fs::File::options().write(true).open(file).unwrap().set_len(62_040).unwrap();
+
+    let made = run(&world, &["store", "rebuild", "store"]);
+    assert!(made.starts_with("0\n875 messages"), "{made}");
+    assert!(!index.exists(), "a broker does not start with an index of the default sizes");
+}
+
 #[cfg_attr(
     any(feature = "portable", not(target_os = "linux")),
     ignore = "the process that has a port or lock is unknown"

@@ -3,8 +3,12 @@
 use std::path::PathBuf;
 
 use rmq::engine::node::offline_store::{OfflineError, StoreOptions};
+use rmq::engine::store::StoreConfig;
+use rmq::engine::util::clock::TimestampMs;
 
 use crate::store::golden::unpack;
+use crate::support::stores::open;
+use crate::support::waiting::until;
 
 fn dledger_store() -> (tempfile::TempDir, StoreOptions) {
     let dir = tempfile::tempdir().unwrap();
@@ -28,6 +32,30 @@ fn a_store_of_dledger_becomes_an_ordinary_one() {
     assert_eq!(checked.count(rmq::engine::store::inspect::Severity::Error), 0);
     // A second conversion would lose what was stored since.
     assert!(matches!(store.convert(|_| |_| {}), Err(OfflineError::Store(_))));
+}
+
+#[test]
+fn a_broker_with_its_own_index_sizes_opens_the_converted_store() {
+    let (_dir, options) = dledger_store();
+    let config = StoreConfig {
+        commit_log_file_size: 65_536,
+        max_hash_slot_num: 500,
+        max_index_num: 500,
+        ..StoreConfig::at(&options.dir)
+    };
+    // Apache's index file for 500 slots and 500 entries.
+    let index = options.dir.join("index");
+    std::fs::create_dir(&index).unwrap();
+    std::fs::write(index.join("20260101000000000"), vec![0; 40 + 500 * 4 + 500 * 20]).unwrap();
+
+    options.convert(|_| |_| {}).unwrap();
+
+    let store = open(config);
+    let first_id = "C000020266BCA348F0577161D2F30000";
+    until("the first message is found by its id", || {
+        let found = store.query_index("T", first_id, 1, TimestampMs(0), TimestampMs(i64::MAX));
+        found.records.len() == 1
+    });
 }
 
 #[test]

@@ -80,6 +80,11 @@ impl StoreOptions {
         Ok(Inspector::open(self.store_config()?)?)
     }
 
+    /// Opens the store like [`StoreOptions::open`], with the settings for new queues and a new index.
+    pub(crate) fn open_to_rebuild(&self) -> Result<Inspector, OfflineError> {
+        Ok(Inspector::open(self.rebuild_config()?)?)
+    }
+
     /// Makes an ordinary store from that of an Apache broker in DLedger mode. `begin` receives the total
     /// number of bytes, and returns what to call with the progress.
     pub fn convert<P: FnMut(u64)>(
@@ -90,7 +95,7 @@ impl StoreOptions {
         let old_log = dledger_log(&self.dir).ok_or_else(no_log)?;
         let files = std::fs::read_dir(&old_log).map_err(|_| no_log())?.flatten();
         let sizes: Vec<u64> = files.filter_map(|file| Some(file.metadata().ok()?.len())).collect();
-        let mut config = self.store_config()?;
+        let mut config = self.rebuild_config()?;
         if !self.is_set("mappedFileSizeCommitLog") && self.config.is_none() {
             config.commit_log_file_size = sizes.first().copied().ok_or_else(no_log)?;
         }
@@ -116,6 +121,18 @@ impl StoreOptions {
         let mut config = options.checked()?.0.store_config();
         if self.config.is_none() {
             self.take_sizes(&mut config)?;
+        }
+        Ok(config)
+    }
+
+    /// Leaves the new index to the broker, if neither the settings nor the old files show its sizes.
+    /// A broker does not start with an index of other sizes than its own.
+    fn rebuild_config(&self) -> Result<StoreConfig, OfflineError> {
+        let mut config = self.store_config()?;
+        let has_index_settings =
+            self.config.is_some() || self.is_set("maxHashSlotNum") || self.is_set("maxIndexNum");
+        if !has_index_settings && StoreSizes::has_unknown_index_shape(&OsDisk, &config)? {
+            config.index_enabled = false;
         }
         Ok(config)
     }

@@ -26,7 +26,7 @@ impl Command for StoreRebuild {
     const JSON: &'static [JsonForm] = &[JsonForm::one::<RebuildReport>("")];
 
     fn run(self, cli: &Cli) -> CommandResult {
-        let store = self.store.options().open()?;
+        let store = self.store.options().open_to_rebuild()?;
         let total = store.log_bytes().map_err(OfflineError::from)?;
         let mut bar = Bar::of_bytes(&cli.out, total);
         let report = store.rebuild(&mut |done| bar.set(done)).map_err(OfflineError::from)?;

@@ -109,6 +109,11 @@ fn build_and_swap(
     if apache_folders::were_used(&**disk, root)? {
         apache_folders::replace_by_barrier(&**disk, &build)?;
     }
+    if !config.index_enabled {
+        // The old index may not match the log. A broker that needs an index creates it at its start.
+        let old_index = root.join(INDEX_DIR);
+        disk.remove_dir(&old_index).or_io("remove", &old_index)?;
+    }
     for name in [CONSUME_QUEUE_DIR, INDEX_DIR] {
         let (new, old) = (build.join(name), root.join(name));
         if disk.exists(&new).or_io("look for", &new)? {

@@ -37,9 +37,6 @@ impl StoreSizes {
                 queue_lengths.extend(lengths(disk, &dir.join(&queue.name))?.iter().map(|f| f.1));
             }
         }
-        let index = config.root_dir.join(layout::INDEX_DIR);
-        let index = disk.list(&index).or_io("list", &index)?;
-        let index = index.iter().filter(|e| layout::is_index_file_name(&e.name)).map(|e| e.len);
         let mut log_files = Vec::new();
         for dir in config.log_dirs() {
             log_files.extend(lengths(disk, dir)?);
@@ -48,9 +45,25 @@ impl StoreSizes {
         Ok(Self {
             commit_log_file: commit_log_size(&log_files),
             consume_queue_file: most_common(queue_lengths.into_iter()),
-            index: most_common(index).and_then(index_shape),
+            index: index_length(disk, config)?.and_then(index_shape),
         })
     }
+
+    /// Whether the store has index files whose length does not show their slots and entries.
+    pub(crate) fn has_unknown_index_shape(
+        disk: &dyn Disk,
+        config: &StoreConfig,
+    ) -> Result<bool, StoreError> {
+        Ok(index_length(disk, config)?.is_some_and(|len| index_shape(len).is_none()))
+    }
+}
+
+/// Returns the length that most index files have.
+fn index_length(disk: &dyn Disk, config: &StoreConfig) -> Result<Option<u64>, StoreError> {
+    let dir = config.root_dir.join(layout::INDEX_DIR);
+    let entries = disk.list(&dir).or_io("list", &dir)?;
+    let files = entries.iter().filter(|entry| layout::is_index_file_name(&entry.name));
+    Ok(most_common(files.map(|file| file.len)))
 }
 
 /// Returns the offset and the length of each file that is named after its offset.
