@@ -1,4 +1,4 @@
-"""Machines on one bridge, each with a network, a disk and a boot of its own. Needs root."""
+"""Machines on one bridge, each with a network, a disk and a boot of its own. Only the disks need root."""
 import os
 import subprocess
 import uuid
@@ -42,9 +42,13 @@ class Machine:
         for file, content in files.items():
             file.write_bytes(content)
         run("sync", "-f", self.folder)
-        with_boot = f'mount --bind {self.boot} /proc/sys/kernel/random/boot_id && exec "$@"'
-        node.machine = [*self.network, "unshare", "--mount", "--propagation=slave", "sh", "-c", with_boot, "-"]
+        node.machine = self.launcher()
         return node
+
+    def launcher(self):
+        """Returns the prefix that runs a command with the network and the boot id of this machine."""
+        with_boot = f'mount --bind {self.boot} /proc/sys/kernel/random/boot_id && exec "$@"'
+        return [*self.network, "unshare", "--mount", "--propagation=slave", "sh", "-c", with_boot, "-"]
 
     def mount(self):
         run("mount", "-o", "loop,errors=continue,noinit_itable", self.image, self.folder)
