@@ -97,6 +97,24 @@ fn a_delay_that_equals_a_level_can_be_recalled() {
 }
 
 #[test]
+fn a_file_without_offsets_in_the_named_topic_moves_nothing() {
+    let world = World::with_cluster();
+    for topic in ["Saved", "Unsaved"] {
+        world.ok(&format!("topic create {topic} --queues 1"));
+        world.ok(&format!("produce {topic} m --count 3"));
+    }
+    world.ok("consume Saved --group billing --from first --count 2");
+    std::fs::write(world.path().join("saved"), world.ok("offset show billing -o json")).unwrap();
+    world.ok("consume Unsaved --group billing --from first --count 2");
+    let offsets = || world.ok("offset show billing --columns TOPIC,OFFSET -o csv");
+    let before = offsets();
+
+    let reset = world.run("offset reset billing Unsaved --from-file saved --yes");
+    assert_eq!(offsets(), before);
+    assert_ends(&reset, 3, "has no offsets in topic `Unsaved`");
+}
+
+#[test]
 fn offsets_return_from_a_file_and_by_the_printed_command() {
     let world = World::with_cluster();
     for topic in ["A", "B"] {

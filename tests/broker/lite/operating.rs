@@ -1,11 +1,13 @@
 //! What operators see of lite topics, and what their commands do to them.
 
+use rmq::engine::protocol::grpc::definition::Message;
 use serde_json::{Value, json};
 
 use super::client::{GROUP, LiteClient, OK, PARENT, bodies, group, lite_message, parent};
 use super::{Scene, pass_gradually};
 use crate::broker::damaged_store::flip;
 use crate::broker::five::request;
+use crate::broker::grpc_client::resource;
 use crate::broker::losses::survey;
 use crate::broker::support::{Peer, TestBroker};
 use crate::support::gated_disk::Fault;
@@ -49,8 +51,12 @@ impl Scene {
     }
 
     async fn until_names(&self, count: i64) {
+        self.until_names_in(PARENT, count).await;
+    }
+
+    async fn until_names_in(&self, parent: &str, count: i64) {
         let mut wait = Wait::begin();
-        while self.report(200_075, &format!("topic={PARENT}")).await["liteTopicCount"] != count {
+        while self.report(200_075, &format!("topic={parent}")).await["liteTopicCount"] != count {
             wait.sleep(format!("{count} names")).await;
         }
     }
@@ -88,6 +94,34 @@ async fn an_idle_name_expires_into_the_ledger_unless_a_marked_group_needs_it() {
     assert_eq!(scene.first.take(1).await, "b2");
     let name = scene.report(200_076, &format!("parentTopic={PARENT} liteTopic=b")).await;
     assert_eq!(name["topicOffset"]["maxOffset"], 1);
+    scene.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_name_expires_before_a_marked_group_has_begun_to_read() {
+    const UNMARKED: &str = "Unmarked";
+    let mut scene = Scene::new("", &[]).await;
+    let mut expiring = parent(4, ",+lite.topic.expiration=10");
+    scene.ok(expiring.clone()).await;
+    expiring.fields.set("topic", UNMARKED);
+    scene.ok(expiring).await;
+    scene.ok(group("archive", 2, &[])).await;
+    scene.ok(set_policy("group archive", &format!("+rmq.keepUnread={PARENT}"))).await;
+    scene.first.send("a0 a1").await;
+
+    // Between three expiries in the other parent, the broker has looked at all parents.
+    for _ in 0..3 {
+        let message = Message { topic: resource(UNMARKED), ..lite_message("u", "u0") };
+        assert_eq!(scene.first.try_send(message).await, OK);
+        scene.until_names_in(UNMARKED, 1).await;
+        pass_gradually(11 * MINUTE, &[&scene.broker.broker.store], |ms| scene.clock.skip(ms));
+        scene.until_names_in(UNMARKED, 0).await;
+    }
+
+    assert_eq!(scene.report(200_075, &format!("topic={PARENT}")).await["liteTopicCount"], 1);
+    scene.second.group = "archive";
+    scene.second.subscribe(&["a"]).await;
+    assert_eq!(scene.second.take(2).await, "a0 a1");
     scene.end().await;
 }
 

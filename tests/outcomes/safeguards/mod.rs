@@ -2,6 +2,7 @@
 
 mod changes;
 mod joining;
+mod moving;
 mod order;
 mod retiring;
 
