@@ -220,7 +220,8 @@ async fn a_commit_with_a_delay_waits_for_it() {
     assert_eq!(ask(&broker, &end_of(&half, COMMIT)).await.0, 0);
     let [waiting] = broker.stored("SCHEDULE_TOPIC_XXXX", 0).try_into().unwrap();
     assert_eq!((property(&waiting, "REAL_TOPIC"), property(&waiting, "REAL_QID")), ("T", "3"));
-    assert_eq!(waiting.prepared_transaction_offset, half.physical_offset);
+    // The field has the delay, in place of the offset of the half message.
+    assert_eq!(waiting.prepared_transaction_offset, PhysicalOffset(-1001));
     until("the delivery", || broker.broker.store.max_offset("T", QueueId(3)).0 == 1).await;
     assert_eq!(broker.stored("T", 3)[0].sys_flag & 0xC, 8);
     broker.broker.stop().await;

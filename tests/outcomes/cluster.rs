@@ -241,6 +241,13 @@ impl Cluster {
         self.wait_for(&format!("namesrv expects {broker}"));
     }
 
+    /// Stops a broker of `Test`, and starts it with another `setting`.
+    pub fn restart_with(&mut self, broker: &'static str, setting: &str) {
+        assert!(self.servers.remove(broker).unwrap().process.stop());
+        self.start_broker_with(broker, "Test", "namesrv", &[setting]);
+        until("all topics have routes", || self.has_all_routes());
+    }
+
     fn has_all_routes(&mut self) -> bool {
         let dump = self.dump();
         // Only the topics of `contents.rs` have this flag.
@@ -259,6 +266,16 @@ impl Cluster {
     }
 
     fn start_broker(&mut self, name: &'static str, cluster: &str, name_server: &str) {
+        self.start_broker_with(name, cluster, name_server, &[]);
+    }
+
+    fn start_broker_with(
+        &mut self,
+        name: &'static str,
+        cluster: &str,
+        name_server: &str,
+        changed: &[&str],
+    ) {
         let ports = self.take_ports(name);
         let home = self.home(name);
         fs::create_dir_all(home.join("conf")).unwrap();
@@ -273,7 +290,7 @@ impl Cluster {
             format!("rocketmqHome={}", home.display()),
             rights.to_owned(),
         ];
-        settings.extend(SETTINGS.iter().map(ToString::to_string));
+        settings.extend(SETTINGS.iter().chain(changed).map(ToString::to_string));
         self.spawn(
             name,
             node_process::broker(&home, ports.server, &home.join("store"), &settings),

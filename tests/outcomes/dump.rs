@@ -23,7 +23,7 @@ use crate::effects::matches;
 use crate::support::connection::Peer;
 use crate::support::requests::{field, pull, pulled, request};
 
-const READ_LOG: RequestCode = Unknown(51_110);
+pub const READ_LOG: RequestCode = Unknown(51_110);
 const SURVEY_NAMESRV: RequestCode = Unknown(51_126);
 const SURVEY_GROUPS: RequestCode = Unknown(51_128);
 

@@ -111,15 +111,19 @@ fn a_folder_that_is_missing_or_repeats_a_file_keeps_the_store_closed() {
 
     let two = config(root, &["a", "b"], &[]);
     let store = open(two.clone());
-    fill(&store, &two, 1200);
+    let expected = fill(&store, &two, 1200);
     store.close().unwrap();
     std::fs::copy(root.join("a").join(name(0)), root.join("b").join(name(0))).unwrap();
     assert!(
         matches!(refusal(two.clone()), StoreError::Stray { path, .. } if path.ends_with(name(0)))
     );
     std::fs::remove_file(root.join("b").join(name(0))).unwrap();
-    assert!(matches!(refusal(config(root, &["a"], &[])), StoreError::Gap { .. }));
+    // The store remembers a folder that its settings no longer name.
+    let without_b = open(config(root, &["a"], &[]));
+    check(&without_b, &expected);
+    without_b.close().unwrap();
     std::fs::remove_dir_all(root.join("b")).unwrap();
+    assert!(matches!(refusal(config(root, &["a"], &[])), StoreError::Gap { .. }));
     let error = refusal(two);
     assert!(
         matches!(&error, StoreError::Gap { expected, .. } if expected.ends_with(name(1))),

@@ -1,7 +1,17 @@
 //! Parses the delay levels of a broker, such as `1s 5s 10s`. The levels are numbered from 1
 //! (`broker.md` 5.4, `messageDelayLevel`).
+//!
+//! The record of a waiting message contains its delay, because the levels can change and can differ
+//! between a master and its slaves (`format.md`, "Delays of delay levels").
 
 use std::time::Duration;
+
+use super::message::record::Record;
+use super::name_rules::SCHEDULE_TOPIC;
+use super::names::PhysicalOffset;
+
+/// Delays are shorter than about 100 years, so that delivery times stay within the range of a timestamp.
+const DELAY_LIMIT_SECONDS: i64 = 3_200_000_000;
 
 /// Default of `messageDelayLevel`.
 pub const DEFAULT_DELAY_LEVELS: &str = "1s 5s 10s 30s 1m 2m 3m 4m 5m 6m 7m 8m 9m 10m 20m 30m 1h 2h";
@@ -76,9 +86,26 @@ fn parse_delay(word: &str) -> Option<Duration> {
         _ => return None,
     };
     let number: u64 = word.strip_suffix(unit)?.parse().ok()?;
-    // At most about 100 years, so that delivery times stay within the range of a timestamp.
-    let seconds = number.checked_mul(seconds).filter(|seconds| *seconds < 3_200_000_000)?;
-    Some(Duration::from_secs(seconds))
+    let seconds = number.checked_mul(seconds)?;
+    (seconds < DELAY_LIMIT_SECONDS.unsigned_abs()).then(|| Duration::from_secs(seconds))
+}
+
+/// Whether `messageDelayLevel` can give a level this delay.
+pub(crate) fn is_possible_delay(delay_ms: i64) -> bool {
+    delay_ms % 1000 == 0 && (0..DELAY_LIMIT_SECONDS).contains(&(delay_ms / 1000))
+}
+
+/// The transaction offset of a record that waits for `delay_ms`. It is negative, unlike every real
+/// offset, and no broker passes it on to consumers.
+pub(crate) fn delay_field(delay_ms: i64) -> PhysicalOffset {
+    PhysicalOffset(!delay_ms)
+}
+
+/// The delay with which a message was stored in the queue of its level. `None` for other records, and
+/// for those that Apache or a release before 0.1.4 has stored.
+pub(crate) fn stored_delay_ms(record: &Record<'_>) -> Option<i64> {
+    let delay_ms = !record.prepared_transaction_offset.0;
+    (record.topic == SCHEDULE_TOPIC && is_possible_delay(delay_ms)).then_some(delay_ms)
 }
 
 #[cfg(test)]

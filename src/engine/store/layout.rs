@@ -44,6 +44,10 @@ pub(crate) const STORE_FORMAT: u64 = 4;
 pub const DELETED_TOPICS_FILE: &str = "deletedTopics";
 /// Name of the list of queue ends, written at a clean shutdown; unknown to Apache.
 pub const QUEUE_ENDS_FILE: &str = "queueEnds";
+/// Name of the list of the folders of the commit log (rmq only).
+pub(crate) const LOG_FOLDERS_FILE: &str = "logFolders";
+/// Name of the file that exists if the store was used without its index since the index was last open.
+pub(crate) const INDEX_PAUSED_FILE: &str = "indexPaused";
 /// Folder with the checksums of the commit log (rmq only).
 pub const CHECKSUMS_DIR: &str = "checksums";
 /// Folder with the bytes of lost messages (rmq only).

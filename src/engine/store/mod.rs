@@ -61,6 +61,7 @@ pub use self::disk::mmap::{WritableRegion, release_free_memory, resolve_without_
 pub(crate) use self::disk::{
     create_dir_durably, data_len, durable_file, envelope, newest_copy, two_copies,
 };
+pub(crate) use self::dispatch::dispatcher::tags_code_of;
 pub use self::dispatch::dispatcher::{Arrival, ArrivalListener, Arrivals, unit_tag};
 pub(crate) use self::layout::{AUDIT_DIR, GROUP_MARKS_DIR, timer_code};
 pub use self::layout::{GROUP_DIR, RECALL_NOTE};
@@ -188,7 +189,8 @@ impl Store {
         enough_bytes: Option<NonZeroU64>,
         arrivals: Arc<dyn ArrivalListener>,
     ) -> Result<Arc<Self>, StoreError> {
-        let config = config.checked()?;
+        let mut config = config.checked()?;
+        log::former_folders::add_to(&mut config, &*disk)?;
         let store = match Self::open_once(&disk, &config, enough_bytes, &arrivals) {
             // The first flush of a file also reports write errors from before it was opened. The
             // second attempt no longer sees them, and rewrites what the first one wrote.
@@ -198,6 +200,10 @@ impl Store {
             }
             opened => opened,
         }?;
+        if let Err(error) = log::former_folders::save(&config, &*disk) {
+            // A store on a full disk must still open for reading.
+            tracing::warn!(%error, "the folders of the commit log are not saved");
+        }
         if let Err(error) = store.follow_purges(&|_, _| ()) {
             tracing::error!(%error, "purged messages can be read until the store is repaired");
         }

@@ -3,6 +3,7 @@
 
 mod apache_store;
 mod balancers;
+mod changed_settings;
 mod consumers;
 mod decisions;
 mod grpc;

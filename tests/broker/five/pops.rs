@@ -14,7 +14,11 @@ use crate::support::waiting::in_task::until;
 
 /// Receives all visible messages of `topic` for the group `G`. Returns their bodies, and the requests
 /// with which a Java client would acknowledge them.
-async fn pop_all(peer: &Peer, topic: &str, most: i32) -> (Vec<String>, Vec<super::Request>) {
+pub(super) async fn pop_all(
+    peer: &Peer,
+    topic: &str,
+    most: i32,
+) -> (Vec<String>, Vec<super::Request>) {
     let (mut bodies, mut acks) = (Vec::new(), Vec::new());
     let fields = format!("consumerGroup=G topic={topic} queueId=-1 maxMsgNums={most}");
     loop {

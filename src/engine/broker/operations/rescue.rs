@@ -15,7 +15,7 @@ use bytes::Bytes;
 
 use super::transactions::half_messages::{HALF_QUEUE, check_progress, load_ledger};
 use crate::engine::broker::Broker;
-use crate::engine::broker::parts::appends::copies::store_each;
+use crate::engine::broker::parts::appends::copies::{add_as_timer, store_each};
 use crate::engine::broker::parts::appends::hidden_messages::{
     INDEXING, is_withdrawn, real_topic, units_from,
 };
@@ -29,13 +29,13 @@ use crate::engine::broker::parts::timers::state::{
     BATCH_BYTES, NotDelivered, State, load_delivered,
 };
 use crate::engine::broker::parts::transactions::{Half, Ledger, Standing, Transactions};
-use crate::engine::protocol::message::properties::{property, with_properties};
 use crate::engine::protocol::message::record::Record;
 use crate::engine::protocol::name_rules::{
     HALF_TOPIC, REVIVE_TOPIC_PREFIX, SCHEDULE_TOPIC, TIMER_TOPIC,
 };
 use crate::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset};
-use crate::engine::store::{Store, StoreError, Unit};
+use crate::engine::store::{Store, StoreError, Unit, tags_code_of};
+use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::generics::SortIndirect;
 
 /// A master copies waiting messages to gain space only if the rest of the log is at least this
@@ -307,19 +307,8 @@ fn add_copy(store: &Store, record: &Record<'_>, puts: &mut Puts<'_>) -> Result<(
             puts.add(&Record { prepared_transaction_offset, ..record.clone() })
         }
         SCHEDULE_TOPIC => {
-            let due = store.unit_tag(record.topic, record.properties).code(record.store_timestamp);
-            let changes = [
-                (property::TIMER_OUT_MS, Some(&*due.to_string())),
-                (property::TIMER_DELETED_KEY, None),
-                (property::TIMER_ROLL_TIMES, None),
-            ];
-            let properties = &with_properties(record.properties, &changes);
-            puts.add(&Record {
-                topic: TIMER_TOPIC,
-                queue_id: QueueId(0),
-                properties,
-                ..record.clone()
-            })
+            let due = TimestampMs(tags_code_of(&store.config(), record));
+            add_as_timer(record, due, puts)
         }
         _ => puts.add(record),
     }?)

@@ -9,6 +9,7 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 
+use crate::engine::protocol::delay_level::stored_delay_ms;
 use crate::engine::protocol::message::properties;
 use crate::engine::protocol::message::properties::property;
 use crate::engine::protocol::message::record::{MIN_RECORD_LEN, Record};
@@ -478,9 +479,13 @@ const MAX_KEYS: usize = 16_384;
 const MAX_SPARE: usize = 256;
 const MAX_SPARE_LEN: usize = 64 << 10;
 
-/// The value of [`unit_tag`] for a stored record.
+/// The last field of the queue unit of a stored record.
 pub fn tags_code_of(config: &StoreConfig, record: &Record<'_>) -> i64 {
-    unit_tag(config, record.topic, record.properties).code(record.store_timestamp)
+    let tag = match stored_delay_ms(record) {
+        Some(delay) => UnitTag::DueAfterMs(delay),
+        None => unit_tag(config, record.topic, record.properties),
+    };
+    tag.code(record.store_timestamp)
 }
 
 /// The last field of a message's queue unit (`CommitLog.checkMessageAndReturnSize`).

@@ -332,6 +332,28 @@ impl IndexFile {
         self.select(key_hash, usize::MAX, ever, &mut found).is_ok() && found.contains(&offset)
     }
 
+    /// Whether the last entry is where the dimensions of this file expect it. Other dimensions can result
+    /// in a file of the same size.
+    pub fn fits_shape(&self) -> io::Result<bool> {
+        let header = self.header();
+        if header.entry_count <= 1 {
+            return Ok(true);
+        }
+        if header.entry_count.unsigned_abs() > self.shape.entries {
+            return Ok(false);
+        }
+
+        let last = header.entry_count - 1;
+        let mut bytes = [0; INDEX_ENTRY_LEN];
+        let entry_at = layout::index_entry_at(self.shape.slots, last.unsigned_abs());
+        self.file.read_at(&mut bytes, entry_at as u64)?;
+        let entry = IndexEntry::decode(&bytes);
+
+        let mut slot = [0; 4];
+        self.file.read_at(&mut slot, self.slot_at(entry.key_hash) as u64)?;
+        Ok(entry.physical_offset == header.end_offset && i32::from_be_bytes(slot) == last)
+    }
+
     /// Whether a search finds the entry for `key`. A very long chain is left to [`links`].
     pub fn finds(&self, key: &IndexedKey) -> io::Result<bool> {
         let Inner { header, content, .. } = &*self.inner.read();

@@ -78,6 +78,7 @@ impl Index {
         let mut trust = (!clean && !is_new).then(|| Trust::new(checkpoint));
         let mut files: Vec<Arc<IndexFile>> = Vec::new();
         let mut useless = Vec::new();
+        let mut has_other_shape = false;
         for mut entry in disk.list(&dir).or_io("list", &dir)? {
             // Like Java, skips files with other names.
             if entry.is_dir || !layout::is_index_file_name(&entry.name) {
@@ -92,7 +93,11 @@ impl Index {
                 entry.len = shape.file_len();
             }
             let file = open(&*disk, &dir, &entry, shape)?;
-            let is_trusted = trust.as_mut().is_none_or(|trust| trust.keeps(&file, number));
+            // A seal proves that the dimensions are those of the last start. A file that cannot be read is
+            // built again too.
+            has_other_shape |= checkpoint.seal.is_none() && !file.fits_shape().unwrap_or(false);
+            let is_trusted =
+                !has_other_shape && trust.as_mut().is_none_or(|trust| trust.keeps(&file, number));
             if is_trusted && file.header().entry_count > 1 {
                 files.push(Arc::new(file));
             } else {
@@ -106,8 +111,11 @@ impl Index {
             disk.sync_dir(&dir).or_io("flush", &dir)?;
         }
         let newest = files.last().map(|last| last.header().end_offset).unwrap_or_default();
-        let rebuild_from =
-            if is_new { Some(newest) } else { trust.map(|trust| trust.complete_to(newest)) };
+        let rebuild_from = if is_new || has_other_shape {
+            Some(newest)
+        } else {
+            trust.map(|trust| trust.complete_to(newest))
+        };
         // Its hash slots may have been written again.
         let full = files.last().filter(|last| !clean && last.is_full()).cloned();
         let index = Self {

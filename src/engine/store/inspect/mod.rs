@@ -59,7 +59,8 @@ impl Inspector {
 
     /// Like [`Inspector::open`], with the given disk.
     pub fn open_on(disk: Arc<dyn Disk>, config: StoreConfig) -> Result<Self, StoreError> {
-        let config = config.checked()?;
+        let mut config = config.checked()?;
+        super::log::former_folders::add_to(&mut config, &*disk)?;
         for dir in [config.root_dir.as_path()].into_iter().chain(config.log_dirs()) {
             if !disk.exists(dir).or_io("look for", dir)? {
                 let (path, missing) = (config.root_dir.clone(), dir.to_owned());

@@ -50,6 +50,9 @@ struct Position {
     /// The value of `next` at the last attempt to save, and the size of the last snapshot.
     saved_at: PhysicalOffset,
     saved_len: u64,
+    /// Whether plain queues are indexed. Once they are, they stay so while the broker does not serve
+    /// them: the log does not have the ends of queues whose messages are deleted.
+    has_plain: bool,
 }
 
 impl Follower {
@@ -113,12 +116,14 @@ impl Follower {
         drop(outdated);
         create_dir_durably(&*self.snapshots.disk, dir).or_io("create", dir)?;
         drop(self.index.notice_cut());
-        let from = self.wanted_from();
         let snapshot =
             if is_damaged.load(Ordering::Acquire) { None } else { self.snapshots.load()? };
+        let had_plain = snapshot.as_ref().is_some_and(|(_, extent)| extent.has_plain);
+        let has_plain = had_plain || self.index.has_plain();
+        let from = if has_plain { log.min() } else { self.wanted_from() };
         let usable = snapshot.filter(|(_, extent)| {
             extent.covered.start <= from
-                && (extent.has_plain || !self.index.has_plain())
+                && extent.has_plain == has_plain
                 && self.fits_log(extent)
                 && units.open(extent.units.clone()).is_ok()
         });
@@ -138,7 +143,7 @@ impl Follower {
         };
         let (start, next) = (covered.start, covered.end);
         names.lock().install(heads, covered);
-        Ok(Position { start, next, last_record, saved_at: next, saved_len: 0 })
+        Ok(Position { start, next, last_record, saved_at: next, saved_len: 0, has_plain })
     }
 
     fn fits_log(&self, extent: &Extent) -> bool {
@@ -166,7 +171,7 @@ impl Follower {
         let log = &*self.index.log;
         self.index.units.write_if_due()?;
         position.next = position.next.max(log.min());
-        let has_plain = self.index.has_plain();
+        let has_plain = position.has_plain;
         let mut records = 0;
         let mut damaged = None;
         let mut scan = Scan::new(log, limit, false).at_damage(AtDamage::Search);
@@ -254,7 +259,7 @@ impl Follower {
         }
         let needed = units.flush(log.min())?;
         let covered = position.start..position.next;
-        let has_plain = self.index.has_plain();
+        let has_plain = position.has_plain;
         let extent =
             Extent { covered, units: needed.clone(), has_plain, last_record, last_record_sum };
         position.saved_len = self.snapshots.save(names, extent)?;

@@ -10,6 +10,7 @@ pub mod checksums;
 mod cut;
 pub mod damaged;
 pub mod directories;
+pub mod former_folders;
 pub mod read_ahead;
 pub mod records;
 pub mod removed;

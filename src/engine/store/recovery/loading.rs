@@ -8,8 +8,8 @@ use super::checkpoint::Checkpoint;
 use super::ownership::Ownership;
 use crate::engine::protocol::names::{PhysicalOffset, QueueOffset};
 use crate::engine::store::config::StoreConfig;
-use crate::engine::store::disk::Disk;
-use crate::engine::store::error::StoreError;
+use crate::engine::store::disk::{Disk, sealed};
+use crate::engine::store::error::{IoContext, StoreError};
 use crate::engine::store::index::Index;
 use crate::engine::store::index::file::IndexShape;
 use crate::engine::store::layout;
@@ -82,22 +82,47 @@ pub fn load(
     queues.clear_deleted()?;
     last_units.retain(|last| last.queue.max() > QueueOffset(0));
     let (index, index_from) = if config.index_enabled {
-        let shape = IndexShape::of(config);
-        let dir = root.join(layout::INDEX_DIR);
-        let (index, from) = Index::load(
-            disk.clone(),
-            dir,
-            root.to_owned(),
-            shape,
-            CheckpointTimes { seal, ..checkpoint.times() },
-            clean,
-        )?;
+        let times = CheckpointTimes { seal, ..checkpoint.times() };
+        let (index, from) = load_index(disk, config, times, clean)?;
         (Some(index), from)
     } else {
+        pause_index(&**disk, root)?;
         (None, None)
     };
 
     Ok(Loaded { ownership, notes, checkpoint, log, queues, index, last_units, ends, index_from })
+}
+
+/// Opens the index. Also returns the offset from which its entries may be missing.
+fn load_index(
+    disk: &Arc<dyn Disk>,
+    config: &StoreConfig,
+    checkpoint: CheckpointTimes,
+    was_clean: bool,
+) -> Result<(Index, Option<PhysicalOffset>), StoreError> {
+    let root = &config.root_dir;
+    let marker = root.join(layout::INDEX_PAUSED_FILE);
+    let was_paused = disk.exists(&marker).or_io("look for", &marker)?;
+    if was_paused {
+        // If the start ends before the index is complete, the file `abort` has the same effect.
+        disk.remove_file(&marker).or_io("remove", &marker)?;
+    }
+
+    let dir = root.join(layout::INDEX_DIR);
+    let is_complete = was_clean && !was_paused;
+    Index::load(disk.clone(), dir, root.clone(), IndexShape::of(config), checkpoint, is_complete)
+}
+
+/// Marks an existing index as incomplete, so that it catches up when `messageIndexEnable` is true again.
+fn pause_index(disk: &dyn Disk, root: &Path) -> Result<(), StoreError> {
+    let dir = root.join(layout::INDEX_DIR);
+    if disk.exists(&dir).or_io("look for", &dir)?
+        && let Err(error) = sealed::write(disk, &root.join(layout::INDEX_PAUSED_FILE), "")
+    {
+        // A store on a full disk must still open for reading. The scrubber finds missing entries too.
+        tracing::warn!(%error, "the message index is not marked as incomplete");
+    }
+    Ok(())
 }
 
 /// Opens the log. It ends where checkpoint and checksums prove that it must reach, until recovery has

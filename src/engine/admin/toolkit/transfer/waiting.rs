@@ -13,7 +13,7 @@ use super::reading::{Walk, id_of, records};
 use super::site::{PRODUCER_GROUP, Site};
 use crate::engine::client::error::{ClientError, Result};
 use crate::engine::protocol::bodies::groups::offsets::DelayOffsetTable;
-use crate::engine::protocol::delay_level::DelayLevels;
+use crate::engine::protocol::delay_level::{DelayLevels, stored_delay_ms};
 use crate::engine::protocol::headers::messages::recall::RecallMessageHeader;
 use crate::engine::protocol::message::properties::{property, property_value, property_values};
 use crate::engine::protocol::message::recall_handle::RecallHandle;
@@ -28,7 +28,7 @@ use crate::engine::util::properties;
 /// GET_TIMER_CHECK_POINT of Apache 5.
 const TIMER_CHECKPOINT: i32 = 60;
 /// Most delay levels that are read.
-const MAX_LEVELS: usize = 1024;
+const MAX_LEVELS: i32 = 1024;
 
 /// How a broker delays messages.
 #[derive(Clone, Debug)]
@@ -77,7 +77,7 @@ impl Waiting {
 pub(crate) struct Part {
     pub(crate) queue: MessageQueue,
     pub(crate) ends: (QueueOffset, QueueOffset),
-    /// `None` for the queue of timer messages.
+    /// The delay of the messages whose records contain none. `None` for the queue of timer messages.
     delay: Option<Duration>,
 }
 
@@ -125,9 +125,27 @@ impl Site {
         if self.is_behind_proxy {
             return Ok(Vec::new());
         }
-        let levels = self.delaying(broker).await?.levels;
-        let levels = levels.iter().take(MAX_LEVELS);
-        let levels = levels.map(|(level, delay)| (SCHEDULE_TOPIC, level - 1, Some(delay)));
+        let progress = self.delay_progress(broker).await?;
+        self.delay_queues_with(broker, &progress).await
+    }
+
+    async fn delay_progress(&self, broker: &BrokerName) -> Result<DelayOffsetTable> {
+        self.body(broker, &Request::of(RequestKind::GetAllDelayOffset)).await
+    }
+
+    /// Includes the levels that only `progress` has: they were removed from the settings of `broker`.
+    async fn delay_queues_with(
+        &self,
+        broker: &BrokerName,
+        progress: &DelayOffsetTable,
+    ) -> Result<Vec<Part>> {
+        let configured = self.delaying(broker).await?.levels;
+        let highest = progress.offset_table.keys().copied().fold(configured.max(), i32::max);
+        let delay_of =
+            |level: i32| configured.delay(level.min(configured.max())).unwrap_or_default();
+        let levels = 1..=highest.min(MAX_LEVELS);
+        let levels = levels.map(|level| (SCHEDULE_TOPIC, level - 1, Some(delay_of(level))));
+
         let mut queues = Vec::new();
         let mut delays = Vec::new();
         for (topic, id, delay) in levels.chain([(TIMER_TOPIC, 0, None)]) {
@@ -156,14 +174,13 @@ impl Site {
             return Ok(empty);
         }
         self.until_rescued(broker).await?;
-        let request = Request::of(RequestKind::GetAllDelayOffset);
-        let progress: DelayOffsetTable = self.body(broker, &request).await?;
+        let progress = self.delay_progress(broker).await?;
         let delivered = match progress.timer {
             Some(timer) => Delivered { next: timer.next, until: timer.until },
             None => self.delivered_by_apache(broker).await?,
         };
+        let mut parts = self.delay_queues_with(broker, &progress).await?;
         let levels: BTreeMap<i32, QueueOffset> = progress.offset_table;
-        let mut parts = self.delay_queues(broker).await?;
         for part in parts.iter_mut().filter(|part| part.delay.is_some()) {
             let next = levels.get(&(part.queue.queue_id.0 + 1)).copied();
             part.ends.0 = part.ends.0.max(next.unwrap_or_default());
@@ -283,7 +300,8 @@ impl Backlog {
     /// When the message is due; `None` if the record is no waiting message.
     fn due(&self, part: &Part, record: &Record<'_>) -> Option<TimestampMs> {
         if let Some(delay) = part.delay {
-            let delay = i64::try_from(delay.as_millis()).unwrap_or(i64::MAX);
+            let configured = i64::try_from(delay.as_millis()).unwrap_or(i64::MAX);
+            let delay = stored_delay_ms(record).unwrap_or(configured);
             return Some(TimestampMs(record.store_timestamp.0.saturating_add(delay)));
         }
         self.timer_due(record)

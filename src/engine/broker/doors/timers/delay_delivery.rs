@@ -3,6 +3,9 @@
 //! One task serves all delay levels and the timers. The task sleeps until the next message is due or
 //! a new one arrives. If a message cannot be stored yet, the later messages of the same level wait
 //! too. Messages of other levels are still delivered.
+//!
+//! The queue of a level is delivered in order. A message that was stored while its level was longer
+//! therefore becomes a timer message, so that it keeps its time and holds up no later message.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -11,13 +14,16 @@ use tokio::sync::watch;
 
 use crate::engine::broker::Broker;
 use crate::engine::broker::operations::timers::apache;
-use crate::engine::broker::parts::appends::Appender;
-use crate::engine::broker::parts::appends::copies::{add_copy, store_each};
+use crate::engine::broker::parts::appends::copies::{add_as_timer, add_copy, store_each};
+use crate::engine::broker::parts::appends::hidden_messages::is_withdrawn;
+use crate::engine::broker::parts::appends::{Appender, Puts};
 use crate::engine::broker::parts::timers::levels::{Delay, queue_of};
 use crate::engine::broker::parts::timers::state::{NotDelivered, SAVE_PERIOD};
+use crate::engine::protocol::delay_level::{is_possible_delay, stored_delay_ms};
+use crate::engine::protocol::message::record::Record;
 use crate::engine::protocol::name_rules::SCHEDULE_TOPIC;
 use crate::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset};
-use crate::engine::store::Store;
+use crate::engine::store::{Store, StoreError, Unit};
 use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::generics::spawn_blocking;
 
@@ -48,6 +54,16 @@ enum Head {
     Due(TimestampMs),
     /// Delivery failed, and is retried at this time.
     Blocked(Instant),
+}
+
+/// What a round has done with a message of a level.
+enum Step {
+    /// The message stays in its queue until this time.
+    Waits(TimestampMs),
+    /// The batch has a copy of the message.
+    Copied,
+    /// The message needs no copy.
+    Skipped,
 }
 
 /// Delivers messages until `stop` is true.
@@ -124,6 +140,10 @@ fn time_until(due: TimestampMs, now: TimestampMs) -> Duration {
 impl Level {
     fn new(store: &Store, delays: &Delay, number: i32, delay: Option<Duration>) -> Self {
         let next = delays.next_of(number, store);
+        if delay.is_none() {
+            // Backups and retirements learn from the progress that a removed level has a queue.
+            delays.delivered_to(number, next);
+        }
         // The messages of a level that was removed keep the time in their units.
         let delay_ms =
             delay.and_then(|delay| i64::try_from(delay.as_millis()).ok()).unwrap_or(i64::MAX);
@@ -135,7 +155,7 @@ impl Level {
             Head::Unknown => store.max_offset(SCHEDULE_TOPIC, self.queue) > self.next,
             Head::Due(at) => {
                 let now = store.now();
-                self.due(at, now) <= now
+                at <= now || self.is_beyond_delay(at, now)
             }
             Head::Blocked(until) => until <= Instant::now(),
         }
@@ -192,23 +212,24 @@ impl Level {
         let mut nexts = Vec::with_capacity(units.len());
         let (mut end, mut read) = (self.next, Ok(()));
         for unit in units {
-            let due = self.due(TimestampMs(unit.tags_code), now);
-            let is_copied = unit.physical_offset < kept;
-            if due > now && !is_copied {
-                self.head = Head::Due(due);
-                break;
-            }
             if puts.bytes() >= BATCH_BYTES {
                 break;
             }
-            let place = (unit.physical_offset, unit.size.unsigned_abs());
-            let needs_copy = !is_copied && !unit.is_blank();
-            let added = if needs_copy { add_copy(store, place, &mut puts) } else { Ok(false) };
-            match added {
-                Ok(is_added) => {
-                    end = end.plus(1);
-                    nexts.extend(is_added.then_some(end));
+            let step = if unit.physical_offset < kept || unit.is_blank() {
+                Ok(Step::Skipped)
+            } else {
+                self.add_if_due(store, &unit, now, &mut puts)
+            };
+            match step {
+                Ok(Step::Waits(due)) => {
+                    self.head = Head::Due(due);
+                    break;
                 }
+                Ok(Step::Copied) => {
+                    end = end.plus(1);
+                    nexts.push(end);
+                }
+                Ok(Step::Skipped) => end = end.plus(1),
                 Err(error) => {
                     read = Err(error);
                     break;
@@ -223,11 +244,40 @@ impl Level {
         Ok(read?)
     }
 
-    /// The time at which a message is due: `stored`, the time in its queue unit. If that is further
-    /// ahead than the delay of the level, the clock was set back after the message was stored, and
-    /// the message is due now.
-    fn due(&self, stored: TimestampMs, now: TimestampMs) -> TimestampMs {
-        if stored.since(now) > self.delay_ms { now } else { stored }
+    /// Adds a copy of the message of `unit` to `puts`, unless the message stays in its queue. Blocks.
+    fn add_if_due(
+        &self,
+        store: &Store,
+        unit: &Unit,
+        now: TimestampMs,
+        puts: &mut Puts<'_>,
+    ) -> Result<Step, StoreError> {
+        let listed = TimestampMs(unit.tags_code);
+        if listed > now && !self.is_beyond_delay(listed, now) {
+            return Ok(Step::Waits(listed));
+        }
+
+        if listed > now
+            && let Some(bytes) = store.record_of(unit)?
+            && let Ok(record) = Record::decode(&bytes)
+            && let Some(due) = later_due_time(&record, listed, now)
+            && !is_withdrawn(store, &record)
+        {
+            return Ok(match add_as_timer(&record, due, puts) {
+                Ok(()) => Step::Copied,
+                // The properties have no room for the time.
+                Err(_) => Step::Waits(due),
+            });
+        }
+
+        let is_added = add_copy(store, (unit.physical_offset, unit.size.unsigned_abs()), puts)?;
+        Ok(if is_added { Step::Copied } else { Step::Skipped })
+    }
+
+    /// Whether a message that is stored now would be due before `due`. Either the level was longer, or
+    /// the clock was set back.
+    fn is_beyond_delay(&self, due: TimestampMs, now: TimestampMs) -> bool {
+        due.since(now) > self.delay_ms
     }
 
     fn reached(&mut self, delays: &Delay, next: QueueOffset) {
@@ -236,4 +286,24 @@ impl Level {
             delays.delivered_to(self.number, next);
         }
     }
+}
+
+/// When a message is due whose queue unit has the time `listed`. `None` if it is to be delivered now.
+fn later_due_time(
+    record: &Record<'_>,
+    listed: TimestampMs,
+    now: TimestampMs,
+) -> Option<TimestampMs> {
+    let stored = record.store_timestamp;
+    if stored > now {
+        // The clock was set back.
+        return None;
+    }
+    let delay_ms = stored_delay_ms(record).unwrap_or(listed.since(stored));
+    if !is_possible_delay(delay_ms) {
+        // The unit is damaged.
+        return None;
+    }
+    let due = TimestampMs(stored.0.saturating_add(delay_ms));
+    (due > now).then_some(due)
 }

@@ -232,7 +232,9 @@ impl<'b> Round<'b> {
         let times = property_value(half.properties, property::TRANSACTION_CHECK_TIMES);
         let times: Option<i32> = times.map(|times| times.parse().unwrap_or(-1));
         let given_up = times.is_some_and(|times| times >= config.transaction_check_max);
-        if given_up || old_ms > i64::from(config.file_reserved_time).saturating_mul(MS_AN_HOUR) {
+        // Half messages outlast their log files, so a short `fileReservedTime` ends no transaction.
+        let oldest_hours = config.file_reserved_time.max(config.transaction_max_unasked_hours);
+        if given_up || old_ms > i64::from(oldest_hours) * MS_AN_HOUR {
             self.discard(half, if given_up { times } else { next_times(times) })?;
             ledger.end(half.queue_offset, None);
             return Ok(Verdict::Pass);

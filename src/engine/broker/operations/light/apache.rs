@@ -2,6 +2,7 @@
 //!
 //! With `enableLmq`, Apache keeps the offsets of all groups in `lmqConsumerOffset.json`, also those in
 //! ordinary topics. rmq adopts this file if Apache has written it, and writes it at each stop.
+//! It does both without `enableLmq` too, if the file exists.
 
 use std::collections::{BTreeMap, HashMap};
 use std::io;
@@ -68,40 +69,64 @@ fn load<T: Body>(path: &Path) -> io::Result<Option<T>> {
     text_file::load(path, |text| T::decode(text.as_bytes()))
 }
 
-/// Replaces all offsets by those of Apache, if it has written its file after rmq. Call it at the start.
+/// Adopts the offsets of Apache, if it has written its file after rmq. Call it at the start.
 pub fn take_over(broker: &Broker) -> Result<(), StartError> {
     let config = broker.settings();
     let path = config.root().join(OFFSETS_FILE);
-    let file = match config.enable_lmq {
-        true => load::<OffsetsFile>(&path).map_err(|source| StartError::Table { path, source })?,
-        false => None,
+    let file = match load::<OffsetsFile>(&path) {
+        Ok(Some(file)) if !file.is_from_rmq => file,
+        Ok(_) => return Ok(()),
+        Err(source) if config.enable_lmq => return Err(StartError::Table { path, source }),
+        Err(error) => {
+            tracing::error!(%error, path = %path.display(), "offsets of Apache are not adopted");
+            return Ok(());
+        }
     };
-    let Some(file) = file.filter(|file| !file.is_from_rmq) else { return Ok(()) };
+
     let mut table = MarkedTable::default();
     table.offset_table = file.offset_table;
     table.lmq_offset_table = file.lmq_offset_table;
+    let mut light = table.take_light();
     let offsets = &broker.offsets;
-    offsets.light.adopt(table.take_light());
-    offsets.retain(&|_, _| false);
+    if config.enable_lmq {
+        offsets.retain(&|_, _| false);
+    } else {
+        // Apache may have run without `enableLmq` since. If it has not, the older offsets only repeat messages.
+        for (key, queues) in offsets.to_table().offset_table {
+            table.offset_table.entry(key).or_default().extend(queues);
+        }
+        light.offsets.extend(offsets.light.whole().offsets);
+    }
+    offsets.light.adopt(light);
     offsets.adopt(ConsumerOffsetTable { offset_table: table.offset_table });
-    offsets.set_agrees_with_cursors(false);
+
+    if config.enable_lmq {
+        offsets.set_agrees_with_cursors(false);
+    }
     offsets.touch();
     offsets.save_behind(&broker.store);
     if offsets.file.is_saved() {
-        save_offsets(broker);
+        write_offsets(broker);
     }
     Ok(())
 }
 
-/// Writes Apache's file of offsets, if Apache would read it.
+/// Writes Apache's file of offsets, if Apache would read it or if it would become outdated.
 pub fn save_offsets(broker: &Broker) {
     let config = broker.settings();
-    if !config.enable_lmq {
-        return;
+    let is_own = || {
+        let file = load::<OffsetsFile>(&config.root().join(OFFSETS_FILE));
+        file.is_ok_and(|file| file.is_some_and(|file| file.is_from_rmq))
+    };
+    if config.enable_lmq || is_own() {
+        write_offsets(broker);
     }
+}
+
+fn write_offsets(broker: &Broker) {
     let offsets = &broker.offsets;
     let file = OffsetsFile::of(offsets.to_table().offset_table, offsets.light.whole().offsets);
-    if let Err(error) = file.save(config.root()) {
+    if let Err(error) = file.save(broker.settings().root()) {
         tracing::warn!(%error, "the offsets are not saved for Apache");
     }
 }

@@ -24,23 +24,34 @@ use crate::engine::store::Store;
 /// after the cursors are loaded.
 pub fn take_over(broker: &Broker) {
     let (store, offsets, config) = (&*broker.store, &broker.offsets, broker.settings());
-    let revive = format!("{REVIVE_TOPIC_PREFIX}{}", config.broker_cluster_name);
-    let Some(topic) = broker.topics.get(&revive).filter(|_| !offsets.agrees_with_cursors()) else {
+    if offsets.agrees_with_cursors() {
         return;
-    };
+    }
+    // The name of the cluster and the number of queues may have changed since the notes were written.
+    let topics =
+        broker.topics.table().select(|topic| topic.topic_name.starts_with(REVIVE_TOPIC_PREFIX));
+    if topics.is_empty() {
+        return;
+    }
+    let mut queues = Vec::new();
+    for topic in &topics {
+        let name = topic.topic_name.as_str();
+        queues.extend(store.queue_ids(name).into_iter().map(|id| (name, id)));
+    }
+
     receive_modes::take_over(&broker.groups, &config);
-    let (mut ledger, queues) = (Ledger::default(), (0..topic.read_queue_nums).map(QueueId));
+    let mut ledger = Ledger::default();
     let has_failed = Cell::new(false);
-    for queue in queues.clone() {
-        let from = offsets.get(REVIVE_GROUP, &revive, queue).map(|handled| handled.plus(1));
-        for bytes in records(store, (&revive, queue), from.unwrap_or_default(), &has_failed) {
+    for &(revive, queue) in &queues {
+        let from = offsets.get(REVIVE_GROUP, revive, queue).map(|handled| handled.plus(1));
+        for bytes in records(store, (revive, queue), from.unwrap_or_default(), &has_failed) {
             Record::decode(&bytes).into_iter().for_each(|record| ledger.read(&record));
         }
     }
     let delivered = load_delivered(store, &broker.delay);
     for bytes in records(store, (TIMER_TOPIC, QUEUE), QueueOffset(0), &has_failed) {
         if let Ok(record) = Record::decode(&bytes)
-            && real_topic(&record) == revive
+            && real_topic(&record).starts_with(REVIVE_TOPIC_PREFIX)
             && !delivered.covers(&entry_of_record(&record))
         {
             ledger.read(&record);
@@ -53,8 +64,11 @@ pub fn take_over(broker: &Broker) {
         return;
     }
     // Otherwise Apache would deliver these messages again if it gets the store back.
-    for queue in queues.filter(|queue| store.max_offset(&revive, *queue).0 > 0) {
-        offsets.commit(REVIVE_GROUP, &revive, queue, store.max_offset(&revive, queue).plus(-1));
+    for (revive, queue) in queues {
+        let end = store.max_offset(revive, queue);
+        if end.0 > 0 {
+            offsets.commit(REVIVE_GROUP, revive, queue, end.plus(-1));
+        }
     }
     // With cursors, their first save sets the flag.
     offsets.set_agrees_with_cursors(broker.pops.all().is_empty());

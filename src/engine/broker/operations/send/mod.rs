@@ -19,7 +19,7 @@ use super::transactions::half_messages;
 use crate::engine::broker::Broker;
 use crate::engine::broker::config::keys::BrokerConfig;
 use crate::engine::broker::operations::policies::limits;
-use crate::engine::broker::parts::appends::hidden_messages::Detour;
+use crate::engine::broker::parts::appends::hidden_messages::{Detour, transaction_field};
 use crate::engine::broker::parts::limiters::{Exceeded, LONGEST_HOLD};
 use crate::engine::broker::parts::timers;
 use crate::engine::broker::parts::waiting::busy::busy_for;
@@ -383,6 +383,7 @@ impl<'b, R> Sends<'b, R> {
         self.body_bytes += part.body.len();
         let header = &send.header;
         let before = self.records.len();
+        let tag = facts.tag.unwrap_or(UnitTag::Code(0));
         let record = Record {
             body_crc: record::body_crc(part.body),
             queue_id: place.queue_id,
@@ -395,7 +396,7 @@ impl<'b, R> Sends<'b, R> {
             store_timestamp: TimestampMs::default(),
             store_host: self.broker.appender.host,
             reconsume_times: header.reconsume_times.unwrap_or(0),
-            prepared_transaction_offset: PhysicalOffset::default(),
+            prepared_transaction_offset: transaction_field(tag, PhysicalOffset::default()),
             body: part.body,
             topic: place.topic,
             properties: &self.text,
@@ -408,7 +409,7 @@ impl<'b, R> Sends<'b, R> {
         self.entries.push(Entry {
             queue,
             len: (self.records.len() - before) as u32,
-            tag: facts.tag.unwrap_or(UnitTag::Code(0)),
+            tag,
             key_hashes: facts.key_hashes,
             kind: Kind::of_sys_flag(place.sys_flag),
             waits_for_flush: facts.waits.unwrap_or(true),

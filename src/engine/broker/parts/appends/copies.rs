@@ -2,11 +2,12 @@
 
 use super::hidden_messages::is_withdrawn;
 use super::{NotPut, Puts};
-use crate::engine::protocol::message::properties::{property, property_value};
-use crate::engine::protocol::message::record::{Record, RecordError};
-use crate::engine::protocol::name_rules::HALF_TOPIC;
+use crate::engine::protocol::message::properties::{property, property_value, with_properties};
+use crate::engine::protocol::message::record::{Record, RecordError, RecordLimit};
+use crate::engine::protocol::name_rules::{HALF_TOPIC, TIMER_TOPIC};
 use crate::engine::protocol::names::{PhysicalOffset, QueueId};
 use crate::engine::store::{AppendStatus, Appended, Store, StoreError};
+use crate::engine::util::clock::TimestampMs;
 
 /// Stores copies of hidden messages, and returns the result of each. A copy that can never be stored
 /// is logged, and its result is `None`. Blocks.
@@ -45,7 +46,7 @@ pub enum Undeliverable {
     #[error("it is a half message of a transaction")]
     Half,
     #[error("{0}")]
-    Limit(#[from] crate::engine::protocol::message::record::RecordLimit),
+    Limit(#[from] RecordLimit),
 }
 
 /// Adds the record with this log offset and size to `puts`, with its real topic and queue. Keeps all
@@ -69,6 +70,26 @@ pub fn add_copy(
     Ok(add()
         .inspect_err(|error| tracing::error!(%at, %error, "a delayed message is left out"))
         .unwrap_or(false))
+}
+
+/// Adds a message from the queue of a delay level to `puts`, as a timer message that is due at `due`.
+pub(crate) fn add_as_timer(
+    record: &Record<'_>,
+    due: TimestampMs,
+    puts: &mut Puts<'_>,
+) -> Result<(), RecordLimit> {
+    let changes = [
+        (property::TIMER_OUT_MS, Some(&*due.to_string())),
+        (property::TIMER_DELETED_KEY, None),
+        (property::TIMER_ROLL_TIMES, None),
+    ];
+    puts.add(&Record {
+        topic: TIMER_TOPIC,
+        queue_id: QueueId(0),
+        properties: &with_properties(record.properties, &changes),
+        prepared_transaction_offset: PhysicalOffset::default(),
+        ..record.clone()
+    })
 }
 
 /// A hidden record with the topic and queue that its producer has chosen.

@@ -6,11 +6,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use crate::engine::protocol::delay_level::delay_field;
 use crate::engine::protocol::message::properties::{property, property_value, with_properties};
 use crate::engine::protocol::message::record::Record;
 use crate::engine::protocol::name_rules::hides_messages;
-use crate::engine::protocol::names::{QueueId, QueueOffset};
-use crate::engine::store::{IndexQuery, Store, StoreError, Unit};
+use crate::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset};
+use crate::engine::store::{IndexQuery, Store, StoreError, Unit, UnitTag};
 use crate::engine::util::clock::TimestampMs;
 
 /// Time for queues and index to contain a message that was just stored.
@@ -24,6 +25,14 @@ const UNITS_AT_ONCE: usize = 4096;
 pub fn real_topic<'r>(record: &Record<'r>) -> &'r str {
     let real = hides_messages(record.topic).then_some(property::REAL_TOPIC);
     real.and_then(|name| property_value(record.properties, name)).unwrap_or(record.topic)
+}
+
+/// The transaction offset for a new record with `tag`: its delay if it has a delay level, and otherwise `usual`.
+pub(crate) fn transaction_field(tag: UnitTag, usual: PhysicalOffset) -> PhysicalOffset {
+    match tag {
+        UnitTag::DueAfterMs(delay) => delay_field(delay),
+        UnitTag::Code(_) => usual,
+    }
 }
 
 /// Whether the topic of a hidden message was deleted or purged after the message was stored.

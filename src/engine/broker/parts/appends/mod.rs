@@ -13,6 +13,7 @@ use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
 use self::helpers::AppendHelpers;
+use self::hidden_messages::transaction_field;
 use super::waiting::busy::busy_for;
 use crate::engine::broker::stats::Stats;
 use crate::engine::broker::stats::counter::Count;
@@ -157,7 +158,10 @@ impl Puts<'_> {
         let store = &self.appender.store;
         let light_properties = store.light().properties_of_copy(record);
         let properties = light_properties.as_deref().unwrap_or(record.properties);
-        let record = &Record { properties, ..record.clone() };
+        let tag = store.unit_tag(record.topic, properties);
+        let prepared_transaction_offset =
+            transaction_field(tag, record.prepared_transaction_offset);
+        let record = &Record { properties, prepared_transaction_offset, ..record.clone() };
         let before = self.records.len();
         record.encode(&mut self.records)?;
         let queue = self.entries.place(record.topic, record.queue_id, || {
@@ -168,7 +172,7 @@ impl Puts<'_> {
         self.entries.push(Entry {
             queue,
             len: (self.records.len() - before) as u32,
-            tag: store.unit_tag(record.topic, record.properties),
+            tag,
             key_hashes: key_hashes(record.topic, record.properties),
             kind: Kind::of_sys_flag(record.sys_flag),
             waits_for_flush: self.waits_for_flush,

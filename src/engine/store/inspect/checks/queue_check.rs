@@ -12,7 +12,7 @@ use crate::engine::protocol::name_rules::TIMER_TOPIC;
 use crate::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset, TopicName};
 use crate::engine::store::config::StoreConfig;
 use crate::engine::store::disk::Disk;
-use crate::engine::store::dispatch::dispatcher::unit_tag;
+use crate::engine::store::dispatch::dispatcher::{tags_code_of, unit_tag};
 use crate::engine::store::error::StoreError;
 use crate::engine::store::inspect::finding::{Finding, Findings, MessagePlace, Severity};
 use crate::engine::store::inspect::folder::QueueFolder;
@@ -119,7 +119,7 @@ impl<'a> QueueCheck<'a> {
         self.units += 1;
         let (size, place) = (scanned.len as i32, scanned.offset);
         let tag = unit_tag(self.config, record.topic, record.properties);
-        let tags_code = tag.code(record.store_timestamp);
+        let tags_code = tags_code_of(self.config, record);
         let expected = Unit { physical_offset: place, size, tags_code };
         // The delay levels may have been different when the unit was written.
         let is_due_time =

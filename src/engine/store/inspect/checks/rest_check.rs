@@ -76,6 +76,7 @@ pub fn check_root(
             }
             layout::QUEUE_ENDS_FILE | layout::GROUP_DIR | layout::RESCUED_DIR => continue,
             layout::CHECKSUMS_DIR | layout::HEALTH_FILE => continue,
+            layout::LOG_FOLDERS_FILE | layout::INDEX_PAUSED_FILE => continue,
             name if matches!(
                 name.strip_suffix(layout::SECOND_COPY),
                 Some(DELETED_TOPICS_FILE | layout::HEALTH_FILE)
