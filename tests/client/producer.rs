@@ -304,7 +304,7 @@ async fn the_last_property_in_a_batch_survives_what_a_broker_appends() {
     assert_eq!(property_value(&stored[3], "region"), Some("north"));
 }
 
-/// Apache checks the length of the properties only for a single message.
+/// Apache 4.8.0 to 5.3.3 check the length of the properties only for a single message.
 #[tokio::test]
 async fn properties_that_leave_no_room_for_the_broker_are_sent_only_alone() {
     let broker = taking().await;

@@ -81,8 +81,8 @@ impl BatchMessage<'_> {
 /// The body of a batch that every release of Apache stores unaltered.
 ///
 /// From 4.8.0 on, Apache appends its own properties to those of each message. Up to 4.9.2, it writes
-/// no separator before them. It also does not check the resulting length, and acknowledges a record
-/// that nobody can read if the length overflows.
+/// no separator before them. Up to 5.3.3, it does not check the resulting length. If the length
+/// overflows, the broker acknowledges the message, and delivers neither it nor the next messages.
 #[derive(Default)]
 pub(crate) struct BatchBody {
     bytes: Vec<u8>,
