@@ -9,7 +9,8 @@ use std::collections::BTreeMap;
 use super::Admin;
 use super::servers::outcome::{Failure, Outcome};
 use super::view::{NamesrvConfigRow, WritePermRow};
-use crate::engine::client::error::{Result, none_on, unreadable};
+use crate::engine::client::error::{Result, none_on, unreadable, unreadable_body};
+use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::lists::KvTable;
 use crate::engine::protocol::bodies::topic_config::PERM_WRITE;
 use crate::engine::protocol::headers::kv::{
@@ -21,7 +22,7 @@ use crate::engine::protocol::headers::register::{
 use crate::engine::protocol::names::BrokerName;
 use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::frame::Request;
+use crate::engine::remoting::frame::{Frame, Request};
 use crate::engine::util::properties;
 
 /// Namespace with the numbers of queues of ordered topics (`NamesrvUtil`).
@@ -85,6 +86,23 @@ impl Admin {
             }
             Err(error) => Err(error),
         }
+    }
+
+    /// Like [`Admin::kv_list`], with a result for each name server.
+    pub(crate) async fn kv_list_of_each(
+        &self,
+        namespace: &str,
+    ) -> Vec<Result<BTreeMap<String, String>>> {
+        let header = KvNamespaceHeader { namespace: namespace.to_owned() };
+        let request = Request::with_header(RequestKind::GetKvListByNamespace, &header);
+        let kind = request.kind();
+        let decode = |(address, answer): (String, Result<Frame>)| {
+            let Some(answer) = none_on(ResponseCode::QueryNotFound, answer)? else {
+                return Ok(BTreeMap::new());
+            };
+            Ok(KvTable::decode(answer.body()).map_err(unreadable_body(kind, &address))?.table)
+        };
+        self.ask_each_namesrv(request).await.into_iter().map(decode).collect()
     }
 
     /// Returns the settings of every name server.

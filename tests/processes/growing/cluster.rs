@@ -28,10 +28,14 @@ struct Broker {
     process: Option<NodeProcess>,
 }
 
+struct NameServer {
+    port: u16,
+    process: Option<NodeProcess>,
+}
+
 pub struct Cluster {
     brokers: BTreeMap<String, Broker>,
-    _name_server: NodeProcess,
-    port: u16,
+    name_servers: Vec<NameServer>,
     /// Options that every command gets.
     pub options: String,
     home: tempfile::TempDir,
@@ -80,18 +84,38 @@ impl Drop for Running {
 impl Cluster {
     /// Starts the masters `names` with these settings.
     pub fn start(names: &[&str], settings: &str) -> Self {
-        let home = tempfile::tempdir().unwrap();
-        let port = free_port();
-        let name_server = NodeProcess::spawn(&mut node_process::name_server(home.path(), port));
+        Self::with_name_servers(1, names, settings)
+    }
+
+    /// Like [`Cluster::start`], with `count` name servers.
+    pub fn with_name_servers(count: usize, names: &[&str], settings: &str) -> Self {
+        let name_servers = (0..count).map(|_| NameServer { port: free_port(), process: None });
         let mut cluster = Self {
             brokers: BTreeMap::new(),
-            _name_server: name_server.listening(port),
-            port,
+            name_servers: name_servers.collect(),
             options: String::new(),
-            home,
+            home: tempfile::tempdir().unwrap(),
         };
+        (0..count).for_each(|number| cluster.start_name_server(number));
         names.iter().for_each(|name| cluster.add(name, settings));
         cluster
+    }
+
+    /// Starts a name server that is stopped. Each has files of its own.
+    pub fn start_name_server(&mut self, number: usize) {
+        let server = &mut self.name_servers[number];
+        let home = self.home.path().join(format!("namesrv-{number}"));
+        let mut start = node_process::name_server(&home, server.port);
+        server.process = Some(NodeProcess::spawn(&mut start).listening(server.port));
+    }
+
+    pub fn stop_name_server(&mut self, number: usize) {
+        assert!(self.name_servers[number].process.take().unwrap().stop());
+    }
+
+    fn name_server_list(&self) -> String {
+        let addresses = self.name_servers.iter().map(|server| format!("127.0.0.1:{}", server.port));
+        Vec::from_iter(addresses).join(";")
     }
 
     pub fn add(&mut self, name: &str, settings: &str) {
@@ -102,9 +126,9 @@ impl Cluster {
     /// Starts a new broker, and waits only until it listens.
     pub fn launch(&mut self, name: &str, settings: &str) {
         let common = format!(
-            "brokerName={name} namesrvAddr=127.0.0.1:{} mappedFileSizeCommitLog=1048576 \
+            "brokerName={name} namesrvAddr={} mappedFileSizeCommitLog=1048576 \
              mappedFileSizeConsumeQueue=6000 autoCreateTopicEnable=false timerMaxDelaySec=2592000",
-            self.port
+            self.name_server_list()
         );
         let settings = common.split(' ').chain(settings.split_whitespace()).map(str::to_owned);
         let broker = Broker { port: free_port(), settings: settings.collect(), process: None };
@@ -128,14 +152,21 @@ impl Cluster {
 
     pub fn until_writable(&self, name: &str) {
         let route = request(RequestCode::GetRouteInfoByTopic, &format!("topic={name}"));
-        until("the broker is writable in the routes", || {
-            let answer = Peer::local(self.port).ask(&route);
-            String::from_utf8_lossy(answer.body()).contains(r#""perm":7"#)
-        });
+        for server in self.name_servers.iter().filter(|server| server.process.is_some()) {
+            until("the broker is writable in the routes", || {
+                let answer = Peer::local(server.port).ask(&route);
+                String::from_utf8_lossy(answer.body()).contains(r#""perm":7"#)
+            });
+        }
     }
 
     pub fn stop(&mut self, name: &str) {
         assert!(self.brokers.get_mut(name).unwrap().process.take().unwrap().stop());
+    }
+
+    pub fn restart(&mut self, name: &str) {
+        self.stop(name);
+        self.resume(name);
     }
 
     /// Stops a broker for good.
@@ -153,7 +184,7 @@ impl Cluster {
     pub fn command(&self, line: &str) -> Command {
         let mut command = node_process::command(self.home.path());
         command.args(line.split_whitespace().chain(self.options.split_whitespace()));
-        command.args(["--yes", "-n", &format!("127.0.0.1:{}", self.port)]);
+        command.args(["--yes", "-n", &self.name_server_list()]);
         command.stdout(Stdio::piped()).stderr(Stdio::piped());
         command
     }

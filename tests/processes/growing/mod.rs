@@ -10,6 +10,7 @@ mod cluster;
 mod commands;
 mod joining;
 mod member;
+mod missed_changes;
 mod readers;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -118,7 +118,7 @@ fn ask(cli: &Cli, drift: &Drift<'_>) -> Option<BrokerName> {
 }
 
 /// Removes the notes about changes that the masters no longer lack. No reading shows whether offsets were
-/// moved, so such a note ends when it has been reported here.
+/// moved, so such a note stays until a later move reaches the master.
 async fn forget_settled(admin: &Admin, masters: &Masters, overdue: &[Overdue]) -> CommandResult {
     let drifts = masters.drifts();
     let is_deleted =
@@ -129,7 +129,6 @@ async fn forget_settled(admin: &Admin, masters: &Masters, overdue: &[Overdue]) -
             Missed::Object { subject, .. } => drifts.iter().any(|drift| drift.subject == subject),
             // The purge is needed if the topic is created again.
             Missed::Purge(purge) if is_deleted(&purge.topic) => true,
-            Missed::Offsets { .. } => false,
             _ => overdue.iter().any(|own| own.broker == *broker && own.change == *change),
         };
         noted.any(|note| note.changes.contains(change)) && !is_open

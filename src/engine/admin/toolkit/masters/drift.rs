@@ -167,6 +167,7 @@ impl Masters {
                     Missed::Purge(purge) => self.lacks_purge(admin, master, purge).await?,
                     Missed::Offsets { group, topic } => {
                         master.committed.contains_key(&(topic.clone(), group.clone()))
+                            && self.all.iter().any(|own| own.group(group).is_some())
                     }
                     Missed::Setting(key) => {
                         self.all.iter().any(|other| other.config.get(key) != master.config.get(key))

@@ -2,6 +2,12 @@
 //!
 //! The notes are in the key-value configuration of the name servers (`format.md`). They name a change
 //! and never contain a setting or a secret: what a master lacks follows from comparing it with the others.
+//!
+//! A name server that is down gets neither a new note nor its removal, so the notes are read from all name
+//! servers. Invariant: a note only shrinks, so its shortest copy is the current one. A settled note stays as
+//! an empty list until all name servers answer.
+
+use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
@@ -108,11 +114,24 @@ impl Missed {
         [Self::deleted(Kind::Topic.named(topic)), Self::Purge(purge)]
     }
 
+    /// Whether this change applies to `subject`, or to its messages or offsets.
+    fn concerns(&self, subject: &Subject) -> bool {
+        match self {
+            Self::Object { subject: own, .. } => own == subject,
+            Self::Purge(purge) => Kind::Topic.named(&purge.topic) == *subject,
+            Self::Offsets { group, topic } => {
+                [Kind::Group.named(group), Kind::Topic.named(topic)].contains(subject)
+            }
+            Self::Setting(_) => false,
+        }
+    }
+
     /// Whether a master that has made this change no longer needs the `earlier` one.
     fn replaces(&self, earlier: &Self) -> bool {
         match (self, earlier) {
             // The object can still differ, but the note no longer says which master is right.
             (Self::Object { subject, .. }, Self::Object { subject: old, .. }) => subject == old,
+            (Self::Object { subject, event: Event::Deleted }, _) => earlier.concerns(subject),
             _ => self == earlier,
         }
     }
@@ -144,14 +163,51 @@ impl Note {
     }
 }
 
+/// The notes of the name servers that have answered.
+struct StoredNotes {
+    /// The oldest first, including the empty ones.
+    notes: Vec<Note>,
+    have_all_answered: bool,
+}
+
 impl Admin {
     /// All notes, the oldest first.
     pub(crate) async fn missed_changes(&self) -> Result<Vec<Note>> {
-        let values = self.kv_list(NAMESPACE).await?;
-        let notes = values.iter().map(|(key, value)| Note::parse(key, value));
-        let mut notes = notes.collect::<Result<Vec<_>>>()?;
-        notes.order_by_key(|note| note.time);
+        let mut notes = self.stored_notes().await?.notes;
+        notes.retain(|note| !note.changes.is_empty());
         Ok(notes)
+    }
+
+    /// Fails if no name server answers.
+    async fn stored_notes(&self) -> Result<StoredNotes> {
+        let mut by_key = BTreeMap::<String, Note>::new();
+        let mut has_answer = false;
+        let mut failure = None;
+        for answer in self.kv_list_of_each(NAMESPACE).await {
+            let values = match answer {
+                Ok(values) => values,
+                Err(error) => {
+                    failure = Some(error);
+                    continue;
+                }
+            };
+            has_answer = true;
+            for (key, value) in values {
+                let copy = Note::parse(&key, &value)?;
+                let note = by_key.entry(key).or_insert_with(|| copy.clone());
+                note.changes.retain(|change| copy.changes.contains(change));
+            }
+        }
+
+        let have_all_answered = failure.is_none();
+        if let Some(error) = failure
+            && !has_answer
+        {
+            return Err(error);
+        }
+        let mut notes = Vec::from_iter(by_key.into_values());
+        notes.order_by_key(|note| note.time);
+        Ok(StoredNotes { notes, have_all_answered })
     }
 
     /// Notes on all name servers that `broker` has missed `changes`.
@@ -160,7 +216,8 @@ impl Admin {
         broker: &BrokerName,
         changes: &[Missed],
     ) -> Result<Vec<Outcome>> {
-        let newest = self.missed_changes().await?.into_iter().rfind(|note| note.broker == *broker);
+        let notes = self.stored_notes().await?.notes;
+        let newest = notes.into_iter().rfind(|note| note.broker == *broker);
         if changes.is_empty() || newest.as_ref().is_some_and(|note| note.changes == changes) {
             return Ok(Vec::new());
         }
@@ -187,11 +244,14 @@ impl Admin {
         &self,
         is_settled: &(dyn Fn(&BrokerName, &Missed) -> bool + Sync),
     ) -> Result<Vec<Outcome>> {
+        let StoredNotes { notes, have_all_answered } = self.stored_notes().await?;
         let mut outcomes = Vec::new();
-        for mut note in self.missed_changes().await? {
+        for mut note in notes {
             let before = note.changes.len();
             note.changes.retain(|change| !is_settled(&note.broker, change));
-            if note.changes.len() < before {
+            if note.changes.is_empty() && have_all_answered {
+                outcomes.extend(self.kv_delete(NAMESPACE, &note.key()).await);
+            } else if note.changes.len() < before {
                 outcomes.extend(self.store_note(&note).await);
             }
         }
@@ -199,9 +259,6 @@ impl Admin {
     }
 
     async fn store_note(&self, note: &Note) -> Vec<Outcome> {
-        if note.changes.is_empty() {
-            return self.kv_delete(NAMESPACE, &note.key()).await;
-        }
         let value = serde_json::json!(note.changes).to_string();
         self.kv_put(NAMESPACE, &note.key(), &value).await
     }
