@@ -8,7 +8,7 @@ use rmq::engine::protocol::request::table::RequestCode;
 use rmq::engine::remoting::frame::{Frame, Request};
 
 use crate::broker::failing_disk::message;
-use crate::broker::losses::{FIRST, Shop, expect, survey};
+use crate::broker::losses::{FIRST, SMALL, Shop, expect, survey};
 use crate::broker::support::{Peer, TestBroker, consumer};
 use crate::support::requests::{commit, field, pull, pulled, request};
 use crate::support::waiting::in_task::until;
@@ -186,6 +186,29 @@ async fn after_a_restart_the_first_member_skips_nothing_that_a_later_one_wants()
     let mut new = Member::join(&shop.running, "new", "paid || refunded").await;
     assert_eq!(new.receive().await, "refunded1 refunded2");
     shop.running.broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn saved_filters_wait_for_the_first_member_however_late_it_returns() {
+    const HOUR_MS: i64 = 3_600_000;
+    let shop = Shop::open("").await;
+    let mut old = Member::join(&shop.running, "old", "paid").await;
+    let _new = Member::join(&shop.running, "new", "paid || refunded").await;
+    send_all(&shop, "refunded1").await;
+    assert_eq!(old.receive().await, "");
+    shop.running.broker.stop().await;
+
+    // No member returns before the next restart.
+    let (unused, clock) = TestBroker::start_gated(shop.root.path(), SMALL).await;
+    clock.skip(HOUR_MS);
+    unused.broker.stop().await;
+
+    let (running, clock) = TestBroker::start_gated(shop.root.path(), SMALL).await;
+    clock.skip(HOUR_MS);
+    assert_eq!(Member::join(&running, "old", "paid").await.receive().await, "");
+    let mut new = Member::join(&running, "new", "paid || refunded").await;
+    assert_eq!(new.receive().await, "refunded1");
+    running.broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -54,11 +54,7 @@ impl Journal for Filters {
             });
             // A group whose cursors are missing needs its filters too.
             if !broker.offsets.of_group(&group, &topic).is_empty() {
-                broker
-                    .pops
-                    .of(&topic, &group)
-                    .member_filters
-                    .expect(compiled.collect(), broker.pops.now());
+                broker.pops.of(&topic, &group).member_filters.expect(compiled.collect());
             }
         }
         Ok(())

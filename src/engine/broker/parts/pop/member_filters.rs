@@ -19,7 +19,7 @@ use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::generics::SortIndirect;
 
 /// Milliseconds for which a filter counts without a heartbeat that confirms it: after the last
-/// request with it, and after the broker has become the master. Java clients send a heartbeat every 30 s.
+/// request with it, and after the first request to a new master. Java clients send a heartbeat every 30 s.
 const UNCONFIRMED_MS: i64 = 35_000;
 
 /// The different filters of the online members; at least two.
@@ -67,7 +67,8 @@ struct State {
     requests_differ: bool,
     /// The filters of members that the previous master knew, and that may still connect.
     expected: Vec<MessageFilter>,
-    expected_until: TimestampMs,
+    /// `None` until a member asks for messages. Before that, the group may be unable to reach the broker.
+    expected_until: Option<TimestampMs>,
     roster: Option<Arc<Roster>>,
 }
 
@@ -86,6 +87,7 @@ impl MemberFilters {
         reserve: impl FnOnce() -> Option<Taken>,
     ) -> Option<OpenRequest> {
         let state = &mut *self.state.lock();
+        state.begin_wait(now);
         let any_filter = state.receivers.values().find_map(|receiver| receiver.filters.last());
         state.requests_differ |= any_filter.is_some_and(|known| !known.filter.is_same(filter));
         let receiver = state.receivers.entry(connection.id()).or_insert_with(|| Receiver {
@@ -111,16 +113,22 @@ impl MemberFilters {
     }
 
     /// Like [`MemberFilters::expect`], for members whose filters are unknown.
-    pub fn expect_any(&self, topic: &TopicName, now: TimestampMs) {
+    pub fn expect_any(&self, topic: &TopicName) {
         let all = FilterText { kind: EXPRESSION_TAG, expression: SUBSCRIBE_ALL };
-        self.expect(Vec::from_iter(MessageFilter::of_text(topic, all)), now);
+        self.expect(Vec::from_iter(MessageFilter::of_text(topic, all)));
     }
 
-    /// Lets `filters` count until their members have had time to connect.
-    pub fn expect(&self, filters: Vec<MessageFilter>, now: TimestampMs) {
+    /// Lets `filters` count until a member has asked for messages, and the others have had time to connect.
+    pub fn expect(&self, filters: Vec<MessageFilter>) {
         let mut state = self.state.lock();
         state.expected = filters;
-        state.expected_until = TimestampMs(now.0.saturating_add(UNCONFIRMED_MS));
+        state.expected_until = None;
+    }
+
+    /// Like [`MemberFilters::expect_any`], as if the first member had asked at `since`.
+    pub fn expect_any_since(&self, topic: &TopicName, since: TimestampMs) {
+        self.expect_any(topic);
+        self.state.lock().begin_wait(since);
     }
 
     /// Whether the last roster had different filters.
@@ -161,6 +169,11 @@ impl MemberFilters {
 }
 
 impl State {
+    /// Begins the wait for the members with expected filters, unless it has begun.
+    fn begin_wait(&mut self, now: TimestampMs) {
+        self.expected_until.get_or_insert(TimestampMs(now.0.saturating_add(UNCONFIRMED_MS)));
+    }
+
     /// Forgets the clients that are gone, and returns the filters of the others.
     fn current_filters(
         &mut self,
@@ -188,7 +201,7 @@ impl State {
             by_heartbeat.remove(id);
         }
         self.requests_differ = self.has_different_requests();
-        if now >= self.expected_until {
+        if self.expected_until.is_some_and(|until| now >= until) {
             self.expected.clear();
         }
         filters.extend(by_heartbeat.into_values().flatten());

@@ -253,7 +253,7 @@ impl Pops {
         let new = || {
             let member_filters = MemberFilters::default();
             if let Some(since) = *self.filters_lost_at.lock() {
-                member_filters.expect_any(&topic, since);
+                member_filters.expect_any_since(&topic, since);
             }
             Arc::new(Progress {
                 topic,
@@ -272,10 +272,9 @@ impl Pops {
     /// Keeps all groups from passing the messages that a filter rejects, until all their members have had
     /// time to connect.
     pub fn expect_any_filter(&self) {
-        let now = self.now();
-        *self.filters_lost_at.lock() = Some(now);
+        *self.filters_lost_at.lock() = Some(self.now());
         for progress in self.all() {
-            progress.member_filters.expect_any(&progress.topic, now);
+            progress.member_filters.expect_any(&progress.topic);
         }
     }
 
