@@ -206,6 +206,21 @@ async fn a_start_moves_the_group_in_one_name() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_late_copy_of_a_move_to_the_end_skips_nothing() {
+    let scene = Scene::new("", &[]).await;
+    let client = &scene.first;
+    let end = || Some(Start::Policy(2));
+    assert_eq!(client.synchronize(Action::Add, &["a"], end()).await, OK);
+    client.send("a0").await;
+    scene.broker.dispatched();
+    scene.clock.skip(60_000);
+    let other_endpoint = LiteClient::connect(&scene.broker, "first").await;
+    assert_eq!(other_endpoint.synchronize(Action::Add, &["a"], end()).await, OK);
+    assert_eq!(bodies(&client.glance().await), "a0");
+    scene.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_last_subscriber_of_an_exclusive_group_takes_a_name() {
     let attributes = [("lite.sub.model", "Exclusive"), ("lite.sub.reset.offset.exclusive", "true")];
     let scene = Scene::new("", &attributes).await;

@@ -147,6 +147,37 @@ async fn a_start_that_is_sent_to_every_endpoint_moves_the_group_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_copy_of_a_start_that_arrives_after_a_restart_skips_nothing() {
+    let mut cluster = Cluster::start(Shape::OneBroker, Entrance::Broker);
+    let port = cluster.nodes[0].port;
+    let at_the_end = || subscription(Action::Add, &NAMES, Some(Start::Policy(2)));
+    synchronize(port, at_the_end()).await;
+    send(port, for_each_name("1")).await;
+    cluster.kill(0);
+    cluster.run(0);
+    cluster.until_whole();
+    synchronize(port, at_the_end()).await;
+    assert_eq!(Part::LiteConsumer.consume(port, "broker-a").await.len(), NAMES.len());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_subscription_that_a_master_has_missed_for_good_only_delays_its_messages() {
+    let mut cluster = Cluster::start(Shape::TwoMasters, Entrance::Broker);
+    let port = cluster.nodes[0].port;
+    send(port, for_each_name("1")).await;
+    cluster.kill(1);
+    synchronize(port, subscription(Action::Add, &NAMES, None)).await;
+    cluster.kill(0);
+    cluster.run(0);
+    cluster.run(1);
+    cluster.until_whole();
+    // SDKs send all their names every 30 s.
+    synchronize(port, subscription(Action::Replace, &NAMES, None)).await;
+    let taken = take(port, NAMES.len()).await;
+    assert!(taken.iter().any(|message| message.ends_with("@broker-b")), "{taken:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_frozen_master_holds_up_no_call_and_gets_the_subscriptions_later() {
     let cluster = Cluster::start(Shape::TwoMasters, Entrance::Proxy);
     let port = cluster.nodes[0].entrance;

@@ -141,6 +141,13 @@ impl Subscriber<'_> {
         clients.filter(|other| other.id != self.client.id).cloned().collect()
     }
 
+    /// Whether the member has subscribed to a name at the previous master, and not since.
+    fn is_inherited(&self, digest: Digest) -> bool {
+        self.with_members(|members, own| {
+            members.member(own).is_some_and(|member| !member.has_confirmed(digest))
+        })
+    }
+
     fn add(&self, reading: &Reading, names: NameSet, start: Option<Start>) -> Result<(), Reply> {
         let own = self.own_names();
         let new = names.keys().filter(|digest| own.binary_search(digest).is_err()).count();
@@ -150,6 +157,10 @@ impl Subscriber<'_> {
         };
         let rewinds = self.group.lite_rewinds(Rewind::AtTakeover);
         let starts = names.keys().filter_map(|digest| {
+            if start == Some(Start::End) && self.is_inherited(*digest) {
+                // The previous master may have applied another copy of this call.
+                return None;
+            }
             let by_takeover = || (rewinds && is_taken_over(digest)).then_some(Start::First);
             Some((*digest, start.or_else(by_takeover)?))
         });

@@ -1,9 +1,11 @@
 //! What a master remembers about the subscription calls of one client: the starts that it has applied,
-//! and the other brokers that have missed a change. Nothing is saved.
+//! and the other brokers that have missed a change.
+//!
+//! Nothing is saved. A missed change only delays messages until the client repeats all its names. A saved
+//! one could be outdated after a restart, and would then take a name from the member that has it by now.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::hash::{DefaultHasher, Hash, Hasher};
-use std::time::{Duration, Instant};
 
 use hyper::header::HeaderValue;
 use parking_lot::Mutex;
@@ -11,10 +13,11 @@ use parking_lot::Mutex;
 use crate::engine::broker::operations::lite::subscribe::{Change, Start};
 use crate::engine::protocol::names::BrokerName;
 use crate::engine::util::addresses::Ends;
+use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::generics::CollectSorted;
 
-/// Time within which the copies of one call arrive.
-const COPIES_WITHIN: Duration = Duration::from_secs(30);
+/// Milliseconds for which a start is remembered, unless it is the end. A later copy only repeats messages.
+const COPIES_WITHIN_MS: i64 = 30_000;
 /// Most calls with a start that are remembered.
 const MAX_MOVES: usize = 1024;
 /// Most dropped names that are remembered for a broker. The next complete list of the client drops the rest.
@@ -28,13 +31,13 @@ pub struct MoveCall {
     pub ends: Ends,
     /// A node that repeats a call keeps its id.
     pub request_id: Option<HeaderValue>,
+    pub at: TimestampMs,
 }
 
 struct AppliedMove {
     names_hash: u64,
     start: Start,
     call: MoveCall,
-    at: Instant,
 }
 
 /// The changes that another broker has missed.
@@ -104,7 +107,9 @@ impl LiteSession {
         names.hash(&mut hasher);
         let names_hash = hasher.finish();
         let mut moves = self.moves.lock();
-        moves.retain(|applied| applied.at.elapsed() < COPIES_WITHIN);
+        moves.retain(|applied| {
+            applied.start == Start::End || call.at.since(applied.call.at) < COPIES_WITHIN_MS
+        });
         if change == Change::Remove {
             moves.retain(|applied| applied.names_hash != names_hash);
         }
@@ -122,7 +127,7 @@ impl LiteSession {
             moves.retain(|applied| applied.names_hash != names_hash);
         }
         moves.truncate(MAX_MOVES - 1);
-        moves.push_front(AppliedMove { names_hash, start, call, at: Instant::now() });
+        moves.push_front(AppliedMove { names_hash, start, call });
         Ok(())
     }
 

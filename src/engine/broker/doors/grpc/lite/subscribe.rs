@@ -272,6 +272,7 @@ async fn change_here(
     let copy = MoveCall {
         ends: call.origin.ends,
         request_id: call.headers.get("x-mq-request-id").cloned(),
+        at: call.broker.pops.now(),
     };
     let changing = blocking(&call.broker, move |broker| {
         let subscriber = Subscriber { broker, parent: &parent, group: &group, client: &client };
