@@ -188,3 +188,24 @@ async fn queues_are_locked_and_unlocked_as_captured() {
     }
     broker.broker.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_a_restarted_broker_awaits_members_and_only_until_their_next_heartbeat() {
+    const SURVEY_READER: i32 = 51_135;
+    let awaits_members = async |running: &TestBroker| {
+        let survey = crate::broker::five::request(SURVEY_READER, "group=G topic=T");
+        let answer = Peer::new(&running.address).call(survey).await;
+        let reader: serde_json::Value = serde_json::from_slice(answer.body()).unwrap();
+        reader["awaitsMembers"] == true
+    };
+    let root = tempfile::tempdir().unwrap();
+    let new = TestBroker::start(root.path(), "").await;
+    assert!(!awaits_members(&new).await);
+    new.broker.stop().await;
+
+    let (restarted, clock) = TestBroker::start_gated(root.path(), "").await;
+    assert!(awaits_members(&restarted).await);
+    clock.skip(35_000);
+    assert!(!awaits_members(&restarted).await);
+    restarted.broker.stop().await;
+}

@@ -35,7 +35,7 @@ const SAMPLE: &str = "Single Zeros commitlog older,Master Deletion commitlog new
 /// Cells that need no report: files that rmq does not rely on, and what a crash or an older release leaves too.
 const SILENT: &str = "audit/,lock,.bak,rescued/reserve,rmq.format,timercheck,timerlog,consumequeue_ext,\
     OldCopy checkpoint,OldCopy queueEnds,OldCopy .sealed,OldCopy group/applied,OldCopy group-marks/confirmed,\
-    Deletion applied.copy,Witness OldCopy,Witness Deletion";
+    Deletion applied.copy,OldCopy .ages,Deletion .ages,Witness OldCopy,Witness Deletion";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Role {

@@ -10,6 +10,7 @@ use rmq::engine::protocol::headers::members::TransferLeaderHeader;
 use rmq::engine::protocol::headers::messages::send::SendMessageReply;
 use rmq::engine::protocol::request::table::RequestCode;
 use rmq::engine::remoting::frame::{Reply, Request};
+use serde_json::Value;
 use tokio::net::TcpListener;
 
 use super::{Node, files_in, replace_in, request, restore, send, super_user, topic};
@@ -309,5 +310,16 @@ async fn a_record_that_has_changed_before_its_checksum_was_saved_is_repaired() {
     fs::write(nodes[1].path("abort"), "").unwrap();
     nodes[1].start().await;
     until("the record is repaired", || fs::read(nodes[1].path(LOG)).unwrap()[at] == b'g').await;
+    stop(&mut nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_next_leader_knows_the_ages_of_the_topics() {
+    let mut nodes = start("").await;
+    nodes[0].fill().await;
+    let ages = nodes[0].ages().await;
+    assert!(ages.iter().all(Value::is_object), "{ages:?}");
+    spread_from(&nodes, 1).await;
+    assert_eq!(nodes[1].ages().await, ages);
     stop(&mut nodes).await;
 }

@@ -15,11 +15,14 @@ use rmq::engine::protocol::bodies::Body;
 use rmq::engine::protocol::bodies::lists::KvTable;
 use rmq::engine::protocol::names::QueueId;
 use rmq::engine::remoting::frame::{Frame, Request};
+use serde_json::Value;
 
 use super::five::request;
 use super::five::users::root;
 use super::support::{Peer, TestBroker, consumer};
 use crate::support::ports::free_port;
+
+const SURVEY_TOPICS: i32 = 51_121;
 
 /// A broker that keeps its port and its folder, which is also its home directory.
 struct Node {
@@ -97,6 +100,17 @@ impl Node {
 
     fn offset(&self, group: &str) -> Option<i64> {
         self.broker().offsets.get(group, "T", QueueId(0)).map(|offset| offset.0)
+    }
+
+    /// When the broker has started for the first time, and since when it has the topic T.
+    async fn ages(&self) -> [Value; 2] {
+        let answer = self.call(request(SURVEY_TOPICS, "")).await;
+        let page: Value = serde_json::from_slice(answer.body()).unwrap();
+        let entries = page["entries"].as_array().unwrap();
+        ["SELF_TEST_TOPIC", "T"].map(|topic| {
+            let entry = entries.iter().find(|entry| entry["topic"] == topic);
+            entry.unwrap()["age"].clone()
+        })
     }
 
     /// A value of the runtime information; empty if it is missing.

@@ -112,3 +112,16 @@ async fn no_table_passes_between_brokers_with_different_logs() {
     slave.stop().await;
     master.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_slave_keeps_the_ages_of_the_topics_of_its_master() {
+    let (mut master, names) = master().await;
+    master.fill().await;
+    let ages = master.ages().await;
+    assert!(ages.iter().all(|age| age["isExact"] == true), "{ages:?}");
+    let mut slave = slave_of(&master, &names).await;
+    master.stop().await;
+    slave.start().await;
+    assert_eq!(slave.ages().await, ages);
+    slave.stop().await;
+}

@@ -47,7 +47,13 @@ async fn no_damage_to_one_file_changes_a_table() {
             );
         }
         // An old backup is no damage, and an old sealed copy is what Apache leaves.
-        if damage != Damage::OldCopy || path.extension().unwrap() == "json" {
+        let is_leftover = match damage {
+            Damage::OldCopy => path.extension().unwrap() != "json",
+            // Apache and earlier releases write no ages.
+            Damage::Deletion => path.extension().unwrap() == "ages",
+            Damage::Flip | Damage::Truncation | Damage::Zeros => false,
+        };
+        if !is_leftover {
             let reported = node.reported("tablesMended").await + &node.reported("tablesLost").await;
             assert!(!reported.is_empty() && case.contains(&reported), "{case}: {reported}");
         }
@@ -158,5 +164,16 @@ async fn a_sealed_copy_of_format_1_is_read() {
         .unwrap();
     node.start().await;
     assert_eq!(node.offset("G"), Some(4));
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_damaged_file_with_the_ages_of_topics_makes_no_broker_new() {
+    let mut node = Node::started("").await;
+    node.fill().await;
+    node.stop().await;
+    fs::write(node.path("config/topics.json.ages"), "damaged").unwrap();
+    node.start().await;
+    assert_eq!(node.ages().await.map(|age| age["isExact"] == false), [true; 2]);
     node.stop().await;
 }

@@ -150,6 +150,33 @@ fn two_new_brokers_get_the_old_topics_one_after_the_other() {
 }
 
 #[test]
+fn the_second_new_broker_is_still_new_after_all_brokers_have_restarted() {
+    let mut cluster = Cluster::start(&["a", "b"], "");
+    cluster.all_ok(&["topic create Old --queues 1", "topic create Placed --queues 1 --broker a"]);
+    cluster.add("c", "");
+    cluster.add("d", "");
+    cluster.expect(0, "topic create Fresh --queues 1");
+    for broker in cluster.running() {
+        cluster.restart(&broker);
+    }
+    cluster.expect(0, "broker join c");
+    assert_eq!(["Old", "Placed"].map(|topic| cluster.is_open("c", topic)), [true, false]);
+}
+
+#[test]
+fn a_master_that_has_just_restarted_does_not_prove_that_a_broadcast_is_offline() {
+    let mut cluster = one_master();
+    let mut member = Member::broadcasting("g", "member", "T");
+    member.rebalance(&cluster);
+    cluster.add("c", "");
+    // The member keeps running, and sends its next heartbeat only later.
+    cluster.restart("a");
+    assert!(cluster.expect(4, JOIN).err.contains("g (T on c)"));
+    assert!(cluster.is_open("c", "Idle") && !cluster.is_open("c", "T"));
+    cluster.expect(0, &format!("{JOIN} --skip-wait g"));
+}
+
+#[test]
 fn a_new_broker_gets_the_consume_mode_with_each_topic() {
     let mut cluster = Cluster::start(&["a", "b"], "");
     cluster.all_ok(&[

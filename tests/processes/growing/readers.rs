@@ -111,6 +111,33 @@ fn a_late_commit_undoes_no_release() {
 }
 
 #[test]
+fn a_member_can_go_back_after_the_retirement_is_cancelled() {
+    let cluster = with_messages();
+    let mut seeking = member(&cluster, "CLUSTERING");
+    seeking.ask(&commit("g", QUEUE, 0));
+    cluster.expect(0, RETIRE);
+    cluster.expect(0, "broker config set brokerPermission=6 --broker a");
+    seeking.ask(&pull("g", QUEUE, 0));
+    seeking.ask(&commit("g", QUEUE, 1));
+    assert_eq!(offset(&cluster), Some(1));
+}
+
+#[test]
+fn a_broadcasting_member_that_has_not_reconnected_yet_holds_the_messages() {
+    let mut cluster = with_messages();
+    let mut late = Member::broadcasting("g", "late", "T");
+    late.connect(&cluster);
+    cluster.restart("a");
+    let mut quick = Member::broadcasting("g", "quick", "T");
+    quick.rebalance(&cluster);
+    let held = json!({"reason": "broadcast", "messages": 3, "group": "g", "topic": "T"});
+    assert_eq!(cluster.rows("broker drain a --dry-run"), [held]);
+
+    late.leave(&cluster);
+    assert!(cluster.rows("broker drain a --dry-run").is_empty());
+}
+
+#[test]
 fn a_late_commit_undoes_no_reset() {
     let cluster = with_messages();
     let mut slow = member(&cluster, "CLUSTERING");

@@ -132,6 +132,17 @@ pub fn disconnected(broker: &Broker, connection: &Connection) {
     }
 }
 
+/// Call it after a restart. Running consumers are unknown until they send their next heartbeat.
+pub fn await_members(broker: &Broker) {
+    let until = broker.pops.now().0.saturating_add(NEXT_HEARTBEAT.as_millis() as i64);
+    broker.consumers.awaited_until.get_or_init(|| TimestampMs(until));
+}
+
+/// Whether a consumer that this broker does not know may still be running.
+pub fn awaits_members(broker: &Broker) -> bool {
+    broker.consumers.awaited_until.get().is_some_and(|until| broker.pops.now() < *until)
+}
+
 /// The time of a last heartbeat with which a member expires if it misses the next one.
 fn until_next_heartbeat() -> Instant {
     let now = Instant::now();

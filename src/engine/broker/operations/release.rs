@@ -6,10 +6,10 @@
 use std::time::Instant;
 
 use crate::engine::broker::Broker;
-use crate::engine::broker::operations::lifecycle;
 use crate::engine::broker::operations::progress::first_reads::first_reads;
 use crate::engine::broker::operations::progress::waiting_offsets;
 use crate::engine::broker::operations::timers::recall::add_recall_note;
+use crate::engine::broker::operations::{lifecycle, presence};
 use crate::engine::broker::parts::appends::NotPut;
 use crate::engine::broker::parts::appends::hidden_messages::INDEXING;
 use crate::engine::broker::parts::catalog::reading_modes::ReadingMode;
@@ -39,6 +39,7 @@ pub fn reader(broker: &Broker, group: &GroupName, topic: &TopicName) -> Reader {
         has_lock: ids.iter().any(is_locked),
         had_lock: broker.offsets.modes.groups(topic, ReadingMode::InOrder).contains(group),
         has_left: broker.consumers.has_left(group, topic),
+        awaits_members: presence::awaits_members(broker),
         queues: ids.iter().map(|id| unread_queue(broker, group, topic, *id)).collect(),
         first_reads: Some(first_reads(broker, group, topic)),
     }

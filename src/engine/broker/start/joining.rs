@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::engine::broker::doors::failover::settings::confirm;
+use crate::engine::broker::operations::presence;
 use crate::engine::broker::{Broker, Phase};
 use crate::engine::util::generics::spawn_blocking;
 
@@ -17,6 +18,10 @@ impl Broker {
         let config = self.settings();
         let may_lead = !config.is_slave() || config.enable_dleger_commit_log;
         let is_new = !was_used && self.topics.table().file.was_absent();
+        self.topics.complete_ages(is_new);
+        if !is_new {
+            presence::await_members(self);
+        }
         if is_new && may_lead && self.settings().auto_join_cluster {
             self.topics.set_joining(true);
         }

@@ -30,7 +30,7 @@ pub struct GroupModes {
     pub in_order: Readers,
 }
 
-/// When a broker has got a topic. A broker knows that only for the time since its start.
+/// When a master has got a topic. A broker before 0.1.4 knows that only for the time since its start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct TopicAge {
@@ -75,6 +75,8 @@ pub struct Reader {
     pub had_lock: bool,
     /// Whether the members broadcast, or subscribe to other topics only.
     pub has_left: bool,
+    /// Whether the broker has started so recently that running members may not have connected again.
+    pub awaits_members: bool,
     pub queues: Vec<UnreadQueue>,
     /// `None` from a broker before 0.1.3.
     pub first_reads: Option<FirstReads>,

@@ -15,6 +15,8 @@ pub const HAS_MORE: &str = "hasMore";
 pub(crate) const AT_NEXT_START: &str = "atNextStart";
 /// With this field, GET_SUBSCRIPTIONGROUP_CONFIG (352) does not create a missing group.
 pub(crate) const EXISTING_ONLY: &str = "existingOnly";
+/// With this field, the answer to GET_ALL_TOPIC_CONFIG (21) also has the ages of the topics.
+pub(crate) const WITH_AGES: &str = "withAges";
 
 /// With this field, FORGET_BROKER (51127) also applies to the next stop of a master that is read-only.
 pub const IS_RETIRED: &str = "isRetired";

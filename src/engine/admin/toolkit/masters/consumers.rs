@@ -3,13 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use super::Masters;
 use crate::engine::admin::servers::BrokerAt;
 use crate::engine::admin::{Admin, for_all};
 use crate::engine::client::error::Result;
 use crate::engine::protocol::bodies::groups::connections::ConsumerConnection;
 use crate::engine::protocol::bodies::groups::heartbeat::MessageModel;
 use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
-use crate::engine::protocol::bodies::growing::{FirstReads, Reader};
+use crate::engine::protocol::bodies::growing::Reader;
+use crate::engine::protocol::bodies::topic_config::PERM_WRITE;
 use crate::engine::protocol::headers::groups::GroupTopicHeader;
 use crate::engine::protocol::names::{ClientId, GroupName, TopicName};
 use crate::engine::protocol::request::kinds::RequestKind;
@@ -88,7 +90,8 @@ impl NewQueues<'_> {
         name: &GroupName,
         group: &OnlineGroup,
     ) -> Result<bool> {
-        match self.first_reads(admin, name).await? {
+        let reader = reader(admin, self.master, name, self.topic).await?;
+        match reader.and_then(|reader| reader.first_reads) {
             // Each member keeps its own offsets, and may begin a queue at its end.
             Some(reads) if group.broadcasts => {
                 Ok(group.members.is_subset(&reads.members_in_all_queues))
@@ -105,18 +108,41 @@ impl NewQueues<'_> {
             }
         }
     }
+}
 
-    /// `None` from a broker of Apache or of an earlier rmq.
-    async fn first_reads(&self, admin: &Admin, group: &GroupName) -> Result<Option<FirstReads>> {
-        let address = &self.master.address;
-        if !admin.abilities(address).await?.can_release_messages {
-            return Ok(None);
+/// Whether a master that serves `topic` would know each running member of `group`. After a restart, a
+/// master knows a member only from its next heartbeat on.
+pub(super) async fn are_members_known(
+    admin: &Admin,
+    masters: &Masters,
+    group: &GroupName,
+    topic: &TopicName,
+) -> Result<bool> {
+    let mut is_any_awaiting = false;
+    for master in &masters.all {
+        // The members may not have found a queue that is still read-only.
+        if master.topic(topic).is_none_or(|settings| settings.perm & PERM_WRITE == 0) {
+            continue;
         }
-        let header =
-            GroupTopicHeader { group: group.clone(), topic: self.topic.clone(), readable: None };
-        let request = Request::with_header(RequestKind::SurveyReader, &header);
-        let reader: Reader =
-            admin.body_of(address, self.master.named(), &request, admin.timeout()).await?;
-        Ok(reader.first_reads)
+        match reader(admin, &master.at, group, topic).await? {
+            Some(reader) if reader.awaits_members => is_any_awaiting = true,
+            Some(_) | None => return Ok(true),
+        }
     }
+    Ok(!is_any_awaiting)
+}
+
+/// `None` from a broker of Apache or of an earlier rmq.
+async fn reader(
+    admin: &Admin,
+    master: &BrokerAt,
+    group: &GroupName,
+    topic: &TopicName,
+) -> Result<Option<Reader>> {
+    if !admin.abilities(&master.address).await?.can_release_messages {
+        return Ok(None);
+    }
+    let header = GroupTopicHeader { group: group.clone(), topic: topic.clone(), readable: None };
+    let request = Request::with_header(RequestKind::SurveyReader, &header);
+    admin.body_of(&master.address, master.named(), &request, admin.timeout()).await.map(Some)
 }

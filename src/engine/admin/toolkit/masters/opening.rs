@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::{Duration, Instant};
 
-use super::consumers::{NewQueues, Subscribers};
+use super::consumers::{NewQueues, Subscribers, are_members_known};
 use super::object::{Kind, Object};
 use super::plan::{Change, MissingModes, Part, Plan, listed};
 use super::{Master, Masters};
@@ -152,6 +152,8 @@ impl Opening<'_> {
             self.awaited().into_iter().map(|awaited| awaited.group).collect_sorted();
         let is_wanted = |group: &GroupName| is_first || awaited.contains(group);
         let addresses = Vec::from_iter(self.masters.all.iter().map(|master| master.at.clone()));
+        // First, because a member can connect just before a master stops awaiting it.
+        let reconnecting = self.reconnecting_broadcasts(&is_wanted).await?;
         let subscribers = Subscribers::read(self.admin, &addresses, &is_wanted).await?;
         let nobody = BTreeMap::new();
         for topic in &mut self.closed {
@@ -169,7 +171,11 @@ impl Opening<'_> {
             for group in self.masters.broadcasters_of(&topic.name) {
                 let was_asked_for =
                     topic.awaited.as_ref().is_none_or(|before| before.contains(group));
-                if was_asked_for && !online.contains_key(group) {
+                if reconnecting.contains(&(topic.name.clone(), group.clone())) {
+                    if !awaited.contains(group) {
+                        awaited.push(group.clone());
+                    }
+                } else if was_asked_for && !online.contains_key(group) {
                     self.admin.warn(format!(
                         "{group} broadcasts {}, and is offline. Unless its members begin at the first offset, they skip what {} stores before they return",
                         topic.name, master.name
@@ -179,6 +185,25 @@ impl Opening<'_> {
             topic.awaited = Some(awaited);
         }
         Ok(())
+    }
+
+    /// The broadcasting groups of each closed topic whose running members no master may know yet.
+    async fn reconnecting_broadcasts(
+        &self,
+        is_wanted: &(dyn Fn(&GroupName) -> bool + Sync),
+    ) -> Result<BTreeSet<(TopicName, GroupName)>> {
+        let mut reconnecting = BTreeSet::new();
+        for topic in &self.closed {
+            for group in self.masters.broadcasters_of(&topic.name) {
+                if is_wanted(group)
+                    && !self.wait.skipped.contains(group)
+                    && !are_members_known(self.admin, self.masters, group, &topic.name).await?
+                {
+                    reconnecting.insert((topic.name.clone(), group.clone()));
+                }
+            }
+        }
+        Ok(reconnecting)
     }
 
     async fn open_those_with_readers(&mut self) {

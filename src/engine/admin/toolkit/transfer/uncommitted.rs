@@ -82,12 +82,13 @@ impl<'s> Consumers<'s> {
         let listed: GroupList = self.site.body(self.broker, &request).await?;
         for group in listed.group_list {
             let members = self.members(&group).await?;
-            let Some(members) =
+            let Some(mut members) =
                 members.filter(|members| members.subscription_table.contains_key(topic))
             else {
                 continue;
             };
             if members.message_model == MessageModel::Broadcasting {
+                self.add_members_elsewhere(&group, &mut members).await?;
                 readers.insert(group, ReaderKind::Broadcasting(members));
             } else {
                 readers.insert(group, ReaderKind::Sharing);
@@ -98,12 +99,39 @@ impl<'s> Consumers<'s> {
 
     async fn members(&mut self, group: &GroupName) -> Result<Option<ConsumerConnection>> {
         if !self.online.contains_key(group) {
-            let admin = &self.site.admin;
-            let ask =
-                |address: String| async move { admin.group_connections_at(group, &address).await };
-            self.online.insert(group.clone(), self.site.patiently(self.broker, ask).await?);
+            self.online.insert(group.clone(), self.members_on(self.broker, group).await?);
         }
         Ok(self.online[group].clone())
+    }
+
+    async fn members_on(
+        &self,
+        broker: &BrokerName,
+        group: &GroupName,
+    ) -> Result<Option<ConsumerConnection>> {
+        let admin = &self.site.admin;
+        let ask =
+            |address: String| async move { admin.group_connections_at(group, &address).await };
+        self.site.patiently(broker, ask).await
+    }
+
+    /// Adds the members that only other masters know. After a restart, a broker knows a member only from
+    /// its next heartbeat on.
+    async fn add_members_elsewhere(
+        &self,
+        group: &GroupName,
+        members: &mut ConsumerConnection,
+    ) -> Result<()> {
+        let known = &mut members.connection_set;
+        for other in self.site.brokers().iter().filter(|other| *other != self.broker) {
+            let Some(there) = self.members_on(other, group).await? else { continue };
+            for member in there.connection_set {
+                if known.iter().all(|own| own.client_id != member.client_id) {
+                    known.push(member);
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Counts the messages in `queues` that some member has not consumed. A member that does not tell its

@@ -15,6 +15,7 @@ use crate::engine::broker::operations::presence;
 use crate::engine::broker::operations::{lifecycle, light, lite};
 use crate::engine::broker::parts::catalog::Topics;
 use crate::engine::broker::parts::catalog::settings::{Settings, Snapshot};
+use crate::engine::broker::parts::catalog::topic_ages::TopicsWithAges;
 use crate::engine::protocol::bodies::Body;
 use crate::engine::protocol::bodies::five::lite_settings::{EXPIRATION, LITE, check_expiration};
 use crate::engine::protocol::bodies::five::static_topic::Mapping;
@@ -22,19 +23,22 @@ use crate::engine::protocol::bodies::growing::{AddedTopic, AddedTopics};
 use crate::engine::protocol::bodies::lists::TopicList;
 use crate::engine::protocol::bodies::policy::{OwnerKind, is_policy};
 use crate::engine::protocol::bodies::topic_config::{
-    MESSAGE_TYPE, TopicConfig, TopicConfigList, TopicFilterType, TopicType,
+    MESSAGE_TYPE, TopicConfig, TopicConfigList, TopicConfigTable, TopicFilterType, TopicType,
 };
+use crate::engine::protocol::headers::own::WITH_AGES;
 use crate::engine::protocol::headers::topics::{TopicHeader, UpdateTopicHeader};
 use crate::engine::protocol::light::{check_plain_name, has_light_queues, is_light_queue};
 use crate::engine::protocol::names::TopicName;
 use crate::engine::protocol::request::ext::FieldList;
 use crate::engine::protocol::request::responses::{NO_REMARK, ResponseCode};
 use crate::engine::remoting::connection::Connection;
-use crate::engine::remoting::frame::{Frame, Reply};
+use crate::engine::remoting::frame::{Frame, MAX_FRAME_LEN, Reply};
 use crate::engine::util::generics::SortIndirect;
 
 /// Ends the names of the topics in which RocketMQ Streams regroups messages by key.
 const SHUFFLE_SUFFIX: &str = "-shuffleTopic";
+/// Bytes of a frame that a body with the ages of topics leaves free.
+const ROOM_FOR_HEADER: usize = 1024;
 
 /// UPDATE_AND_CREATE_TOPIC (17). Answers after the name servers know the topic.
 pub fn update(
@@ -319,9 +323,23 @@ pub(super) fn check_name(topics: &Topics, topic: &str) -> Result<(), Reply> {
 }
 
 /// GET_ALL_TOPIC_CONFIG (21).
-pub fn all(broker: &Broker, _: &Arc<Connection>, _: &Frame) -> Reply {
+pub fn all(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Reply {
     let table = TopicConfig::to_file(&broker.topics.snapshot());
-    Reply::with_body(table.encode()).and_fields(FieldList::default())
+    let wants_ages = matches!(request.fields().get(WITH_AGES), Ok(Some(_)));
+    let body = if wants_ages { encode_with_ages(&broker.topics, table) } else { table.encode() };
+    Reply::with_body(body).and_fields(FieldList::default())
+}
+
+/// Leaves the ages out if they do not fit into the frame.
+fn encode_with_ages(topics: &Topics, table: TopicConfigTable) -> Vec<u8> {
+    let TopicConfigTable { data_version, topic_config_table } = table;
+    let topic_ages = topics.ages.for_copy(topic_config_table.keys());
+    let all = TopicsWithAges { data_version, topic_config_table, topic_ages };
+    let body = all.encode();
+    if body.len() <= MAX_FRAME_LEN - ROOM_FOR_HEADER {
+        return body;
+    }
+    TopicConfigTable { data_version, topic_config_table: all.topic_config_table }.encode()
 }
 
 /// GET_TOPIC_CONFIG (351). This request is from RocketMQ 5, whose dashboard sends it to brokers of

@@ -33,6 +33,7 @@ use crate::engine::broker::parts::tables::{Kind, NotApplied};
 use crate::engine::protocol::bodies::health::HealthReport;
 use crate::engine::protocol::bodies::lists::KvTable;
 use crate::engine::protocol::bodies::{Body, BodyError};
+use crate::engine::protocol::headers::own::WITH_AGES;
 use crate::engine::protocol::names::PhysicalOffset;
 use crate::engine::protocol::request::kinds::RequestKind;
 use crate::engine::protocol::request::responses::ResponseCode;
@@ -338,6 +339,11 @@ impl Round<'_> {
         for code in table.requests {
             answers.push(match code {
                 RequestKind::GetAllConsumerOffset => self.report(false).await?,
+                RequestKind::GetAllTopicConfig => {
+                    let mut request = Request::of(*code);
+                    request.fields.set(WITH_AGES, true.to_string());
+                    self.ask(&request).await?
+                }
                 _ => self.ask(&Request::of(*code)).await?,
             });
         }

@@ -73,16 +73,23 @@ impl Topics {
         let built_in = built_in.into_iter().map(|topic| (topic.topic_name.clone(), topic));
         let table = VersionedTable::open_file(folder.file("topics.json"), built_in)?;
         let letter_case = LetterCase::of_store(config.root());
-        let ages = TopicAges::default();
-        ages.note(table.snapshot().entries.keys(), table.file.was_absent());
         Ok(Self {
-            ages,
+            ages: TopicAges::open(&table.file),
             table,
             system: SystemTopics::of(config),
             registration,
             letter_case,
             waits_for_join: AtomicBool::new(false),
         })
+    }
+
+    /// Gives an age to each topic that has none, and drops the ages of other topics. Call it at the start,
+    /// with whether the store `is_new`. Blocks.
+    pub(in crate::engine::broker) fn complete_ages(&self, is_new: bool) {
+        let topics = self.snapshot().entries;
+        self.ages.retain(&|topic| topics.contains_key(topic));
+        self.ages.note(topics.keys(), is_new);
+        self.ages.save();
     }
 
     /// On a disk that ignores letter case, returns the folders that new topics have to claim. Blocks.

@@ -1,32 +1,148 @@
-//! Remembers since when this broker has each topic.
+//! Remembers since when the master has each topic.
 //!
 //! A joining broker needs that to tell a topic that was placed on some masters from one that is older than
-//! another new master. Nothing is persisted, and a topic that was copied from another node has no age.
+//! another new master. The age of `SELF_TEST_TOPIC` is the first start of the master.
+//!
+//! The ages are saved in `config/topics.json.ages`, and slaves and followers get them with the topics. Invariant:
+//! a lost age makes a topic look younger and no master look new, so a join then copies fewer topics.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
 
+use super::table_file::TableFile;
+use crate::engine::protocol::bodies::Body;
+use crate::engine::protocol::bodies::data_version::DataVersion;
 use crate::engine::protocol::bodies::growing::TopicAge;
+use crate::engine::protocol::bodies::topic_config::TopicConfig;
 use crate::engine::protocol::names::{TopicName, is_group_topic};
-use crate::engine::util::clock::TimestampMs;
+use crate::engine::store::Disk;
+use crate::engine::store::durable_file::{DurableFile, FileContent};
+use crate::engine::store::envelope::{Envelope, Opened};
+use crate::engine::util::text_file::with_suffix;
 
-#[derive(Default)]
-pub struct TopicAges(Mutex<HashMap<TopicName, TopicAge>>);
+const SUFFIX: &str = ".ages";
+
+pub type AgeTable = BTreeMap<TopicName, TopicAge>;
+
+/// The answer to GET_ALL_TOPIC_CONFIG (21) for a slave.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct TopicsWithAges {
+    pub data_version: DataVersion,
+    pub topic_config_table: BTreeMap<TopicName, TopicConfig>,
+    /// Empty from a master of Apache or before 0.1.4.
+    pub topic_ages: AgeTable,
+}
+
+impl Body for TopicsWithAges {}
+
+pub struct TopicAges {
+    ages: Mutex<AgeTable>,
+    is_unsaved: AtomicBool,
+    /// Locked during a save.
+    file: Mutex<DurableFile>,
+    clock: Arc<dyn Disk>,
+}
 
 impl TopicAges {
-    /// Notes that `topics` exist now. With `are_new`, they did not exist before.
+    /// Loads the file beside the table `topics`. An unreadable file does not stop the start. Blocks.
+    pub fn open(topics: &TableFile) -> Self {
+        let file = topics.durable(with_suffix(topics.path(), SUFFIX));
+        let ages = read(&file).unwrap_or_else(|error| {
+            tracing::warn!(path = %file.path().display(), %error, "the ages of the topics are lost");
+            topics.note_mended(file.path());
+            AgeTable::new()
+        });
+        Self {
+            ages: Mutex::new(ages),
+            is_unsaved: AtomicBool::new(false),
+            file: Mutex::new(file),
+            clock: topics.disk().clone(),
+        }
+    }
+
+    /// Notes that `topics` exist now, unless they have an age. With `are_new`, they did not exist before.
     pub fn note<'t>(&self, topics: impl Iterator<Item = &'t TopicName>, are_new: bool) {
-        let age = TopicAge { since: TimestampMs::now(), is_exact: are_new };
-        let topics = topics.filter(|topic| !is_group_topic(topic));
-        self.0.lock().extend(topics.map(|topic| (topic.clone(), age)));
+        let age = TopicAge { since: self.clock.now(), is_exact: are_new };
+        let mut ages = self.ages.lock();
+        for topic in topics {
+            if !is_group_topic(topic) && !ages.contains_key(topic) {
+                ages.insert(topic.clone(), age);
+                self.is_unsaved.store(true, Ordering::Release);
+            }
+        }
     }
 
     pub fn get(&self, topic: &str) -> Option<TopicAge> {
-        self.0.lock().get(topic).copied()
+        self.ages.lock().get(topic).copied()
+    }
+
+    /// The ages of `topics` for a slave or follower.
+    pub fn for_copy<'t>(&self, topics: impl Iterator<Item = &'t TopicName> + Clone) -> AgeTable {
+        // A new topic is in its table a moment before it gets its age.
+        self.note(topics.clone(), false);
+        let ages = self.ages.lock();
+        topics.filter_map(|topic| Some((topic.clone(), *ages.get(topic)?))).collect()
+    }
+
+    /// Replaces the ages of the topics that `is_covered` selects by those of the master.
+    pub fn adopt(&self, of_master: AgeTable, is_covered: &dyn Fn(&str) -> bool) {
+        self.retain(&|topic| of_master.contains_key(topic) || !is_covered(topic));
+        let mut ages = self.ages.lock();
+        for (topic, age) in of_master {
+            if ages.insert(topic, age) != Some(age) {
+                self.is_unsaved.store(true, Ordering::Release);
+            }
+        }
+    }
+
+    pub fn retain(&self, is_kept: &dyn Fn(&str) -> bool) {
+        let mut ages = self.ages.lock();
+        let before = ages.len();
+        ages.retain(|topic, _| is_kept(topic));
+        self.is_unsaved.fetch_or(ages.len() < before, Ordering::AcqRel);
     }
 
     pub fn remove(&self, topic: &str) {
-        self.0.lock().remove(topic);
+        let was_known = self.ages.lock().remove(topic).is_some();
+        self.is_unsaved.fetch_or(was_known, Ordering::AcqRel);
     }
+
+    /// Writes the file if it lacks changes. After a failure, the next call tries again. Blocks.
+    pub fn save(&self) {
+        let file = self.file.lock();
+        if !self.is_unsaved.swap(false, Ordering::AcqRel) {
+            return;
+        }
+        let ages = self.ages.lock().clone();
+        if let Err(error) = write(&file, &ages) {
+            tracing::debug!(%error, "the ages of the topics are not saved yet");
+            self.is_unsaved.store(true, Ordering::Release);
+        }
+    }
+}
+
+fn read(file: &DurableFile) -> io::Result<AgeTable> {
+    let damaged = || io::Error::new(io::ErrorKind::InvalidData, "the file is damaged");
+    let bytes = match file.read()? {
+        FileContent::Missing => return Ok(AgeTable::new()),
+        FileContent::BadSector => return Err(damaged()),
+        FileContent::Bytes(bytes) => bytes,
+    };
+    match Envelope::LastLine.open(&bytes) {
+        Opened::Intact(json) => Ok(serde_json::from_slice(json)?),
+        Opened::WithoutChecksum(_) | Opened::Damaged => Err(damaged()),
+    }
+}
+
+fn write(file: &DurableFile, ages: &AgeTable) -> io::Result<()> {
+    let mut line = serde_json::to_vec(ages)?;
+    line.push(b'\n');
+    file.create_folder()?;
+    file.replace(&Envelope::LastLine.wrap(line)?)
 }

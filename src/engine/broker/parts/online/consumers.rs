@@ -7,7 +7,7 @@
 //! `broker.md` 5.6.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
 use parking_lot::{Mutex, RwLock};
@@ -30,6 +30,7 @@ use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::Request;
 use crate::engine::remoting::limits;
 use crate::engine::remoting::limits::room::{EXPRESSION_FACTOR, Room, Taken};
+use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::generics::{CollectSorted, SortIndirect};
 
 /// Approximate memory of a subscription without its texts, in bytes.
@@ -82,6 +83,8 @@ pub struct Consumers {
     merges: bool,
     pub(in crate::engine::broker) last_tags: LastTags,
     pub(in crate::engine::broker) left_topics: LeftTopics,
+    /// After a restart: the time by which each running consumer has sent a heartbeat.
+    pub(in crate::engine::broker) awaited_until: OnceLock<TimestampMs>,
 }
 
 /// An owner of messages counts as online while this value exists.
@@ -105,6 +108,7 @@ impl Consumers {
             merges,
             last_tags: LastTags::default(),
             left_topics: LeftTopics::default(),
+            awaited_until: OnceLock::new(),
         }
     }
 

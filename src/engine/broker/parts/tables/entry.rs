@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::NotApplied;
 use crate::engine::broker::parts::catalog::losses::LossList;
 use crate::engine::broker::parts::catalog::move_guards::SavedGuards;
+use crate::engine::broker::parts::catalog::topic_ages::AgeTable;
 use crate::engine::broker::parts::failover::changes::{Changed, ChangedProgress, Changes};
 use crate::engine::broker::parts::online::order_locks::Owners;
 use crate::engine::consensus::local::Scope;
@@ -111,6 +112,9 @@ pub struct Added {
     pub losses: Option<LossList>,
     /// For members whose log begins after the last message of a queue.
     pub queue_ends: Vec<(TopicName, QueueId, QueueOffset)>,
+    /// The ages of the topics in the entry.
+    #[serde(skip_serializing_if = "AgeTable::is_empty")]
+    pub(super) topic_ages: AgeTable,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) users: Option<UserTable>,
 }

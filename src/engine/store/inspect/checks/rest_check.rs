@@ -180,8 +180,11 @@ pub fn check_tables(
     for entry in disk.list(&dir).or_io("list", &dir)? {
         let path = dir.join(&entry.name);
         let name = entry.name.strip_suffix(BACKUP).unwrap_or(&entry.name);
-        // A broker checks the sealed copies of its tables at each start.
-        if OF_APACHE_5.contains(&name) || name.ends_with(".json.sealed") {
+        // A broker checks the sealed copies of its tables and the ages of its topics at each start.
+        if OF_APACHE_5.contains(&name)
+            || name.ends_with(".json.sealed")
+            || name == "topics.json.ages"
+        {
             continue;
         }
         if entry.is_dir || !name.ends_with(".json") {

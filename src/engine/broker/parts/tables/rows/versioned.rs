@@ -7,8 +7,9 @@ use std::mem;
 
 use crate::engine::broker::parts::catalog::Topics;
 use crate::engine::broker::parts::catalog::groups::Groups;
-use crate::engine::broker::parts::catalog::settings::Settings;
+use crate::engine::broker::parts::catalog::settings::{Settings, Snapshot};
 use crate::engine::broker::parts::catalog::table_file::TableFile;
+use crate::engine::broker::parts::catalog::topic_ages::TopicsWithAges;
 use crate::engine::broker::parts::catalog::versioned_table::{ChangeListener, VersionedTable};
 use crate::engine::broker::parts::failover::changes::Changed;
 use crate::engine::broker::parts::tables::entry::{Entry, Selection, TablePart};
@@ -40,6 +41,7 @@ impl Table for Topics {
 
     fn save_changes(&self, _: &dyn FlushLog) {
         self.save_if_behind();
+        self.ages.save();
     }
 
     /// After a kill, an Apache broker would read the table without its recent entries.
@@ -51,9 +53,13 @@ impl Table for Topics {
         Some(Copying {
             requests: &[RequestKind::GetAllTopicConfig],
             decode: |answers| {
-                let table = TopicConfigTable::decode(&answers[0])?;
-                let version = Some(Version::Topics(table.data_version.counter));
+                let TopicsWithAges { data_version, topic_config_table, topic_ages } =
+                    Body::decode(&answers[0])?;
+                let table = TopicConfigTable { data_version, topic_config_table };
+                let version = Some(Version::Topics(data_version.counter));
                 let copy = MasterCopy::at_once(|tables| {
+                    tables.topics.ages.adopt(topic_ages, &|_| true);
+                    tables.topics.ages.save();
                     if tables.topics.adopt(table) {
                         tracing::info!("the topics are those of the master");
                     }
@@ -80,13 +86,21 @@ impl Table for Topics {
     }
 
     fn write_entry(&self, selection: &Selection, entry: &mut Entry) {
-        if let Some(settings) = entry.settings() {
-            settings.topics = part_of(self.table(), selection.scope, &selection.changed.topics);
-        }
+        let Some(settings) = entry.settings() else { return };
+        let topics = selected(self.table(), selection.scope, &selection.changed.topics);
+        settings.topics = part_of(&topics, selection.scope, &selection.changed.topics);
+        entry.added.topic_ages = self.ages.for_copy(topics.entries.keys());
     }
 
     fn apply_entry(&self, entry: &mut Entry, _: Follower<'_>) -> Result<(), NotApplied> {
-        entry.settings().map_or(Ok(()), |settings| apply(&settings.topics, self.table()))
+        let ages = mem::take(&mut entry.added.topic_ages);
+        let Some(settings) = entry.settings() else { return Ok(()) };
+        self.ages.adopt(ages, &|topic| settings.topics.covers(topic));
+        if settings.topics.names.is_none() {
+            // With its own first start, a new member would make its group look new.
+            self.ages.save();
+        }
+        apply(&settings.topics, self.table())
     }
 }
 
@@ -140,7 +154,8 @@ impl Table for Groups {
 
     fn write_entry(&self, selection: &Selection, entry: &mut Entry) {
         if let Some(settings) = entry.settings() {
-            settings.groups = part_of(self.table(), selection.scope, &selection.changed.groups);
+            let groups = selected(self.table(), selection.scope, &selection.changed.groups);
+            settings.groups = part_of(&groups, selection.scope, &selection.changed.groups);
         }
     }
 
@@ -161,14 +176,21 @@ fn listener(watcher: &Watcher, names: fn(&mut Changed) -> &mut BTreeSet<String>)
     Box::new(move |name| changes.note(|changed| names(changed).insert(name.to_owned())))
 }
 
-fn part_of<V: Settings>(
+fn selected<V: Settings>(
     table: &VersionedTable<V>,
+    scope: Scope,
+    changed: &BTreeSet<String>,
+) -> Snapshot<V> {
+    if scope == Scope::Changed { table.part(changed) } else { table.snapshot() }
+}
+
+fn part_of<V: Settings>(
+    selected: &Snapshot<V>,
     scope: Scope,
     changed: &BTreeSet<String>,
 ) -> TablePart {
     let names = (scope == Scope::Changed).then(|| changed.clone());
-    let part = names.as_ref().map_or_else(|| table.snapshot(), |names| table.part(names));
-    TablePart { names, entries: V::to_file(&part).encode() }
+    TablePart { names, entries: V::to_file(selected).encode() }
 }
 
 fn apply<V: Settings>(part: &TablePart, table: &VersionedTable<V>) -> Result<(), NotApplied> {
