@@ -3,6 +3,7 @@
 //! Unlike a reset, a release only moves forward, keeps what a cursor knows about later messages, and
 //! counts no loss. If a crash undoes it, messages are repeated. The functions block on disk I/O.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
 use crate::engine::broker::Broker;
@@ -96,6 +97,22 @@ pub fn unread(
         broker.paces.moved(place);
     }
     lifecycle::confirm_moves(broker, group, std::slice::from_ref(topic))
+}
+
+/// Lets consumers go back to the released messages, because the retirement is cancelled. Slaves and
+/// followers get that from their master.
+pub fn cancel(broker: &Broker) -> Result<(), Reply> {
+    if broker.settings().is_slave() {
+        return Ok(());
+    }
+    let mut topics_by_group = BTreeMap::<GroupName, BTreeSet<TopicName>>::new();
+    for (group, topic, _) in broker.offsets.guards.end_releases() {
+        topics_by_group.entry(group).or_default().insert(topic);
+    }
+    for (group, topics) in topics_by_group {
+        lifecycle::confirm_progress(broker, &group, &Vec::from_iter(topics))?;
+    }
+    Ok(())
 }
 
 /// Lets the delivery of delay levels go on at `ends`.

@@ -7,7 +7,9 @@ use crate::engine::broker::Broker;
 use crate::engine::broker::config::keys::BrokerConfig;
 use crate::engine::broker::config::live::ChangeError;
 use crate::engine::broker::config::startable;
+use crate::engine::broker::operations::release;
 use crate::engine::protocol::bodies::Body;
+use crate::engine::protocol::bodies::topic_config::PERM_WRITE;
 use crate::engine::protocol::headers::admin::GetBrokerConfigReply;
 use crate::engine::protocol::headers::own::AT_NEXT_START;
 use crate::engine::protocol::request::availability::{
@@ -51,6 +53,9 @@ pub fn update(
     }
     if is_changed("autoCreateTopicEnable") {
         broker.topics.create_built_in(&broker.settings());
+    }
+    if is_changed("brokerPermission") && broker.settings().broker_permission & PERM_WRITE != 0 {
+        release::cancel(broker)?;
     }
     let mut remark = changed.to_string();
     if !announced.is_empty() {
