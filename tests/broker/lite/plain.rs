@@ -88,6 +88,15 @@ impl Gateway {
     async fn end(self) {
         self.broker.broker.stop().await;
     }
+
+    /// Pulls on a new connection, as a push consumer that has finished the messages before `offset`.
+    async fn continue_at(&self, queue: &str, offset: i64) -> (i32, Option<i64>) {
+        let mut request = pull(DEVICE, (queue, 0), offset);
+        request.fields.set("sysFlag", "5");
+        request.fields.set("commitOffset", offset.to_string());
+        let answer = Peer::new(&self.broker.address).call(request).await;
+        (answer.code, field(&answer, "nextBeginOffset"))
+    }
 }
 
 /// The code, the bodies and the next offset in the answer to a pull.
@@ -374,5 +383,26 @@ async fn neither_a_pull_nor_a_new_index_passes_a_message_that_waits_for_its_repa
         wait.sleep("the index is built").await;
     }
     assert_eq!(gateway.read(A, 0).await, "0: x y z -> 3");
+    gateway.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_consumer_that_has_read_lost_messages_is_taken_back() {
+    let gateway = Gateway::new(KEYS).await;
+    gateway.send(&[A, ALL], "a b").await;
+
+    // For the broker, this is a restore from before the consumer has read offsets 2 and 3.
+    let gateway = gateway.restart(KEYS, |_| ()).await;
+    gateway.send(&[A, ALL], "c d e").await;
+    gateway.ok(commit(DEVICE, (A, 0), 4)).await;
+    assert_eq!(gateway.continue_at(A, 4).await, (21, Some(2)));
+    assert_eq!(gateway.committed(DEVICE, A).await, Some(2));
+    assert_eq!(gateway.continue_at(A, 2).await, (0, Some(5)));
+    assert_eq!(gateway.continue_at(A, 5).await, (19, Some(5)));
+
+    // A new consumer begins at the end that the broker has named.
+    let mut newest = pull(DEVICE, (ALL, 0), gateway.offset(30, ALL).await);
+    newest.fields.set("sysFlag", "20");
+    assert_eq!(gateway.peer.call(newest).await.code, 19);
     gateway.end().await;
 }

@@ -38,10 +38,14 @@ fn after_skipped_backlog(cluster: &Cluster) -> Consumer {
 /// Checks that the old commit of `consumer` changes nothing, and that its next progress counts.
 #[track_caller]
 fn assert_stays_at_10(consumer: &mut Consumer, cluster: &Cluster, broker: usize) {
-    let new = send(cluster, broker, "new", 1);
+    // Only a master confirms this.
+    cluster.confirmed(broker, &create_topic("Other"));
     consumer.connect(cluster, broker);
     consumer.commit();
+    assert!(consumer.read().is_empty());
     assert_eq!(offset_of(cluster, broker, &consumer.group), Some(10));
+
+    let new = send(cluster, broker, "new", 1);
     assert_eq!(consumer.read(), new);
     assert_eq!(offset_of(cluster, broker, &consumer.group), Some(11));
 }

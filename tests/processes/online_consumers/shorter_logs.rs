@@ -235,6 +235,11 @@ fn a_recovered_pair_takes_running_consumers_back() {
     let (cluster, mut consumers) = recovered_pair();
     let new = send(&cluster, 1, "new", 2 * LOST);
     assert_all_get(&new, &mut consumers, &cluster, 1);
+
+    let advice = cluster.advice("log-shortened");
+    assert!(advice.contains("rmq offset reset Broadcast T --broker pair --to "), "{advice}");
+    cluster.follow_advice("log-shortened", "offset reset");
+    assert!(!cluster.rmq("doctor").text.contains("log-shortened"));
 }
 
 #[test]

@@ -7,15 +7,20 @@ use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
 
 use crate::engine::broker::Broker;
+use crate::engine::broker::operations::light::read::OpenQueue;
 use crate::engine::broker::operations::progress::is_built_in;
+use crate::engine::broker::parts::catalog::light_offsets::Reader;
 use crate::engine::broker::parts::catalog::losses::GroupQueue;
 use crate::engine::broker::parts::catalog::move_guards::{Pull, Stage};
-use crate::engine::broker::parts::catalog::positions::{Asker, Claim, Unexplained};
+use crate::engine::broker::parts::catalog::positions::{Asker, Claim, History, Unexplained};
 use crate::engine::broker::parts::catalog::reading_modes::ReadingMode;
 use crate::engine::protocol::headers::messages::pull::PullMessageHeader;
+use crate::engine::protocol::light::is_light_queue;
 use crate::engine::protocol::message::sys_flag;
 use crate::engine::protocol::names::{QueueId, QueueOffset};
 use crate::engine::remoting::connection::Connection;
+use crate::engine::store::StoreError;
+use crate::engine::util::clock::TimestampMs;
 
 /// Where a consumer continues instead of the offset that it has asked for.
 pub enum Redirect {
@@ -37,11 +42,20 @@ pub enum CommitVerdict {
 /// Begins the checks of a new master. Call it before messages are accepted, and before the committed
 /// offsets are lowered to the ends of their queues.
 pub fn take_over(broker: &Broker) {
-    let Broker { offsets, store, .. } = broker;
+    let offsets = &broker.offsets;
     let committed = |(group, topic, queue): GroupQueue<'_>| offsets.get(group, topic, queue);
-    if !offsets.positions.take_over(&committed) {
-        return;
+    let history = offsets.positions.take_over(&committed);
+    match history {
+        History::Led => return,
+        History::Followed => offsets.light_positions.take_over(None),
+        History::Started | History::Recovered => begin_checks(broker),
     }
+    offsets.shortening.take_over(TimestampMs::now(), history == History::Recovered);
+}
+
+fn begin_checks(broker: &Broker) {
+    let Broker { offsets, store, .. } = broker;
+    offsets.light_positions.take_over(Some(store.max_physical_offset()));
 
     let mut ends = HashMap::new();
     for topic in broker.topics.table().select(|_| true) {
@@ -88,6 +102,7 @@ pub fn check_pull(
             tracing::warn!(group = %header.consumer_group, topic = %header.topic,
                 queue = %header.queue_id, asked = %header.queue_offset, end = %unexplained.shared_end,
                 "a consumer has read messages that the log has lost, and is taken back");
+            offsets.shortening.note_consumer_ahead(&header.topic);
             if broadcasts(broker, header) {
                 return Some(Redirect::Continue(unexplained.shared_end));
             }
@@ -124,15 +139,21 @@ fn unexplained_pull(
 
 /// Whether a pull continues where a consumer has stopped. Tools choose their offsets freely.
 fn continues_reading(broker: &Broker, header: &PullMessageHeader<'_>, claim: &Claim) -> bool {
-    if carried_commit(header).is_some() || header.sys_flag & sys_flag::PULL_LITE != 0 {
+    let positions = &broker.offsets.positions;
+    if header.sys_flag & sys_flag::PULL_LITE != 0 {
         return true;
+    }
+    if carried_commit(header).is_some() {
+        // A new store rarely replaces another one. A push consumer of that one shows itself by its
+        // commits, which arrive every 5 s, while its pulls fail until its heartbeat.
+        let place = (&*header.consumer_group, &*header.topic, header.queue_id);
+        return claim.offset > claim.queue_end || !positions.lacks_history(place);
     }
 
     // These signs also fit a program that has been given an offset, so they count only where it can
     // have read before the takeover.
     let uses_heartbeats = header.sys_flag & sys_flag::PULL_SUBSCRIPTION == 0;
-    (uses_heartbeats || claim.committed.is_some())
-        && broker.offsets.positions.existed_at_takeover(&header.topic)
+    (uses_heartbeats || claim.committed.is_some()) && positions.existed_at_takeover(&header.topic)
 }
 
 fn carried_commit(header: &PullMessageHeader<'_>) -> Option<QueueOffset> {
@@ -165,6 +186,38 @@ fn take_group_back(broker: &Broker, header: &PullMessageHeader<'_>, unexplained:
 
     offsets.guards.note_reset((group, topic, *queue), target, Stage::Untold);
     offsets.commit(group, topic, *queue, target);
+}
+
+/// Like [`check_pull`] for the light `queue`. Blocks.
+pub fn check_light_pull(
+    broker: &Broker,
+    connection: &Connection,
+    header: &PullMessageHeader<'_>,
+    queue: &OpenQueue<'_>,
+) -> Result<Option<Redirect>, StoreError> {
+    if broker.settings().is_slave() {
+        return Ok(None);
+    }
+    let positions = &broker.offsets.light_positions;
+    let reader = Reader { queue: &header.topic, group: &header.consumer_group };
+    let Some(log_end) = positions.open_check(reader) else { return Ok(None) };
+
+    let shared_end = queue.first_written_from(log_end)?;
+    let is_seek = || {
+        let askers = [Asker::Connection(connection.id()), Asker::Host(connection.peer().ip())];
+        askers.into_iter().any(|asker| positions.has_lookup(&header.topic, asker))
+    };
+    let is_from_consumer =
+        carried_commit(header).is_some() || header.sys_flag & sys_flag::PULL_LITE != 0;
+    if header.queue_offset <= shared_end || !is_from_consumer || is_seek() {
+        positions.note_checked(reader);
+        return Ok(None);
+    }
+
+    let finished = broker.offsets.light.get(reader).max(carried_commit(header));
+    let target = finished.map_or(shared_end, |offset| offset.clamp(QueueOffset(0), shared_end));
+    broker.offsets.light.limit_to(reader, target);
+    Ok(Some(Redirect::Restart(target)))
 }
 
 /// Notes the offsets that a pull has passed.
@@ -235,15 +288,16 @@ pub fn check_against_log(
 
 /// Notes that a client has asked for an offset of a queue, and may now pull or commit anywhere in it.
 pub fn note_lookup(broker: &Broker, connection: &Connection, topic: &str, queue: QueueId) {
-    if broker.store.max_offset(topic, queue) == QueueOffset(0) {
-        return;
-    }
     let asker = if i32::from(connection.local().port()) == broker.settings().vip_port() {
         Asker::Host(connection.peer().ip())
     } else {
         Asker::Connection(connection.id())
     };
-    broker.offsets.positions.note_lookup(topic, queue, asker);
+    if is_light_queue(topic) {
+        broker.offsets.light_positions.note_lookup(topic, asker);
+    } else if broker.store.max_offset(topic, queue) > QueueOffset(0) {
+        broker.offsets.positions.note_lookup(topic, queue, asker);
+    }
 }
 
 fn claim_of(

@@ -7,6 +7,7 @@ use crate::engine::admin::groups::trouble::LossRow;
 use crate::engine::doctor::checks::{MS_AN_HOUR, NOTABLE_AGE_MS, group_hit, policies, span};
 use crate::engine::doctor::facts::ClusterFacts;
 use crate::engine::doctor::rule::{Hit, Severity};
+use crate::engine::protocol::bodies::groups::offsets::TOPIC_GROUP_SEPARATOR;
 use crate::engine::protocol::bodies::policy::{OwnerKind, retention_of};
 use crate::engine::protocol::bodies::survey::LossCause;
 
@@ -30,6 +31,23 @@ pub(in crate::engine::doctor) fn lost(facts: &ClusterFacts) -> Vec<Hit> {
         },
     );
     hits.collect()
+}
+
+pub(in crate::engine::doctor) fn broadcasts_ahead(facts: &ClusterFacts) -> Vec<Hit> {
+    let mut hits = Vec::new();
+    for (broker, health) in facts.health() {
+        let Some(time) = health.log_shortened_at else { continue };
+        for key in &health.broadcasts_ahead {
+            let Some((topic, group)) = key.split_once(TOPIC_GROUP_SEPARATOR) else { continue };
+            let found =
+                format!("broadcasting members of {group} can be ahead of the log in {topic}");
+            let hit = Hit::new(Severity::Note, broker.label(), found)
+                .with("GROUP", group)
+                .with("TOPIC", topic);
+            hits.push(hit.with("BROKER", &broker.at.name).with("TIME", time.0));
+        }
+    }
+    hits
 }
 
 /// One finding for each topic of a group, because one reset replays the messages of all brokers.

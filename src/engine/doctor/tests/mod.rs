@@ -453,6 +453,14 @@ fn damage_is_reported_until_and_after_its_repair() {
 }
 
 #[test]
+fn a_broadcast_that_can_be_ahead_of_the_log_is_noted() {
+    let mut facts = healthy();
+    figure(&mut facts, 0, "logShortenedAt", "1767225600000");
+    figure(&mut facts, 0, "broadcastsAhead", "Orders@cache");
+    finds(&facts, "log-shortened", Severity::Note, "a");
+}
+
+#[test]
 fn a_broker_that_checks_rights_is_advised_to_check_lists_too() {
     let with = |checks: &str, is_strict: &str| {
         let mut facts = healthy();

@@ -20,6 +20,8 @@ const TABLES_MENDED: &str = "tablesMended";
 const TABLES_LOST: &str = "tablesLost";
 const TABLES_UNSAVED: &str = "tablesUnsaved";
 const PURGES_MISSED: &str = "purgesMissed";
+const LOG_SHORTENED_AT: &str = "logShortenedAt";
+const BROADCASTS_AHEAD: &str = "broadcastsAhead";
 const NAMESRV_UNREACHED: &str = "namesrvUnreached";
 const CERTIFICATE_EXPIRES: &str = "certificateExpires";
 const GROUP_ABSTAINS: &str = "groupAbstains";
@@ -53,6 +55,10 @@ pub(crate) struct HealthReport {
     pub tables_unsaved: Vec<String>,
     /// Whether a purge could not be applied, so that its messages may be readable.
     pub misses_purges: bool,
+    /// When this master took over with a shorter log. Only set together with `broadcasts_ahead`.
+    pub log_shortened_at: Option<TimestampMs>,
+    /// `TOPIC@GROUP` for broadcasting groups whose members can be ahead of that log.
+    pub broadcasts_ahead: Vec<String>,
     /// Addresses of the name servers at which the broker cannot register.
     pub unreached_name_servers: Vec<String>,
     pub certificate_expires: Option<TimestampMs>,
@@ -157,6 +163,8 @@ impl HealthReport {
         put(TABLES_MENDED, list(&self.tables_mended, ","));
         put(TABLES_LOST, list(&self.tables_lost, ","));
         put(TABLES_UNSAVED, list(&self.tables_unsaved, ","));
+        put(LOG_SHORTENED_AT, self.log_shortened_at.map(|time| time.0.to_string()));
+        put(BROADCASTS_AHEAD, list(&self.broadcasts_ahead, ","));
         put(PURGES_MISSED, self.misses_purges.then(|| "true".to_owned()));
         put(NAMESRV_UNREACHED, list(&self.unreached_name_servers, ";"));
         put(CERTIFICATE_EXPIRES, self.certificate_expires.map(|time| time.0.to_string()));
@@ -194,6 +202,8 @@ impl HealthReport {
             tables_mended: list(TABLES_MENDED, ','),
             tables_lost: list(TABLES_LOST, ','),
             tables_unsaved: list(TABLES_UNSAVED, ','),
+            log_shortened_at: parse(figures, LOG_SHORTENED_AT)?.map(TimestampMs),
+            broadcasts_ahead: list(BROADCASTS_AHEAD, ','),
             misses_purges: figures.contains_key(PURGES_MISSED),
             unreached_name_servers: list(NAMESRV_UNREACHED, ';'),
             certificate_expires: parse(figures, CERTIFICATE_EXPIRES)?.map(TimestampMs),
@@ -242,6 +252,8 @@ mod tests {
             tables_mended: names(&["a", "b"]),
             tables_lost: names(&["c"]),
             tables_unsaved: names(&["d"]),
+            log_shortened_at: None,
+            broadcasts_ahead: Vec::new(),
             misses_purges: true,
             unreached_name_servers: names(&["n:1", "n:2"]),
             certificate_expires: Some(TimestampMs(7)),

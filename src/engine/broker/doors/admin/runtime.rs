@@ -9,6 +9,8 @@ use std::time::Duration;
 use super::stats::reads_fields_of_5;
 use crate::engine::broker::Broker;
 use crate::engine::broker::doors::failover::pair;
+use crate::engine::broker::parts::catalog::offsets::key_of;
+use crate::engine::broker::parts::catalog::reading_modes::ReadingMode;
 use crate::engine::broker::parts::catalog::table_file::TableFile;
 use crate::engine::broker::parts::waiting::lanes::Class;
 use crate::engine::broker::stats::Stats;
@@ -24,7 +26,7 @@ use crate::engine::store::{DiskSpace, StoreError};
 use crate::engine::util::clock::TimestampMs;
 use crate::engine::util::platform;
 
-/// Most runs of lost messages that the answer names.
+/// Most runs of lost messages, and most broadcasting groups, that the answer names.
 const MOST_NAMED: usize = 20;
 
 /// GET_BROKER_RUNTIME_INFO (28). Keys and formats: `broker.md` 5.12. `timerMessages`, the keys that
@@ -66,7 +68,11 @@ fn health(broker: &Broker, request: &Frame) -> HealthReport {
         let files = broker.tables().files();
         files.filter(|file| applies(file)).map(TableFile::name).collect()
     };
+    let broadcasts_ahead = broadcasts_ahead(broker);
+    let taken_over_at = broker.offsets.shortening.taken_over_at();
     HealthReport {
+        log_shortened_at: (!broadcasts_ahead.is_empty()).then_some(taken_over_at),
+        broadcasts_ahead,
         pair: pair::reports::health(broker),
         damaged_bytes: store.damaged_bytes,
         repaired_bytes: store.repaired_bytes,
@@ -82,6 +88,18 @@ fn health(broker: &Broker, request: &Frame) -> HealthReport {
         certificate_expires: broker.tls.expires(),
         abstention: broker.group.get().and_then(|group| group.member.abstention()),
     }
+}
+
+/// `TOPIC@GROUP` for the first broadcasting groups that may skip messages of this master.
+fn broadcasts_ahead(broker: &Broker) -> Vec<String> {
+    let shortening = &broker.offsets.shortening;
+    if broker.settings().is_slave() || !shortening.has_signs() {
+        return Vec::new();
+    }
+    let modes = broker.offsets.modes.to_list();
+    let broadcasts = modes.iter().filter(|seen| seen.mode == ReadingMode::Broadcast);
+    let ahead = broadcasts.filter(|seen| shortening.may_be_ahead(&seen.topic, &seen.group));
+    ahead.take(MOST_NAMED).map(|seen| key_of(&seen.topic, &seen.group)).collect()
 }
 
 fn counters(stats: &Stats, table: &mut Table) {

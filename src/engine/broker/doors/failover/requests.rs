@@ -52,7 +52,7 @@ pub fn change_members(broker: &Arc<Broker>, connection: &Arc<Connection>, reques
         let lost: BTreeSet<u64> = lost.map(member).collect::<Result<_, _>>()?;
         let is_recovery = header.lost.is_some();
         if is_recovery {
-            broker.offsets.positions.expect_loss();
+            broker.offsets.positions.note_recovery();
         }
         Ok(async move {
             let step = match (new, old) {

@@ -70,6 +70,7 @@ pub fn query(
         request.fields().get("setZeroIfNotFound")?.is_none_or(|text| text != "false");
     if is_light_queue(&topic) {
         let reader = Reader { queue: &topic, group: &consumer_group };
+        positions::note_lookup(broker, connection, &topic, queue_id);
         return light::committed(broker, reader, wants_default)?
             .map(offset_reply)
             .ok_or_else(not_found);
@@ -176,9 +177,6 @@ pub fn update(
         }
     } else {
         broker.offsets.guards.end_for_move(place, commit_offset);
-        if broker.offsets.get(&consumer_group, &topic, queue_id) > Some(commit_offset) {
-            broker.offsets.count_move();
-        }
     }
     if is_move(&broker.consumers, &consumer_group, connection, request) {
         broker.bookkeeper().before_move(place, commit_offset);

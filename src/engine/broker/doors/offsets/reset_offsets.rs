@@ -93,6 +93,9 @@ fn move_group(
     stage: Stage,
 ) -> Result<(), Reply> {
     let ResetOffsetHeader { topic, group, .. } = header;
+    if broadcasts(&broker.consumers, header) {
+        broker.offsets.shortening.note_move(topic, group);
+    }
     // The members of a broadcast commit nothing.
     let has_committing_members = broker
         .consumers
@@ -201,7 +204,8 @@ fn targets(broker: &Broker, header: &ResetOffsetHeader) -> Result<QueueMap<Queue
     let broker_name = BrokerName::from(broker.settings().broker_name.as_str());
     let mut offsets = QueueMap::default();
     let committed = broker.offsets.of_group(group, topic);
-    if committed.is_empty() {
+    // The members of a broadcast commit nothing.
+    if committed.is_empty() && !broadcasts(&broker.consumers, header) {
         return Err(refuse(format!("THe consumer group <{group}> not exist")));
     }
     for queue_id in (0..settings.write_queue_nums.max(settings.read_queue_nums)).map(QueueId) {

@@ -69,6 +69,8 @@ impl Report {
 /// Follows the report in `request` if a broker has sent it, and answers with the offsets. Blocks.
 pub fn answer(broker: &Broker, connection: &Connection, request: &Frame) -> Result<Reply, Reply> {
     let report = Report::decode(request.body())?;
+    // Tools and the slaves of Apache send no report.
+    let is_from_rmq = !request.body().is_empty();
     if let Some(group) = broker.group.get() {
         let is_member =
             || group.addresses.admit(&group.keys, request, connection.peer().ip()).is_ok();
@@ -89,7 +91,11 @@ pub fn answer(broker: &Broker, connection: &Connection, request: &Frame) -> Resu
         if !report.first_pulls.is_empty() && is_member() {
             note_first_pulls(broker, connection, &report.first_pulls);
         }
-        return Ok(Reply::with_body(broker.offsets.to_answer()));
+        return Ok(Reply::with_body(if is_from_rmq {
+            broker.offsets.to_copy_for_member()
+        } else {
+            broker.offsets.to_answer()
+        }));
     }
     if !broker.settings().is_slave() && Caller::of(&broker.acl, connection, request).is_broker() {
         note_first_pulls(broker, connection, &report.first_pulls);
@@ -100,7 +106,8 @@ pub fn answer(broker: &Broker, connection: &Connection, request: &Frame) -> Resu
     }
     // The slave gets no offset that a crash takes from the master. If the master later has a lower one,
     // the group was moved back.
-    let offsets = broker.offsets.to_answer();
+    let offsets =
+        if is_from_rmq { broker.offsets.to_copy_for_slave() } else { broker.offsets.to_answer() };
     broker.offsets.save_behind(&broker.store);
     Ok(Reply::with_body(offsets))
 }

@@ -4,12 +4,15 @@
 
 use std::sync::Arc;
 
-use super::{Answer, Attempt, Outcome, Thread, code_of, hold, keep_offset, limited};
+use super::{
+    Answer, Attempt, Outcome, Thread, code_of, hold, keep_offset, limited, redirect_reply,
+};
 use crate::engine::broker::Broker;
 use crate::engine::broker::config::keys::BrokerConfig;
 use crate::engine::broker::filter::message_filter::MessageFilter;
 use crate::engine::broker::operations::light::read::OpenQueue;
 use crate::engine::broker::operations::policies::limits::{account_of, for_pulling};
+use crate::engine::broker::operations::positions::check_light_pull;
 use crate::engine::broker::operations::read_checks::{NotServed, read_limits};
 use crate::engine::broker::parts::catalog::light_offsets::Reader;
 use crate::engine::broker::stats::counter::Count;
@@ -46,6 +49,9 @@ impl LightPull<'_> {
         let is_first = attempt == Attempt::First;
         let has_flag = |flag| is_first && header.sys_flag & flag != 0;
         let queue = OpenQueue::open(broker, &header.topic)?;
+        if let Some(redirect) = check_light_pull(broker, connection, header, &queue)? {
+            return Err(redirect_reply(redirect, queue.start()?..queue.end()).into());
+        }
         if has_flag(sys_flag::PULL_COMMIT_OFFSET) && !config.is_slave() {
             let reader = Reader { queue: &header.topic, group: &header.consumer_group };
             let committed =

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use super::{redirect, wake};
 use crate::engine::broker::Broker;
 use crate::engine::broker::filter::message_filter::MessageFilter;
+use crate::engine::broker::operations::positions::Redirect;
 use crate::engine::broker::parts::limiters::LONGEST_HOLD;
 use crate::engine::broker::parts::waiting::busy::{OVERLOAD, busy};
 use crate::engine::broker::parts::waiting::long_poll::HeldPull;
@@ -13,7 +14,6 @@ use crate::engine::protocol::bodies::policy::RATE_LIMIT;
 use crate::engine::protocol::headers::messages::pull::PullMessageHeader;
 use crate::engine::protocol::message::sys_flag;
 use crate::engine::protocol::names::QueueOffset;
-use crate::engine::protocol::request::responses::ResponseCode;
 use crate::engine::remoting::connection::Connection;
 use crate::engine::remoting::frame::{Frame, Reply};
 use crate::engine::util::generics::spawn;
@@ -40,9 +40,7 @@ pub fn hold(
     let left = asked.unwrap_or(PATIENCE).saturating_sub(now - *frame.arrived.get_or_insert(now));
     if left.is_zero() {
         return Err(match asked {
-            Some(_) => {
-                redirect(broker, header, ResponseCode::PullRetryImmediately, header.queue_offset)
-            }
+            Some(_) => redirect(broker, header, Redirect::Continue(header.queue_offset)),
             // A tool would take an empty answer for the end of the queue.
             None => busy(format!("{RATE_LIMIT}a limit for receiving is reached")),
         });

@@ -235,10 +235,11 @@ pub fn max_offset(
 ) -> Result<Reply, Reply> {
     let header: TopicQueueHeader = request.header()?;
     await_dispatch(&broker.store);
-    if is_light_queue(&header.topic) {
-        return Ok(offset_reply(OpenQueue::open(broker, &header.topic)?.end()));
-    }
-    let end = broker.store.max_offset(&header.topic, header.queue_id);
+    let end = if is_light_queue(&header.topic) {
+        OpenQueue::open(broker, &header.topic)?.end()
+    } else {
+        broker.store.max_offset(&header.topic, header.queue_id)
+    };
     note_lookup(broker, connection, &header.topic, header.queue_id);
     Ok(offset_reply(end))
 }

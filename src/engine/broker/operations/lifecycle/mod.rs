@@ -147,9 +147,6 @@ fn save_moves(broker: &Broker) -> bool {
 /// crash leaves no offsets for the queues of a new topic with this name.
 pub fn forget_topic(broker: &Broker, topic: &str) {
     broker.offsets.note_move("", topic);
-    if !broker.offsets.groups_of(topic).is_empty() {
-        broker.offsets.count_move();
-    }
     broker.offsets.positions.forget_topic(topic);
     journals::forget_topic(broker, topic);
     broker.offsets.starts.retain(|own, _| own != topic);
@@ -161,9 +158,6 @@ pub fn forget_topic(broker: &Broker, topic: &str) {
 /// Forgets the progress of `group` in all topics.
 pub fn forget_group(broker: &Broker, group: &str) {
     broker.offsets.note_move(group, "");
-    if !broker.offsets.topics_of(group).is_empty() {
-        broker.offsets.count_move();
-    }
     broker.offsets.positions.forget_group(group, broker.consumers.is_online(group));
     journals::forget_group(broker, group);
     broker.offsets.retain_readers(&|own, _| own != group);

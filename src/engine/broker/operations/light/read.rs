@@ -106,6 +106,13 @@ impl<'b> OpenQueue<'b> {
         Ok(find::first_stored_since(self.broker, queue, time)?.max(self.start()?))
     }
 
+    /// The offset of the first message at or after `at` in the commit log, or the end.
+    pub fn first_written_from(&self, at: PhysicalOffset) -> Result<QueueOffset, StoreError> {
+        let Some(queue) = &self.queue else { return Ok(self.end()) };
+        let first = queue.first(|message| message.at >= at)?;
+        Ok(first.map_or(self.end(), |message| message.offset))
+    }
+
     /// Reads like an ordinary queue. Passes the messages whose own topic no longer has them.
     pub fn read(
         &self,

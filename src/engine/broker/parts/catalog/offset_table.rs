@@ -8,13 +8,20 @@ use serde::{Deserialize, Serialize};
 use super::light_offsets::{LightPart, LightTable};
 use super::losses::LossList;
 use super::move_guards::{MoveList, SavedGuards};
+use super::move_history::MoveHistory;
 use super::positions::UncheckedGroup;
 use super::reading_modes::SeenMode;
 use super::slave_progress::{Consumed, MasterVersions, QueueKey};
 use crate::engine::protocol::bodies::Body;
+use crate::engine::protocol::bodies::groups::offsets::ConsumerOffsetTable;
 use crate::engine::protocol::light::is_light_queue;
 use crate::engine::protocol::names::{QueueId, QueueOffset};
+use crate::engine::remoting::frame::MAX_FRAME_LEN;
 use crate::engine::util::generics::CollectSorted;
+
+/// Maximum size in bytes of the answer to GET_ALL_CONSUMER_OFFSET (43): a frame, minus 64 KiB for
+/// the header.
+const MAX_ANSWER_LEN: usize = MAX_FRAME_LEN - 64 * 1024;
 
 /// The table as rmq saves it and sends it to slaves.
 #[derive(Default, Serialize, Deserialize)]
@@ -33,9 +40,12 @@ pub(in crate::engine::broker) struct MarkedTable {
     releases: Vec<QueueKey>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub unchecked_groups: Vec<UncheckedGroup>,
-    /// How often operators have moved a group back, or have deleted offsets.
+    /// Only in the file of a master.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub move_count: Option<u64>,
+    pub(super) move_history: Option<MoveHistory>,
+    /// The count of that history, in the answer to a slave and in the file of a slave.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub master_moves: Option<u64>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub reading_modes: Vec<SeenMode>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -58,6 +68,36 @@ pub(in crate::engine::broker) struct MarkedTable {
 impl Body for MarkedTable {}
 
 impl MarkedTable {
+    /// Encodes as much of the table as fits into one frame.
+    pub(super) fn into_answer(mut self) -> Vec<u8> {
+        let mut body = self.encode();
+        if body.len() > MAX_ANSWER_LEN && !self.unchecked_groups.is_empty() {
+            // A slave that is promoted begins checks of its own.
+            self.unchecked_groups.clear();
+            body = self.encode();
+        }
+        if body.len() <= MAX_ANSWER_LEN {
+            return body;
+        }
+        tracing::warn!(bytes = body.len(), "the table of offsets is too large for one answer");
+
+        let mut entries = Vec::from_iter(mem::take(&mut self.offset_table));
+        let start = rand::random_range(0..entries.len().max(1));
+        entries.rotate_left(start);
+        while !self.losses.is_empty() && self.encode().len() > MAX_ANSWER_LEN / 2 {
+            self.losses.truncate(self.losses.len() / 2);
+        }
+
+        let mut room = MAX_ANSWER_LEN.saturating_sub(self.encode().len());
+        for entry in entries {
+            let alone = ConsumerOffsetTable { offset_table: [entry].collect_sorted() };
+            let Some(left) = room.checked_sub(alone.encode().len()) else { continue };
+            room = left;
+            self.offset_table.extend(alone.offset_table);
+        }
+        self.encode()
+    }
+
     pub fn set_guards(&mut self, guards: SavedGuards) {
         self.resets = guards.resets;
         self.followed_moves = guards.followed_moves;

@@ -6,18 +6,22 @@
 //! crash loses the offsets that were committed after the last save, so the groups receive some
 //! messages again.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use parking_lot::{Mutex, RwLock};
 
+use super::group_queue_map::GroupQueueMap;
 use super::light_offsets::{LightOffsets, LightPart};
+use super::light_positions::LightPositions;
 use super::move_guards::{MoveGuards, SavedGuards};
+use super::move_history::MoveHistory;
 use super::offset_table::MarkedTable;
 use super::positions::Positions;
 use super::reading_modes::{ReadingModes, SeenMode};
+use super::shortening::Shortening;
 use super::slave_progress::{Consumed, FirstPull, MasterVersions, SlaveProgress, queue_key};
 use super::table_file::{TableFile, TableFolder};
 use crate::engine::broker::config::keys::BrokerConfig;
@@ -32,7 +36,6 @@ use crate::engine::protocol::bodies::groups::offsets::{
 use crate::engine::protocol::bodies::json::fastjson::Form;
 use crate::engine::protocol::light::is_light_queue;
 use crate::engine::protocol::names::{GroupName, QueueId, QueueOffset, TopicName, check_len};
-use crate::engine::remoting::frame::MAX_FRAME_LEN;
 use crate::engine::store::Store;
 use crate::engine::util::generics::{CollectSorted, SortIndirect};
 use crate::engine::util::text::unknown_keys::UnknownKeys;
@@ -41,13 +44,8 @@ use crate::engine::util::text::unknown_keys::UnknownKeys;
 /// queues that this broker does not know. Clients may commit offsets for groups that were never
 /// registered, and nothing else limits their number.
 const ROOM_FOR_UNKNOWN: usize = 8 * 1024 * 1024;
-/// Maximum size in bytes of the answer to GET_ALL_CONSUMER_OFFSET (43): a frame, minus 64 KiB for
-/// the header.
-const MAX_ANSWER_LEN: usize = MAX_FRAME_LEN - 64 * 1024;
 /// Approximate size in bytes of one queue's offset in the saved table.
 const OFFSET_LEN: usize = 24;
-/// Number of moves after which all groups count as moved.
-const MAX_MOVED: usize = 10_000;
 
 /// Committed offsets of one group in one topic.
 type Queues = Arc<Mutex<BTreeMap<QueueId, QueueOffset>>>;
@@ -58,19 +56,18 @@ pub struct Offsets {
     pub(in crate::engine::broker) file: TableFile,
     pub(in crate::engine::broker) guards: MoveGuards,
     pub(in crate::engine::broker) positions: Positions,
+    pub(in crate::engine::broker) light_positions: LightPositions,
+    pub(in crate::engine::broker) shortening: Shortening,
     pub(in crate::engine::broker) modes: ReadingModes,
     pub(in crate::engine::broker) losses: Losses,
     pub(in crate::engine::broker) starts: Starts,
     pub(in crate::engine::broker) light: LightOffsets,
     /// Locked before `table`.
     on_slave: Mutex<SlaveProgress>,
-    /// The groups and topics that operators have moved since the start. An empty name stands for all.
+    /// On a slave: where groups have begun to pull since its last report.
+    first_pulls: Mutex<GroupQueueMap<QueueOffset>>,
     /// Locked before `table`.
-    moved: Mutex<HashSet<(GroupName, TopicName)>>,
-    /// See [`MarkedTable::move_count`]. A slave has the count of its master.
-    move_count: AtomicU64,
-    /// The moves before the start, which `moved` lacks.
-    earlier_moves: u64,
+    moves: Mutex<MoveHistory>,
     unknown_keys: UnknownKeys,
     table: RwLock<Table>,
     /// Approximate size of the saved table in bytes.
@@ -93,20 +90,22 @@ impl Offsets {
         light.adopt(saved.take_light());
         light.take_changed();
         let guards = saved.take_guards();
-        let earlier_moves = saved.move_count.unwrap_or(0);
-        let MarkedTable { offset_table, agrees_with_cursors, master_versions, .. } = saved;
+        let MarkedTable {
+            offset_table, agrees_with_cursors, master_versions, master_moves, ..
+        } = saved;
         let offsets = Self {
             file,
             guards: MoveGuards::default(),
             positions: Positions::default(),
+            light_positions: LightPositions::default(),
+            shortening: Shortening::default(),
             modes: ReadingModes::default(),
             losses: Losses::default(),
             starts: Starts::default(),
             light,
             on_slave: Mutex::default(),
-            moved: Mutex::default(),
-            move_count: AtomicU64::new(earlier_moves),
-            earlier_moves,
+            first_pulls: Mutex::default(),
+            moves: Mutex::new(MoveHistory::from_saved(saved.move_history)),
             unknown_keys,
             table: RwLock::default(),
             len: AtomicUsize::new(0),
@@ -126,8 +125,12 @@ impl Offsets {
         if is_slave {
             let parts = saved.consumed_on_slave.into_iter();
             let consumed = parts.map(|part| (part.place.clone(), part)).collect_sorted();
-            *offsets.on_slave.lock() =
-                SlaveProgress { consumed, master_versions, ..SlaveProgress::default() };
+            *offsets.on_slave.lock() = SlaveProgress {
+                consumed,
+                master_versions,
+                master_moves,
+                ..SlaveProgress::default()
+            };
         }
         // The next save removes dropped entries from the file, and the state of a former slave.
         let is_promoted = !is_slave && master_versions.is_some();
@@ -191,7 +194,7 @@ impl Offsets {
     ) {
         let mut on_slave = self.on_slave.lock();
         let from = self.get(group, topic, queue).or(first);
-        let moves_seen = Some(self.move_count.load(Ordering::Acquire));
+        let moves_seen = on_slave.master_moves;
         let new = Consumed { place: queue_key((group, topic, queue)), from, to, moves_seen };
         on_slave.consumed.entry(new.place.clone()).or_insert(new).to = to;
         self.commit(group, topic, queue, to);
@@ -218,7 +221,7 @@ impl Offsets {
         place: GroupQueue<'_>,
         offset: QueueOffset,
     ) {
-        let first_pulls = &mut self.on_slave.lock().first_pulls;
+        let first_pulls = &mut *self.first_pulls.lock();
         if first_pulls.get_mut(place).is_none() {
             first_pulls.insert(place, offset);
         }
@@ -226,12 +229,12 @@ impl Offsets {
 
     /// Lets the next pull on a slave count as the first one.
     pub(in crate::engine::broker) fn forget_pull_on_slave(&self, place: GroupQueue<'_>) {
-        self.on_slave.lock().first_pulls.remove(place);
+        self.first_pulls.lock().remove(place);
     }
 
     pub(in crate::engine::broker) fn first_pulls_on_slave(&self) -> Vec<FirstPull> {
         let mut pulls = Vec::new();
-        self.on_slave.lock().first_pulls.for_each(&mut |place, offset| {
+        self.first_pulls.lock().for_each(&mut |place, offset| {
             pulls.push(FirstPull { place: queue_key(place), offset: *offset });
         });
         pulls
@@ -258,22 +261,13 @@ impl Offsets {
     /// Call it before an operator moves `group` in `topic`, so that no progress on a slave undoes the move. An
     /// empty name stands for all.
     pub(in crate::engine::broker) fn note_move(&self, group: &str, topic: &str) {
-        let mut moved = self.moved.lock();
-        let (group, topic) = if moved.len() < MAX_MOVED { (group, topic) } else { ("", "") };
-        moved.insert((group.into(), topic.into()));
+        let is_changed = self.moves.lock().note(group, topic);
+        self.changed.fetch_or(is_changed, Ordering::AcqRel);
     }
 
-    /// Call it for a move that repeats messages. After a restart, the count shows which progress on a
-    /// slave is older than the move.
-    pub(in crate::engine::broker) fn count_move(&self) {
-        self.move_count.fetch_add(1, Ordering::AcqRel);
-        self.touch();
-    }
-
-    /// On a slave: adopts the count of the master.
-    pub(in crate::engine::broker) fn adopt_move_count(&self, count: Option<u64>) {
-        let count = count.unwrap_or(0);
-        let before = self.move_count.swap(count, Ordering::AcqRel);
+    /// See [`SlaveProgress::master_moves`].
+    pub(in crate::engine::broker) fn set_master_moves(&self, count: Option<u64>) {
+        let before = std::mem::replace(&mut self.on_slave.lock().master_moves, count);
         self.changed.fetch_or(before != count, Ordering::AcqRel);
     }
 
@@ -302,13 +296,9 @@ impl Offsets {
     /// On a master: commits the end of a `part` that was consumed on a slave, if that skips no message.
     pub(in crate::engine::broker) fn continue_after(&self, part: &Consumed) {
         let (group, topic, queue) = &part.place;
-        let moved = self.moved.lock();
-        let names = [(&**group, &**topic), (group, ""), ("", topic), ("", "")];
+        let moves = self.moves.lock();
         let is_moved = self.guards.is_pending((group, topic, *queue))
-            || part.moves_seen.is_some_and(|seen| seen < self.earlier_moves)
-            || names
-                .into_iter()
-                .any(|(group, topic)| moved.contains(&(group.into(), topic.into())));
+            || moves.has_moved_since(group, topic, part.moves_seen);
         let committed = self.get(group, topic, *queue);
         if !is_moved && part.continues(committed) && (committed.is_some() || !self.is_full()) {
             self.advance(group, topic, *queue, part.to);
@@ -495,32 +485,30 @@ impl Offsets {
     /// large for one frame, the answer contains only a part of it, which starts at a random entry.
     /// Over time, slaves receive all parts.
     pub fn to_answer(&self) -> Vec<u8> {
+        self.marked(self.light.part()).into_answer()
+    }
+
+    /// Like [`Offsets::to_answer`], with what a member of a failover group needs to take over.
+    pub(in crate::engine::broker) fn to_copy_for_member(&self) -> Vec<u8> {
+        self.copy().into_answer()
+    }
+
+    /// Like [`Offsets::to_copy_for_member`], for a slave of rmq, which reports its progress.
+    pub(in crate::engine::broker) fn to_copy_for_slave(&self) -> Vec<u8> {
+        let mut moves = self.moves.lock();
+        self.changed.fetch_or(moves.note_slave(), Ordering::AcqRel);
+        let count = moves.count();
+        drop(moves);
+
+        let mut table = self.copy();
+        table.master_moves = Some(count);
+        table.into_answer()
+    }
+
+    fn copy(&self) -> MarkedTable {
         let mut table = self.marked(self.light.part());
-        let mut body = table.encode();
-        if body.len() > MAX_ANSWER_LEN && !table.unchecked_groups.is_empty() {
-            // A slave that is promoted begins checks of its own.
-            table.unchecked_groups.clear();
-            body = table.encode();
-        }
-        if body.len() <= MAX_ANSWER_LEN {
-            return body;
-        }
-        let mut entries: Vec<_> = std::mem::take(&mut table.offset_table).into_iter().collect();
-        let start = rand::random_range(0..entries.len().max(1));
-        entries.rotate_left(start);
-        let mut part = table;
-        while !part.losses.is_empty() && part.encode().len() > MAX_ANSWER_LEN / 2 {
-            part.losses.truncate(part.losses.len() / 2);
-        }
-        let mut room = MAX_ANSWER_LEN.saturating_sub(part.encode().len());
-        for entry in entries {
-            let alone = ConsumerOffsetTable { offset_table: [entry].collect_sorted() };
-            let Some(left) = room.checked_sub(alone.encode().len()) else { continue };
-            room = left;
-            part.offset_table.extend(alone.offset_table);
-        }
-        tracing::warn!(bytes = body.len(), "the table of offsets is too large for one answer");
-        part.encode()
+        table.unchecked_groups = self.positions.to_saved();
+        table
     }
 
     /// The whole table, for the file and for GET_ALL_CONSUMER_OFFSET (43).
@@ -550,12 +538,8 @@ impl Offsets {
     fn marked(&self, light: LightPart) -> MarkedTable {
         let mut table = MarkedTable::default();
         table.agrees_with_cursors = self.agrees_with_cursors();
-        // Read before the offsets, so that the table has every move that it counts.
-        let move_count = self.move_count.load(Ordering::Acquire);
-        table.move_count = (move_count > 0).then_some(move_count);
         table.offset_table = self.to_table().offset_table;
         table.set_guards(self.guards.to_saved(&|_| true));
-        table.unchecked_groups = self.positions.to_saved();
         table.reading_modes = self.modes.to_list();
 
         let VersionedLosses { version, losses } = self.losses.to_versioned();
@@ -576,9 +560,14 @@ impl Offsets {
         if !is_changed && self.file.is_saved() {
             return;
         }
+        // Read before the offsets, so that the table has every move that this number counts.
+        let master_moves = self.on_slave.lock().master_moves;
         let mut table = self.marked(self.light.whole());
         table.consumed_on_slave = self.consumed_on_slave();
         table.master_versions = self.master_versions();
+        table.master_moves = master_moves;
+        table.move_history = self.moves.lock().to_saved();
+        table.unchecked_groups = self.positions.to_saved();
         let text = self.unknown_keys.added_to(table.encode_as(Form::Pretty));
         if !prepare() || self.file.save(&text).is_err() {
             self.file.note_unsaved();

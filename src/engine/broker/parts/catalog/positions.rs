@@ -38,7 +38,7 @@ pub struct UncheckedGroup {
 }
 
 /// A client that has asked for an offset of a queue.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Asker {
     Connection(u64),
     /// Clients ask on the second port of the broker, but always pull on the first one.
@@ -104,10 +104,13 @@ impl Position {
         is_delivered || is_committed
     }
 
+    fn has_lost(&self) -> bool {
+        self.lost_to > self.shared_end
+    }
+
     fn add_reader(&mut self, connection: u64) {
         self.readers.insert(connection);
-        let has_lost = self.lost_to > self.shared_end;
-        let limit = if has_lost { MAX_READERS_AFTER_LOSS } else { MAX_READERS };
+        let limit = if self.has_lost() { MAX_READERS_AFTER_LOSS } else { MAX_READERS };
         if self.readers.len() > limit {
             // The lowest number is that of the oldest connection.
             self.readers.pop_first();
@@ -117,10 +120,12 @@ impl Position {
 
 /// What has happened since the consumers were last checked against this broker's log.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-enum History {
-    /// The process has started, or an operator has begun a recovery.
+pub enum History {
+    /// The process has started, perhaps with a restored store or after a power cut.
     #[default]
-    MayHaveLost,
+    Started,
+    /// An operator has begun a recovery.
+    Recovered,
     /// This broker has been the only master.
     Led,
     /// This broker has followed another master, which has checked the consumers.
@@ -133,6 +138,8 @@ struct Table {
     /// The ends of the queues at the takeover, for each topic that existed then. `None` after a
     /// takeover that has lost nothing: only the groups that the previous master left unchecked remain.
     ends: Option<HashMap<TopicName, BTreeMap<QueueId, QueueOffset>>>,
+    /// Whether no queue had a message at that takeover.
+    began_empty: bool,
     positions: GroupQueueMap<Position>,
     /// The newest one is last.
     lookups: HashMap<TopicName, BTreeMap<QueueId, VecDeque<Asker>>>,
@@ -187,8 +194,8 @@ pub struct Positions {
 
 impl Positions {
     /// Call it before a recovery, in which this member can take over without all messages.
-    pub fn expect_loss(&self) {
-        self.table.lock().history = History::MayHaveLost;
+    pub fn note_recovery(&self) {
+        self.table.lock().history = History::Recovered;
     }
 
     /// Call it when this broker has copied the offsets of a master.
@@ -196,16 +203,17 @@ impl Positions {
         self.table.lock().history = History::Followed;
     }
 
-    /// Begins a term as the master. Returns whether the log may have lost messages. The caller then
-    /// continues with [`Positions::check_all`]. `committed` reads the offset of a consumer group.
-    pub fn take_over(&self, committed: &dyn Fn(GroupQueue<'_>) -> Option<QueueOffset>) -> bool {
+    /// Begins a term as the master. If the log may have lost messages, continue with
+    /// [`Positions::check_all`]. `committed` reads the offset of a consumer group.
+    pub fn take_over(&self, committed: &dyn Fn(GroupQueue<'_>) -> Option<QueueOffset>) -> History {
         let mut table = self.table.lock();
         let history = std::mem::replace(&mut table.history, History::Led);
         if history == History::Led {
-            return false;
+            return history;
         }
 
         table.ends = None;
+        table.began_empty = false;
         table.lookups.clear();
         table.positions.retain(&mut |place, position| {
             // A higher offset shows that the group has consumed on a master that kept no positions.
@@ -213,12 +221,14 @@ impl Positions {
             position.readers.clear();
             position.is_unchecked && has_stayed
         });
-        history == History::MayHaveLost
+        history
     }
 
     /// Checks all positions from now on, against these `ends` of the queues.
     pub fn check_all(&self, ends: HashMap<TopicName, BTreeMap<QueueId, QueueOffset>>) {
-        self.table.lock().ends = Some(ends);
+        let mut table = self.table.lock();
+        table.began_empty = ends.values().all(BTreeMap::is_empty);
+        table.ends = Some(ends);
     }
 
     /// Checks the position of a group with offsets against `end`, also after a restart or a failover.
@@ -239,6 +249,13 @@ impl Positions {
     /// Whether `topic` existed at the takeover that its positions are checked against.
     pub fn existed_at_takeover(&self, topic: &str) -> bool {
         self.table.lock().ends.as_ref().is_none_or(|ends| ends.contains_key(topic))
+    }
+
+    /// Whether the store is new, and no commit in `place` has hinted at an earlier one.
+    pub fn lacks_history(&self, place: GroupQueue<'_>) -> bool {
+        let mut table = self.table.lock();
+        let has_hint = table.positions.get_mut(place).is_some_and(|position| position.has_lost());
+        table.began_empty && !has_hint
     }
 
     /// Whether the pulls and commits of `connection` need no check.

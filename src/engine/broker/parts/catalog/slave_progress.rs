@@ -5,14 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::group_queue_map::GroupQueueMap;
-use super::losses::GroupQueue;
 use crate::engine::protocol::names::{GroupName, QueueId, QueueOffset, TopicName};
 
 /// A group, a topic and a queue.
 pub type QueueKey = (GroupName, TopicName, QueueId);
 
-pub fn queue_key((group, topic, queue): GroupQueue<'_>) -> QueueKey {
+pub fn queue_key((group, topic, queue): (&str, &str, QueueId)) -> QueueKey {
     (group.into(), topic.into(), queue)
 }
 
@@ -50,10 +48,10 @@ impl Consumed {
 pub struct SlaveProgress {
     /// The parts that the master does not know yet.
     pub consumed: BTreeMap<QueueKey, Consumed>,
-    /// The first pulls since the last report. They are not saved.
-    pub first_pulls: GroupQueueMap<QueueOffset>,
     /// `None` until tables were copied.
     pub master_versions: Option<MasterVersions>,
+    /// The number of moves that the last copy of the offsets included (`move_history.rs`).
+    pub master_moves: Option<u64>,
     /// The keys in the table of offsets that was last copied. They are not saved.
     pub master_keys: BTreeSet<String>,
 }

@@ -286,7 +286,6 @@ impl Pops {
         offset: QueueOffset,
     ) {
         offsets.note_move(group, topic);
-        offsets.count_move();
         match self.get(topic, group) {
             Some(progress) => progress.move_to(offsets, queue, offset),
             None => offsets.commit(group, topic, queue, offset),

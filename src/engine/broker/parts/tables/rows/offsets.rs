@@ -69,7 +69,7 @@ impl Table for Offsets {
 
     fn write_entry(&self, selection: &Selection, entry: &mut Entry) {
         if let Some(progress) = entry.progress() {
-            progress.offsets = self.to_answer();
+            progress.offsets = self.to_copy_for_member();
         }
         let moved = &selection.progress.offsets;
         for (topic, group) in moved {
@@ -160,7 +160,7 @@ fn adopt_copy(Tables { topics, groups, offsets, .. }: Tables<'_>, mut table: Mar
     adopt_positions(offsets, &mut table);
     let guards = table.take_guards();
     let MarkedTable {
-        offset_table, agrees_with_cursors, losses, losses_version, move_count, ..
+        offset_table, agrees_with_cursors, losses, losses_version, master_moves, ..
     } = table;
     offsets.adopt_losses(losses, losses_version);
     let listed_before = offsets.replace_master_keys(offset_table.keys().cloned().collect_sorted());
@@ -170,7 +170,7 @@ fn adopt_copy(Tables { topics, groups, offsets, .. }: Tables<'_>, mut table: Mar
         exists || offset_table.contains_key(&key) || !listed_before.contains(&key)
     });
     offsets.adopt_from_master(ConsumerOffsetTable { offset_table }, guards);
-    offsets.adopt_move_count(move_count);
+    offsets.set_master_moves(master_moves);
     offsets.file.note_complete();
     offsets.set_agrees_with_cursors(agrees_with_cursors);
 }
