@@ -50,7 +50,7 @@ async fn restart(group: &mut Group) -> Result<(), String> {
     group.settle().await
 }
 
-/// Starts member 0, which must keep running and keep its log, but confirm nothing to the leader.
+/// Starts member 0, which must stop, keep its log, and confirm nothing to the leader.
 async fn expect_refusal_by_member_0(group: &mut Group) {
     group.start([0]).await.unwrap();
     sleep(ELECTIONS).await;
@@ -59,7 +59,7 @@ async fn expect_refusal_by_member_0(group: &mut Group) {
     assert!(leader.send(100, 8));
     sleep(ELECTIONS).await;
     assert!(!group.model.lock().acked.contains(&100));
-    assert!(group.nodes[&0].member.raft.is_initialized().await.unwrap());
+    assert!(group.has_stopped_itself(0));
     group.nodes[&0].log.check();
     group.check().unwrap();
 }

@@ -240,6 +240,7 @@ impl Group {
         self.net.lock().members.insert(self.address(id), member.clone());
         self.net.lock().dead.retain(|(from, _)| *from != id);
         let members = (0..self.size.max(id + 1)).map(|id| (id, self.address(id))).collect();
+        note_witnesses(&member, &self.net.lock());
         let mut tasks = JoinSet::new();
         tasks.spawn(catch_up::run(member.clone(), dial, members));
         let (sender, leadership) = watch::channel(Leadership::default());
@@ -330,6 +331,12 @@ impl Group {
         self.settle().await
     }
 
+    /// Whether the process of the member runs, and its Raft library has stopped.
+    pub fn has_stopped_itself(&self, id: u64) -> bool {
+        let Some(node) = self.nodes.get(&id) else { return false };
+        node.member.raft.metrics().borrow_watched().running_state.is_err()
+    }
+
     pub fn leader(&self) -> Option<&Node> {
         let leaders = self.nodes.values().filter(|node| node.leadership.borrow().is_mine);
         leaders.max_by_key(|node| node.leadership.borrow().term)
@@ -362,12 +369,13 @@ impl Group {
     async fn tend(&mut self) -> Result<(), String> {
         for id in self.nodes.keys().copied().collect::<Vec<_>>() {
             self.tend_tables(id);
-            let Node { member, log, .. } = &self.nodes[&id];
+            let log = &self.nodes[&id].log;
             if let Some(leader) = self.leader().filter(|_| !log.settings.is_complete()) {
                 drop(leader.log.to_do.send(Work::Settings(Scope::All)));
             }
-            let has_stopped = member.raft.metrics().borrow_watched().running_state.is_err();
-            if has_stopped || matches!(&log.files, Files::Simple(log) if log.is_poisoned()) {
+            if self.has_stopped_itself(id)
+                || matches!(&log.files, Files::Simple(log) if log.is_poisoned())
+            {
                 self.stop(id, None).await;
                 self.start([id]).await?;
             }
@@ -451,6 +459,7 @@ async fn keep_witness(member: Arc<Member>, net: Arc<Mutex<Net>>, heartbeat: Dura
         for (address, other) in &net.lock().members {
             member.note_address(other.storage.member, address.clone());
         }
+        note_witnesses(&member, &net.lock());
         let Some(known) = member.redundancy() else { continue };
         let wanted = {
             let net = net.lock();
@@ -459,6 +468,17 @@ async fn keep_witness(member: Arc<Member>, net: Arc<Mutex<Net>>, heartbeat: Dura
             offers.find(|offer| Some(offer) != member.witness().as_ref())
         };
         drop(member.keep_voters(None, wanted.filter(|_| known.witness == Contact::Missing)).await);
+    }
+}
+
+/// Each controller that a broker reaches names its witness.
+fn note_witnesses(member: &Member, net: &Net) {
+    for (id, controller) in &net.controllers {
+        if !net.cut.contains(&(member.storage.member, *id))
+            && let Some(offer) = controller.lock().offer(*id)
+        {
+            member.note_address(offer.member, offer.address);
+        }
     }
 }
 

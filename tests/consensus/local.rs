@@ -34,6 +34,8 @@ pub struct Model {
     pub problems: Vec<String>,
     /// A member whose dispatch hangs.
     pub undispatched: Option<u64>,
+    /// Whether restores can undo a commit. `log` then means nothing, and the test compares the ids.
+    pub has_restores: bool,
 }
 
 pub enum Files {
@@ -90,6 +92,9 @@ impl SimLog {
     }
 
     fn check_queue_ends(&self) {
+        if self.model.lock().has_restores {
+            return;
+        }
         let right =
             self.model.lock().log.get(..self.end().0 as usize).map(|log| queue_ends(log, 0));
         if Some(&*self.settings.ends.lock()) != right.as_ref() {
@@ -162,7 +167,8 @@ impl LocalLog for SimLog {
         let mut model = self.model.lock();
         let known = model.log.get(from.0 as usize..).unwrap_or_default();
         let common = known.len().min(bytes.len());
-        if end > self.end() || known[..common] != bytes[..common] {
+        let differs = !model.has_restores && known[..common] != bytes[..common];
+        if end > self.end() || differs {
             model.problems.push(format!("member {} commits other bytes", self.member));
         }
         model.log.extend_from_slice(&bytes[common..]);

@@ -13,6 +13,7 @@ mod network;
 mod operator;
 mod pair_states;
 mod pairs;
+mod restores;
 mod settings;
 mod simulation;
 mod slow_start;

@@ -82,6 +82,11 @@ impl Net {
         }
     }
 
+    /// A voter that was restored can vote a second time in a term.
+    pub fn forget_votes(&mut self) {
+        self.votes.clear();
+    }
+
     fn check_vote(&mut self, id: u64, request: &Request, answer: &Response) {
         if let (Request::Vote(rpc), Response::Vote(answer)) = (request, answer)
             && answer.vote_granted

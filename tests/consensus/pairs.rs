@@ -14,16 +14,16 @@ use super::group::{Group, Machine, simulate};
 use crate::store::disk::{Crash, MemDisk};
 use crate::support::runs::sized;
 
-struct Pair {
-    group: Group,
-    leader: u64,
-    follower: u64,
+pub struct Pair {
+    pub group: Group,
+    pub leader: u64,
+    pub follower: u64,
     /// The controller that is the witness.
     witness: u64,
 }
 
 /// Runs `history` for several seeds, with a whole pair that does not flush each message.
-fn with_pair(history: impl AsyncFn(Pair)) {
+pub fn with_pair(history: impl AsyncFn(Pair)) {
     for seed in 0..sized(1, 3) {
         simulate(seed, 2, async |mut group| {
             group.flush = FlushMode::Async;
@@ -42,7 +42,7 @@ async fn acknowledge(group: &mut Group) {
     group.acknowledge("an acknowledgement").await.unwrap();
 }
 
-async fn assert_nobody_leads(group: &Group) {
+pub async fn assert_nobody_leads(group: &Group) {
     sleep(Duration::from_secs(20)).await;
     assert!(group.leader().is_none());
 }
@@ -55,14 +55,14 @@ async fn leave_alone(pair: &mut Pair) {
 }
 
 /// Lets the leader stay alone until it needs no controller.
-async fn leave_alone_for_long(pair: &mut Pair) {
+pub async fn leave_alone_for_long(pair: &mut Pair) {
     leave_alone(pair).await;
     sleep(Duration::from_secs(5)).await;
     let witness = pair.group.nodes[&pair.leader].member.witness().unwrap();
     assert_eq!(host_of(&witness), Some(pair.leader));
 }
 
-fn stop_controllers(group: &mut Group) {
+pub fn stop_controllers(group: &mut Group) {
     CONTROLLERS.into_iter().for_each(|id| group.stop_controller(id, Crash::Kill));
 }
 

@@ -18,14 +18,15 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use openraft::ServerState;
+use openraft::raft::VoteRequest;
 use tokio::time::Instant;
 
 use super::doubt::{Doubt, Progress};
-use super::member::Member;
+use super::member::{Member, STORE_IS_COPY};
 use super::network::addresses::{Locating, progress_of};
 use super::pair::{is_witness, local_witness};
-use super::peers::{Dial, Peer};
-use super::types::{LogId, MemberId};
+use super::peers::{Dial, Peer, Request, Response};
+use super::types::{LogId, MemberId, Vote};
 use crate::engine::util::generics::{CollectSorted, join_all};
 
 /// Pause between two rounds of questions.
@@ -44,10 +45,16 @@ type Peers<P> = BTreeMap<MemberId, (String, P)>;
 
 /// Ends the doubt of `member` as soon as that is safe. Founds the group if it is new. `members` are
 /// those in the configuration of this broker.
-pub async fn run<D: Dial>(member: Arc<Member>, dial: D, mut members: BTreeMap<MemberId, String>) {
+///
+/// A member without doubt needs this too: it votes only after it has asked the others how far they are.
+pub async fn run<D: Dial>(member: Arc<Member>, dial: D, members: BTreeMap<MemberId, String>) {
+    member.addresses.configured.get_or_init(|| members.clone());
+    futures_util::future::join(member.inquire(), end_doubt(&member, dial, members)).await;
+}
+
+async fn end_doubt<D: Dial>(member: &Member, dial: D, mut members: BTreeMap<MemberId, String>) {
     let began = Instant::now();
     let own = member.storage.member;
-    member.addresses.configured.get_or_init(|| members.clone());
     let dial = Locating { dial, addresses: member.addresses.clone() };
     // The members according to the journal are newer than those in the configuration.
     let known = member.storage.journal.lock().latest_membership();
@@ -63,7 +70,7 @@ pub async fn run<D: Dial>(member: Arc<Member>, dial: D, mut members: BTreeMap<Me
             let connect = || (address.clone(), dial.dial(*id, address));
             peers.entry(*id).or_insert_with(connect);
         }
-        let mut answers = ask_all(&member, &mut peers).await;
+        let mut answers = ask_all(member, &mut peers).await;
         // The configuration may be older than the last change of the members.
         let newest = answers
             .iter()
@@ -77,8 +84,8 @@ pub async fn run<D: Dial>(member: Arc<Member>, dial: D, mut members: BTreeMap<Me
         let has_answered = |id: &MemberId| answers.iter().any(|answer| answer.member == *id);
         // An operator who accepts a loss also overrules the witness.
         let is_overruled = |id: MemberId| is_witness(id) && member.is_recovering();
-        copied.note(&members, &answers, own);
-        let needs_no_witness = has_its_disk(&member) || copied.are_all(&member);
+        copied.note(member, &mut peers, &answers).await;
+        let needs_no_witness = has_its_disk(member) || copied.are_all(member);
         let is_spared = |id: MemberId| is_overruled(id) || (is_witness(id) && needs_no_witness);
         let is_everyone = peers
             .keys()
@@ -98,14 +105,14 @@ pub async fn run<D: Dial>(member: Arc<Member>, dial: D, mut members: BTreeMap<Me
             let is_new_group = is_everyone && answers.iter().all(|a| a.doubt != Doubt::None);
             match is_new_group || (are_enough && began.elapsed() > member.timing.scaled(OLD_VOTES))
             {
-                true => learn_term(&member, &answers).await,
+                true => learn_term(member, &answers).await,
                 false => Ok(()),
             }
         } else if is_everyone && sure <= members.len() / 2 && !has_leader {
             answers.retain(|answer| !is_overruled(answer.member));
-            lead_if_most_complete(&member, &answers, &members).await
+            lead_if_most_complete(member, &answers, &members).await
         } else {
-            end_if_caught_up(&member, &answers, &mut goal)
+            end_if_caught_up(member, &answers, &mut goal)
         };
         if let Err(error) = result {
             tracing::warn!(%error, "this member cannot vote yet");
@@ -123,17 +130,25 @@ fn is_asked(id: MemberId, own: MemberId) -> bool {
 /// probably copied too, and is gone.
 #[derive(Default)]
 struct CopiedStores {
-    /// The other members that have answered with entries and a lost vote.
+    /// The other members that have answered that their stores are copies.
     seen: BTreeSet<MemberId>,
     /// When the last of them was seen.
     all_since: Option<Instant>,
 }
 
 impl CopiedStores {
-    fn note(&mut self, members: &BTreeMap<MemberId, String>, answers: &[Progress], own: MemberId) {
-        let is_copy = |other: &&Progress| other.doubt == Doubt::LostVote && other.last.is_some();
-        self.seen.extend(answers.iter().filter(is_copy).map(|other| other.member));
-        let mut others = members.keys().filter(|id| **id != own && !is_witness(**id));
+    async fn note<P: Peer>(&mut self, member: &Member, peers: &mut Peers<P>, answers: &[Progress]) {
+        if !member.is_copy() {
+            return;
+        }
+        for other in answers.iter().filter(|other| other.doubt != Doubt::None) {
+            let Some((_, peer)) = peers.get_mut(&other.member) else { continue };
+            if !self.seen.contains(&other.member) && is_copy(member, other, peer).await {
+                self.seen.insert(other.member);
+            }
+        }
+
+        let mut others = peers.keys().filter(|id| !is_witness(**id));
         if others.all(|id| self.seen.contains(id)) {
             self.all_since.get_or_insert_with(Instant::now);
         } else {
@@ -141,13 +156,22 @@ impl CopiedStores {
         }
     }
 
-    /// The pause lets a witness that still exists answer, and the others see that this store is a copy.
+    /// The pause lets a witness that still exists answer.
     fn are_all(&self, member: &Member) -> bool {
         let pause = member.timing.scaled(OLD_VOTES);
-        let journal = member.storage.journal.lock();
-        let is_copy = journal.is_vote_lost() && journal.last().is_some();
-        is_copy && self.all_since.is_some_and(|since| since.elapsed() > pause)
+        member.is_copy() && self.all_since.is_some_and(|since| since.elapsed() > pause)
     }
+}
+
+/// Whether the store of the member that has answered with `other` is a copy. Once it has learned the term,
+/// only its refusal of a pre-vote shows that. A pre-vote changes nothing.
+async fn is_copy(member: &Member, other: &Progress, peer: &mut impl Peer) -> bool {
+    if other.doubt == Doubt::LostVote {
+        return other.last.is_some();
+    }
+    let request = Request::PreVote(VoteRequest::new(Vote::new(0, member.storage.member), None));
+    let answer = peer.call(request, member.timing.scaled(TIMEOUT)).await;
+    matches!(answer, Ok(Response::Failed(reason)) if reason == STORE_IS_COPY)
 }
 
 /// Whether this member has at most lost what was not flushed. It then has every entry that it has told a
@@ -190,24 +214,16 @@ async fn learn_term(member: &Member, others: &[Progress]) -> io::Result<()> {
     Ok(())
 }
 
-/// `goal` is the last entry of the first leader that answered. Under load, this member may never have
-/// the newest one.
 fn end_if_caught_up(
     member: &Member,
     answers: &[Progress],
     goal: &mut Option<LogId>,
 ) -> io::Result<()> {
+    if !member.has_caught_up(answers, goal) {
+        return Ok(());
+    }
     let now = member.progress();
-    // The leader of an earlier term may lack entries that this member confirmed to a later one.
-    let leader = answers.iter().find(|answer| answer.leads && answer.term >= now.term);
-    *goal =
-        goal.or(
-            leader.and_then(|leader| leader.last.filter(|last| last.leader_id.term == leader.term))
-        );
     if !now.leads {
-        if goal.is_none() || now.last < *goal {
-            return Ok(());
-        }
         member.storage.trim_log(&member.storage.journal.lock())?;
         member.has_orphans.store(false, Ordering::Relaxed);
         member.end_recovery();
@@ -254,7 +270,7 @@ async fn lead_if_most_complete(
         );
         member.set_doubt(Doubt::VotesFrom(best.last));
     }
-    if best.member != now.member {
+    if best.member != now.member || !member.has_all_known_entries() {
         return Ok(());
     }
     if best.last.is_none() {

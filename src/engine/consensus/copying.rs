@@ -37,7 +37,9 @@ impl Storage {
         let refuse = |reason| Err(io::Error::other(reason));
         let mut journal = self.journal.lock();
         if journal.last().is_some() {
-            return refuse("this member has messages of another group: give it an empty store");
+            return refuse(
+                "this member has messages of another group: move its store to a safe place, and give it an empty one",
+            );
         }
         if journal.vote().is_some_and(|own| own.leader_id.term > vote.leader_id.term) {
             return refuse("another member leads");
@@ -84,7 +86,7 @@ pub(super) async fn copy_within(
             let ours = log.read(last.start, last.len).filter(|_| theirs.end <= end);
             if ours.is_none_or(|ours| !last.describes(&ours)) {
                 return Err(io::Error::other(
-                    "the member has other messages than this group: give it an empty store",
+                    "the member has other messages than this group: move its store to a safe place, and give it an empty one",
                 ));
             }
             theirs.end

@@ -59,6 +59,7 @@ pub async fn run(member: Arc<Member>, to_do: ToDo, leadership: watch::Sender<Lea
         () = lead_when_elected(&member, to_do, &leadership) => {}
         never = allow_elections(&member) => match never {},
         never = member.copies.watch() => match never {},
+        never = member.stop_if_diverged() => match never {},
         never = member.take_over_on_request() => match never {},
     }
     member.storage.log.follow(u64::MAX);

@@ -192,7 +192,7 @@ impl Member {
             known.is_none() && !theirs.members.is_empty() && !theirs.members.iter().any(is_common);
         if is_of_others {
             return Err(io::Error::other(format!(
-                "n{id} belongs to another group: give it an empty store, and list all members in its dLegerPeers"
+                "n{id} belongs to another group: move its store to a safe place, give it an empty one, and list all members in its dLegerPeers"
             )));
         }
         if known.is_none() {

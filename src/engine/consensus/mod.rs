@@ -11,6 +11,7 @@
 //! - Bytes after the last piece are cut off before others are appended. If the journal has lost their
 //!   entries, they stay as long as the pieces of the leader have the same bytes.
 //! - Consumers only see pieces that are committed.
+//! - A member that starts asks the others before it votes or leads, because its disk may be an old one.
 //!
 //! Entries also contain the settings of topics, consumer groups and accounts, so that a change is
 //! acknowledged when a majority has it.

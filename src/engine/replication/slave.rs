@@ -118,6 +118,7 @@ async fn follow_with(
 ) {
     let mut lasting = Lasting::default();
     loop {
+        link.lock().has_stopped = lasting.is_final();
         let address = master.borrow_and_update().clone();
         let Some(address) = address.filter(|_| !lasting.is_final()) else {
             tokio::select! {

@@ -21,6 +21,8 @@ pub struct Link {
     pub transferred_at: TimestampMs,
     /// On a slave: whether the master has the slave's log.
     pub comparison: Comparison,
+    /// On a slave: whether it no longer connects, because its log does not match that of the master.
+    pub has_stopped: bool,
     /// Bytes in the second of `transferred_at`, and in the second before.
     bytes: [i64; 2],
 }

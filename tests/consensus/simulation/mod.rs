@@ -9,6 +9,7 @@
 #![allow(clippy::print_stdout, reason = "a run prints its seeds")]
 
 mod pairs;
+mod restores;
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -98,6 +99,8 @@ struct History {
     backups: BTreeMap<u64, Image>,
     /// A copy of each machine, taken after a stop.
     copies: BTreeMap<u64, Machine>,
+    /// A copy of each machine of a pair, taken at any moment.
+    unmarked_copies: BTreeMap<u64, Machine>,
     operator: Operator,
     /// An earlier state of the disk of each controller.
     controller_backups: BTreeMap<u64, Image>,
@@ -133,8 +136,17 @@ impl History {
         }
         let longest_message = if faults.contains(&SlowLink) { 5000 } else { 300 };
         let hurt = (0..group.size).map(|id| (id, 0)).collect();
-        let (backups, copies, operator, controller_backups) = Default::default();
-        Self { group, faults, longest_message, hurt, backups, copies, operator, controller_backups }
+        Self {
+            group,
+            faults,
+            longest_message,
+            hurt,
+            backups: BTreeMap::new(),
+            copies: BTreeMap::new(),
+            unmarked_copies: BTreeMap::new(),
+            operator: Operator::default(),
+            controller_backups: BTreeMap::new(),
+        }
     }
 
     async fn run(&mut self) -> Result<(), String> {

@@ -80,8 +80,36 @@ impl History {
             }
             // Long enough for a leader that is alone to take a local witness.
             (11..13, _) => sleep(group.heartbeat.max(Timing::default().heartbeat) * 50).await,
+            // The threads of a real store would make its backup differ between runs.
+            (13..16, _) if !group.has_real_stores || !group.nodes.contains_key(&member) => {
+                let backup = group.machines[&member].after(Crash::Kill, &mut group.random);
+                self.unmarked_copies.insert(member, backup);
+            }
+            (16..19, _) => self.restore_unmarked(member).await,
             _ => {}
         }
+    }
+
+    /// Puts back a backup that nothing marks, while the other broker has all entries and can be asked.
+    /// `restores.rs` has the other cases.
+    async fn restore_unmarked(&mut self, id: u64) {
+        let group = &mut self.group;
+        let is_plain_pair = group.machines.len() == 2 && self.hurt.is_empty();
+        if !is_plain_pair || !group.is_copied(id) || group.has_stopped_itself(1 - id) {
+            return;
+        }
+        let Some(backup) = self.unmarked_copies.remove(&id) else { return };
+        tracing::info!(id, "restore");
+        group.stop(id, Some(Crash::Kill)).await;
+        self.hurt.insert(id, group.model.lock().log.len() as u64);
+        group.machines.insert(id, backup);
+
+        group.machines[&(1 - id)].heal();
+        group.net.lock().cut.retain(|link| ![(0, 1), (1, 0)].contains(link));
+        let noise = std::mem::take(&mut group.net.lock().noise);
+        group.start([id]).await.unwrap();
+        sleep(group.heartbeat.max(Timing::default().heartbeat) * 30).await;
+        group.net.lock().noise = noise;
     }
 
     /// Both copies, or one copy and its witness if the other is dead and has not been ahead.
@@ -103,6 +131,12 @@ impl History {
         group.start_controllers();
         sleep(group.heartbeat * 2).await;
         let member = &group.nodes[&id].member;
+        // A copy that has heard of later entries at its start cannot know that it never had them.
+        let own = member.progress();
+        let knows_more = |id: &u64| group.net.lock().controllers[id].lock().last() > own.last;
+        if own.doubt != Doubt::None || CONTROLLERS.iter().any(knows_more) {
+            return everyone;
+        }
         let voters = member.raft.metrics().borrow_watched().membership_config.clone();
         let is_changing = voters.membership().get_joint_config().len() > 1;
         let Some(witness) = member.witness().filter(|_| !is_changing) else { return everyone };
@@ -114,9 +148,7 @@ impl History {
             return vec![id];
         };
         let net = group.net.lock();
-        let mut controller = net.controllers[&number].lock();
-        let may_vote = controller.offer(number) == Some(witness)
-            && controller.last() <= member.progress().last;
+        let may_vote = net.controllers[&number].lock().offer(number) == Some(witness);
         if may_vote { vec![id, number] } else { everyone }
     }
 

@@ -14,6 +14,7 @@
 //! - Removed entries are on disk as zeros before new entries replace them, so that no old entry can
 //!   follow a new one after a power cut.
 
+mod comparison;
 mod identity;
 mod mark;
 mod opening;

@@ -60,6 +60,12 @@ pub(super) struct State {
     /// Whether entries are flushed before they are confirmed because this member may be the only copy.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_alone: bool,
+    /// This member does not stand for election before it has this entry (`member/inquiry.rs`).
+    #[serde(default, with = "format", skip_serializing_if = "Option::is_none")]
+    pub required_entry: Option<LogId>,
+    /// Whether this member has stopped because its group has another log (`member/divergence.rs`).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_diverged: bool,
 }
 
 /// Whether this member has everything that it ever confirmed to the others.

@@ -1,26 +1,34 @@
 //! Answers the other members, and keeps requests from the Raft library that it must not follow.
 
 use openraft::LogIdOptionExt;
-use openraft::raft::AppendEntriesRequest;
+use openraft::errors::RaftError;
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest};
 
 use super::Member;
 use crate::engine::consensus::doubt::Doubt;
 use crate::engine::consensus::peers::{Request, Response};
 use crate::engine::consensus::types::{Entry, LogId, Piece, Types, piece_of};
+use crate::engine::protocol::bodies::health::CONTRADICTION;
 
 /// Why a member takes no messages of the group.
-const OTHER_MESSAGES: &str =
-    "this member has messages that the group does not have: give it an empty store";
-/// Why a member does not follow its leader.
-pub(super) const CONTRADICTION: &str = "this member has committed entries that the leader lacks, and does not follow it: keep a copy of its store, then give it an empty one";
+const OTHER_MESSAGES: &str = "this member has messages that the group does not have: move its store to a safe place, and give it an empty one";
+/// How a member refuses a pre-vote while its store is a copy. Other members compare the text.
+pub(in crate::engine::consensus) const STORE_IS_COPY: &str =
+    "the store of this member is a copy, and it does not vote yet";
 
 impl Member {
     /// Answers another member.
     pub async fn answer(&self, request: Request) -> Response {
         let failed = |error: &dyn std::error::Error| Response::Failed(error.to_string());
+        if !matches!(request, Request::Progress) {
+            self.inquiry.until_first_round_has_ended().await;
+        }
         match request {
             Request::Progress => {
                 self.failure().map_or_else(|| Response::Progress(self.progress()), Response::Failed)
+            }
+            Request::PreVote(rpc) if !self.doubt().allows(rpc.last_log_id) && self.is_copy() => {
+                Response::Failed(STORE_IS_COPY.to_owned())
             }
             _ if self.doubt() == Doubt::LostVote => {
                 Response::Failed("this member does not know the current term yet".to_owned())
@@ -40,11 +48,11 @@ impl Member {
             {
                 Response::Failed(OTHER_MESSAGES.to_owned())
             }
-            Request::Append(rpc) => match self.append(rpc).await {
+            Request::Append(rpc) => match self.follow(rpc).await {
                 Ok(answer) => Response::Append(answer),
                 Err(error) => failed(&error),
             },
-            Request::Vote(rpc) | Request::PreVote(rpc) if !self.doubt().allows(rpc.last_log_id) => {
+            Request::Vote(rpc) | Request::PreVote(rpc) if !self.may_vote_for(rpc.last_log_id) => {
                 Response::Failed("this member may lack entries, and does not vote yet".to_owned())
             }
             Request::Vote(rpc) => match self.raft.vote(rpc).await {
@@ -71,15 +79,42 @@ impl Member {
                 Ok(()) => Response::Copied,
                 Err(error) => failed(&error),
             },
-            // A member in doubt may take over too: the library first waits for all entries of the leader.
-            Request::Transfer(rpc) => {
-                self.note_transfer(rpc.from_leader().leader_id.term);
-                match self.raft.handle_transfer_leader(rpc).await {
-                    Ok(answer) => Response::Transfer(answer),
-                    Err(error) => failed(&error),
-                }
+            Request::Transfer(rpc) => self.answer_transfer(rpc).await,
+        }
+    }
+
+    /// A member in doubt may take over too: the library first waits for all entries of the leader.
+    async fn answer_transfer(&self, rpc: TransferLeaderRequest<Types>) -> Response {
+        self.note_transfer(rpc.from_leader().leader_id.term);
+        match self.raft.handle_transfer_leader(rpc).await {
+            Ok(answer) => Response::Transfer(answer),
+            Err(error) => Response::Failed(error.to_string()),
+        }
+    }
+
+    fn may_vote_for(&self, last: Option<LogId>) -> bool {
+        self.doubt().allows(last) && self.inquiry.allows(last)
+    }
+
+    /// Takes entries or a heartbeat of a leader.
+    async fn follow(
+        &self,
+        rpc: AppendEntriesRequest<Types>,
+    ) -> Result<AppendEntriesResponse<Types>, RaftError<Types>> {
+        let leader = rpc.vote.leader_id;
+        let has_entries = !rpc.entries.is_empty();
+        if let Some(committed) = rpc.leader_commit.filter(|id| id.leader_id.term == leader.term) {
+            self.note_committed(committed);
+        }
+
+        let answer = self.append(rpc).await?;
+        if has_entries && answer.is_success() {
+            self.disputes.settle(leader.voted_for);
+            if !self.inquiry.is_over() {
+                self.update_elections();
             }
         }
+        Ok(answer)
     }
 
     /// Whether `entry` is intact, or this member has it already. A new leader finds out where the logs
@@ -89,43 +124,6 @@ impl Member {
             let (journal, id) = (self.storage.journal.lock(), Some(entry.log_id));
             id <= journal.removed() || journal.contains(id).unwrap_or(false)
         }
-    }
-
-    /// Whether the leader that sends `request` lacks an entry that this member knows to be committed, or
-    /// is the second leader of its term. Such a leader can only be elected by a member whose disk was
-    /// restored unnoticed. The Raft library would mistake its entries for those that this member has,
-    /// and confirm them without storing them.
-    fn contradicts(&self, request: &Request) -> bool {
-        let (vote, named, entries) = match request {
-            Request::Append(rpc) => {
-                (rpc.vote, [rpc.prev_log_id, rpc.leader_commit], &rpc.entries[..])
-            }
-            Request::Start(vote, meta, _) => (*vote, [meta.last_log_id, None], &[][..]),
-            _ => return false,
-        };
-        let journal = self.storage.journal.lock();
-        // The library tells the leader of an earlier term that it is replaced.
-        let is_replaced = journal.vote().is_some_and(|own| own > vote);
-        if is_replaced {
-            return false;
-        }
-        // Two leaders of one term give the same ids to different entries.
-        let (term, committed) = (vote.leader_id.term, journal.committed);
-        let is_second = journal.last().is_some_and(|last| last.leader_id.term == term)
-            && journal
-                .vote()
-                .is_some_and(|own| own.committed && own.leader_id.term == term && own != vote);
-        // Within one log, ids have the same order as their indexes.
-        let is_of_other_log =
-            |id: LogId| committed.is_some_and(|own| id.cmp(&own) != id.index.cmp(&own.index));
-        let mut refused = self.refused_leader.lock();
-        if *refused != Some(vote) {
-            let mut ids =
-                named.into_iter().flatten().chain(entries.iter().map(|entry| entry.log_id));
-            *refused = (is_second || ids.any(is_of_other_log)).then_some(vote);
-            refused.inspect(|leader| tracing::error!(%leader, ?committed, "{CONTRADICTION}"));
-        }
-        refused.is_some()
     }
 }
 

@@ -1,6 +1,8 @@
 //! A member of a group: starts and stops the Raft library.
 
 mod answers;
+mod divergence;
+mod inquiry;
 mod pending_flush;
 mod reconcile;
 
@@ -12,6 +14,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use openraft::async_runtime::{Instant, WatchReceiver};
 use openraft::impls::ProgressResponder;
 use openraft::raft::{AppendEntriesRequest, ClientWriteResult, SnapshotResponse, VoteRequest};
@@ -23,13 +26,16 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::task::JoinSet;
 
+pub(super) use self::answers::STORE_IS_COPY;
+use self::inquiry::Inquiry;
 use self::pending_flush::PendingFlush;
 use super::doubt::{Doubt, Progress};
 use super::journal::Complete;
 use super::local::{Scope, Work};
 use super::machine::{LogStart, Machine};
-use super::network::addresses::{Addresses, Locating};
+use super::network::addresses::{Addresses, Locating, progress_of};
 use super::network::dead_leader::Watcher;
+use super::network::disputes::Disputes;
 use super::network::probes;
 use super::network::{Network, STORE_TIMEOUT, WithWitnesses};
 use super::pair::copies::{AloneRules, CopyTracker};
@@ -37,12 +43,21 @@ use super::peers::Dial;
 use super::storage::{LogStore, Storage};
 pub use super::types::timing::Timing;
 use super::types::{Change, Entry, LogId, MemberId, StoredMembership, Types, Vote};
+use crate::engine::protocol::bodies::health::CONTRADICTION;
 use crate::engine::util::generics::{CollectSorted, boxed, spawn};
 
 /// Longest time that the removal of old entries waits until the settings are committed.
 const CONFIRMATION: Duration = Duration::from_secs(3);
 /// Age of the last answers of a majority after which the others count as gone.
 const MAJORITY_AGE: Duration = Duration::from_millis(800);
+/// Timeout for the question how far another member is.
+const QUESTION: Duration = Duration::from_millis(500);
+
+/// Why a member that has no leader does not stand for election.
+const LACKS_KNOWN_ENTRIES: &str = "it lacks entries that another server knows of; it was down, or may have been restored from a backup";
+
+/// Asks the member or witness with this number and recorded address how far it is.
+type Ask = Box<dyn Fn(MemberId, &str) -> BoxFuture<'static, Option<Progress>> + Send + Sync>;
 
 /// A running member.
 pub struct Member {
@@ -50,7 +65,11 @@ pub struct Member {
     pub raft: Raft<Types, Machine>,
     /// Journal and commit log.
     pub storage: Arc<Storage>,
-    doubt: Arc<Mutex<Doubt>>,
+    doubt: Mutex<Doubt>,
+    inquiry: Inquiry,
+    /// Whether the doubt and the inquiry allow this member to begin an election.
+    may_stand: Arc<AtomicBool>,
+    ask: Ask,
     /// Members that an operator has declared lost: this member does not wait for them (`catch_up.rs`).
     pub lost: Mutex<BTreeSet<MemberId>>,
     /// The latest planned change of the leader: the term that it ends, and when it began (`members.rs`).
@@ -66,8 +85,9 @@ pub struct Member {
     dismissal: OnceLock<String>,
     /// Whether the commit log may end in acknowledged messages whose entries the journal has lost.
     pub(super) has_orphans: AtomicBool,
-    /// A leader that lacks entries that this member knows to be committed (`answers.rs`).
-    refused_leader: Mutex<Option<Vote>>,
+    disputes: Arc<Disputes>,
+    /// An entry that was committed before the start (`divergence.rs`).
+    visible_at_start: Option<LogId>,
     /// The latest flush during which a heartbeat has arrived.
     pending_flush: Mutex<Option<PendingFlush>>,
     /// Watches the leader. It ends with the member, because it keeps the Raft library alive.
@@ -77,32 +97,16 @@ pub struct Member {
 impl Member {
     /// Starts the member, after it has made journal and commit log fit each other.
     pub async fn start(storage: Storage, dial: impl Dial, timing: Timing) -> io::Result<Self> {
+        if storage.journal.lock().has_diverged() {
+            return Err(io::Error::other(divergence::DIVERGED));
+        }
         let doubt = reconcile::run(&storage)?;
+        let inquiry = Inquiry::new(&storage.journal.lock());
+        let visible_at_start = divergence::last_visible_entry(&storage)?;
         let has_orphans = storage.journal.lock().loss().is_some().into();
         let storage = Arc::new(storage);
-        let ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
-        let config = Config {
-            cluster_name: "rmq".to_owned(),
-            heartbeat_interval: ms(timing.heartbeat),
-            election_timeout_min: ms(timing.patience),
-            election_timeout_max: ms(timing.lease()),
-            install_snapshot_timeout: ms(timing.scaled(STORE_TIMEOUT)),
-            snapshot_policy: SnapshotPolicy::Never,
-            max_in_snapshot_log_to_keep: 0,
-            purge_batch_size: 1,
-            max_payload_entries: 1024,
-            // A follower continues to store entries while it saves large settings.
-            state_machine_channel_size: Some(1 << 16),
-            broadcast_submitted_on_append: Some(true),
-            enable_pre_vote: Some(true),
-            enable_elect: doubt == Doubt::None,
-            // A member that lost entries gets them again (`doubt.rs`).
-            allow_log_reversion: Some(true),
-            enable_leader_restore: Some(false),
-            backoff: "50ms 100ms ...300ms".to_owned(),
-            ..Config::default()
-        };
-        let config = Arc::new(config.validate().map_err(io::Error::other)?);
+
+        let config = Arc::new(raft_config(timing)?);
         let machine = Machine::new(storage.clone())?;
         let log = LogStore(storage.clone());
         let addresses = Arc::new(Addresses::of(storage.member));
@@ -112,18 +116,25 @@ impl Member {
         let dial = Locating { dial, addresses: addresses.clone() };
         let copies = Arc::new(CopyTracker::new(storage.clone(), timing));
         let network = Network { dial: dial.clone(), storage: storage.clone() };
-        let network = WithWitnesses { network, copies: copies.clone() };
+        let disputes = Arc::<Disputes>::default();
+        let network = WithWitnesses { network, copies: copies.clone(), disputes: disputes.clone() };
         let raft = Raft::new(storage.member, config, network, log, machine).await;
         let raft = raft.map_err(io::Error::other)?;
+
         spawn(probes::run(raft.server_metrics(), dial.clone(), timing.scaled(STORE_TIMEOUT)));
-        let doubt = Arc::new(Mutex::new(doubt));
+        let ask = asking(dial.clone(), timing.scaled(QUESTION));
+        let may_stand = Arc::<AtomicBool>::default();
         let mut watcher = JoinSet::new();
-        watcher
-            .spawn(boxed(Watcher { raft: raft.clone(), dial, doubt: doubt.clone(), timing }.run()));
+        watcher.spawn(boxed(
+            Watcher { raft: raft.clone(), dial, may_stand: may_stand.clone(), timing }.run(),
+        ));
         Ok(Self {
             raft,
             storage,
-            doubt,
+            doubt: Mutex::new(doubt),
+            inquiry,
+            may_stand,
+            ask,
             lost: Mutex::default(),
             transfer: Mutex::default(),
             timing,
@@ -133,7 +144,8 @@ impl Member {
             takeover: Notify::new(),
             dismissal: OnceLock::new(),
             has_orphans,
-            refused_leader: Mutex::default(),
+            disputes,
+            visible_at_start,
             pending_flush: Mutex::default(),
             _watcher: watcher,
         })
@@ -152,12 +164,17 @@ impl Member {
     }
 
     /// Stops this member at once, because its group has continued without it. That counts as a failure.
-    pub(crate) async fn dismiss(&self, reason: String) {
+    pub(crate) fn dismiss(&self, reason: String) {
         self.dismissal.get_or_init(|| reason);
         self.storage.log.follow(u64::MAX);
-        if let Err(error) = self.raft.shutdown().await {
-            tracing::warn!(%error, "consensus did not stop properly");
-        }
+        // The end of the library can cancel the caller. If that cancelled the shutdown too, each later
+        // call to the library would panic.
+        let raft = self.raft.clone();
+        spawn(async move {
+            if let Err(error) = raft.shutdown().await {
+                tracing::warn!(%error, "consensus did not stop properly");
+            }
+        });
     }
 
     /// Why the Raft library has stopped by itself; `None` while it runs.
@@ -170,14 +187,17 @@ impl Member {
     /// Why the group cannot count on this member; `None` if it can.
     #[doc(hidden)]
     pub fn abstention(&self) -> Option<String> {
-        if self.refused_leader.lock().is_some() && !self.raft.is_leader() {
-            return Some(answers::CONTRADICTION.to_owned());
+        if self.disputes.refuses_leader() && !self.raft.is_leader() {
+            return Some(CONTRADICTION.to_owned());
         }
         // The journal is locked while the disk hangs.
         let journal = self.storage.journal.try_lock_for(self.timing.heartbeat);
         let lacks_settings = journal.as_ref().is_some_and(|journal| journal.lacks_settings());
+        let missing = journal.as_ref().and_then(|own| self.inquiry.missing_entry(own.last()));
+        let has_leader = self.raft.server_metrics().borrow_watched().current_leader.is_some();
         let reason = match journal.as_ref().and_then(|journal| journal.loss()) {
             None if self.doubt() != Doubt::None => Some("it is new, or may have lost entries"),
+            None if missing.is_some() && !has_leader => Some(LACKS_KNOWN_ENTRIES),
             None if lacks_settings || !self.storage.settings.is_complete() => {
                 Some("it lacks settings")
             }
@@ -238,14 +258,20 @@ impl Member {
 
     /// Changes whether this member may vote.
     pub fn set_doubt(&self, doubt: Doubt) {
-        if doubt == Doubt::None {
-            if let Err(error) = reconcile::vouch(&self.storage, &mut self.storage.journal.lock()) {
-                tracing::error!(%error, "this member cannot vote yet");
-                return;
-            }
-            self.raft.runtime_config().elect(true);
+        if doubt == Doubt::None
+            && let Err(error) = reconcile::vouch(&self.storage, &mut self.storage.journal.lock())
+        {
+            tracing::error!(%error, "this member cannot vote yet");
+            return;
         }
         *self.doubt.lock() = doubt;
+        self.update_elections();
+    }
+
+    /// Whether this member has entries, and has not caught up since it found its files to be copies.
+    pub(super) fn is_copy(&self) -> bool {
+        let journal = self.storage.journal.lock();
+        journal.is_vote_lost() && journal.last().is_some()
     }
 
     /// Asks the others for their votes now.
@@ -264,6 +290,11 @@ impl Member {
             (metrics.state == ServerState::Leader, metrics.vote.leader_id.term)
         };
         let last = self.storage.journal.lock().last();
+        let doubt = match (self.doubt(), self.inquiry.missing_entry(last)) {
+            // A member in doubt that has this entry must not wait for an election among the others.
+            (Doubt::None, Some(entry)) => Doubt::VotesFrom(Some(entry)),
+            (doubt, _) => doubt,
+        };
         Progress {
             member: self.storage.member,
             members: self.recorded_members(),
@@ -271,7 +302,7 @@ impl Member {
             last,
             term,
             leads,
-            doubt: self.doubt(),
+            doubt,
         }
     }
 
@@ -410,9 +441,44 @@ impl Member {
     /// Stops the member.
     pub async fn stop(&self) {
         self.storage.closing.store(true, Ordering::Release);
+        self.inquiry.end_first_round();
         if let Err(error) = self.raft.shutdown().await {
             tracing::warn!(%error, "consensus did not stop properly");
         }
         self.storage.log.follow(u64::MAX);
     }
+}
+
+fn raft_config(timing: Timing) -> io::Result<Config> {
+    let ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+    let config = Config {
+        cluster_name: "rmq".to_owned(),
+        heartbeat_interval: ms(timing.heartbeat),
+        election_timeout_min: ms(timing.patience),
+        election_timeout_max: ms(timing.lease()),
+        install_snapshot_timeout: ms(timing.scaled(STORE_TIMEOUT)),
+        snapshot_policy: SnapshotPolicy::Never,
+        max_in_snapshot_log_to_keep: 0,
+        purge_batch_size: 1,
+        max_payload_entries: 1024,
+        // A follower continues to store entries while it saves large settings.
+        state_machine_channel_size: Some(1 << 16),
+        broadcast_submitted_on_append: Some(true),
+        enable_pre_vote: Some(true),
+        // Until the other members were asked (`inquiry.rs`).
+        enable_elect: false,
+        // A member that lost entries gets them again (`doubt.rs`).
+        allow_log_reversion: Some(true),
+        enable_leader_restore: Some(false),
+        backoff: "50ms 100ms ...300ms".to_owned(),
+        ..Config::default()
+    };
+    config.validate().map_err(io::Error::other)
+}
+
+fn asking(dial: impl Dial, timeout: Duration) -> Ask {
+    Box::new(move |id, address| {
+        let mut peer = dial.dial(id, address);
+        Box::pin(async move { progress_of(id, &mut peer, timeout).await })
+    })
 }

@@ -7,18 +7,17 @@
 
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
 use openraft::metrics::RaftServerMetrics;
 use openraft::raft::TransferLeaderRequest;
 use openraft::{Raft, ServerState};
-use parking_lot::Mutex;
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::engine::consensus::doubt::Doubt;
 use crate::engine::consensus::machine::Machine;
 use crate::engine::consensus::pair::is_witness;
 use crate::engine::consensus::peers::{Dial, Peer};
@@ -35,7 +34,8 @@ const LIFETIME: Duration = Duration::from_secs(8);
 pub(crate) struct Watcher<D> {
     pub(crate) raft: Raft<Types, Machine>,
     pub(crate) dial: D,
-    pub(crate) doubt: Arc<Mutex<Doubt>>,
+    /// Whether this member may begin an election.
+    pub(crate) may_stand: Arc<AtomicBool>,
     pub(crate) timing: Timing,
 }
 
@@ -77,7 +77,7 @@ impl<D: Dial> Watcher<D> {
         let turn = self.timing.heartbeat / 3;
         sleep(turn / 4 + turn * earlier).await;
         for _ in 0..ROUNDS {
-            if *self.doubt.lock() == Doubt::None {
+            if self.may_stand.load(Ordering::Relaxed) {
                 self.raft.trigger().elect(true).await.ok()?;
             }
             sleep(turn * followers.len() as u32).await;

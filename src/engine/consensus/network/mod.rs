@@ -2,6 +2,8 @@
 
 pub(super) mod addresses;
 pub(crate) mod dead_leader;
+pub(super) mod disputes;
+mod overlap;
 pub(crate) mod pace;
 pub(super) mod probes;
 mod to_witness;
@@ -24,6 +26,7 @@ use openraft::raft::{
 use openraft::{BasicNode, OptionalSend};
 use tokio::time::Instant;
 
+use self::disputes::Disputes;
 use self::pace::Paced;
 use super::copying::copy_within;
 use super::machine::LogStart;
@@ -61,6 +64,9 @@ pub struct Link<P> {
     target: MemberId,
     /// Is told of the answers of a copy, and decides what a witness learns.
     copies: Option<Arc<CopyTracker>>,
+    disputes: Arc<Disputes>,
+    /// Up to this entry, the member has shown that it has the pieces of this log (`overlap.rs`).
+    compared: Option<LogId>,
     paced: Paced<P>,
     storage: Arc<Storage>,
     /// The committed entry that the member was told last, and when.
@@ -73,7 +79,15 @@ impl<D: Dial> RaftNetworkFactory<Types> for Network<D> {
     async fn new_client(&mut self, target: MemberId, node: &BasicNode) -> Self::Network {
         let peer = self.dial.dial(target, &node.addr);
         let storage = self.storage.clone();
-        Link { target, copies: None, paced: Paced::new(peer), storage, told: None }
+        Link {
+            target,
+            copies: None,
+            disputes: Arc::default(),
+            compared: None,
+            paced: Paced::new(peer),
+            storage,
+            told: None,
+        }
     }
 }
 
@@ -81,13 +95,15 @@ impl<D: Dial> RaftNetworkFactory<Types> for Network<D> {
 pub(super) struct WithWitnesses<D> {
     pub network: Network<D>,
     pub copies: Arc<CopyTracker>,
+    pub disputes: Arc<Disputes>,
 }
 
 impl<D: Dial> RaftNetworkFactory<Types> for WithWitnesses<D> {
     type Network = Link<D::Peer>;
 
     async fn new_client(&mut self, target: MemberId, node: &BasicNode) -> Self::Network {
-        Link { copies: Some(self.copies.clone()), ..self.network.new_client(target, node).await }
+        let link = self.network.new_client(target, node).await;
+        Link { copies: Some(self.copies.clone()), disputes: self.disputes.clone(), ..link }
     }
 }
 
@@ -106,6 +122,31 @@ impl<P: Peer> Link<P> {
 
     async fn call(&mut self, request: Request, timeout: Duration) -> Result<Response> {
         accepted(self.paced.peer.call(request, timeout).await)
+    }
+
+    /// `last` is the last entry of `rpc`.
+    async fn send_entries(
+        &mut self,
+        rpc: AppendEntriesRequest<Types>,
+        last: LogId,
+        timeout: Duration,
+    ) -> io::Result<Response> {
+        if let Some(previous) = rpc.prev_log_id.filter(|previous| Some(*previous) > self.compared) {
+            let peer = &mut self.paced.peer;
+            let refusal =
+                overlap::compare(&self.storage, peer, rpc.vote, previous, timeout).await?;
+            if let Some(refusal) = refusal {
+                return Ok(refusal);
+            }
+            self.compared = Some(previous);
+        }
+
+        let answer = self.paced.call(Request::Append(rpc), timeout).await?;
+        if matches!(&answer, Response::Append(answer) if answer.is_success()) {
+            self.compared = self.compared.max(Some(last));
+            self.disputes.settle(self.target);
+        }
+        Ok(answer)
     }
 
     fn copies_if_witness(&self) -> Option<Arc<CopyTracker>> {
@@ -157,13 +198,14 @@ impl<P: Peer> RaftNetworkV2<Types> for Link<P> {
             Some(last) => {
                 // The library allows one heartbeat, which is too little for a slow disk.
                 let timeout = Timing::of_heartbeat(option.hard_ttl()).scaled(STORE_TIMEOUT);
-                let answer = self.paced.call(Request::Append(rpc), timeout).await;
+                let answer = self.send_entries(rpc, last, timeout).await;
                 if matches!(answer, Ok(Response::Failed(_))) {
                     self.storage.check_pieces(last.index + 1 - count as u64..last.index + 1);
                 }
                 answer
             }
         };
+        self.disputes.note_answer(self.target, &answer);
         if let Some((copies, sent)) = self.copies.as_ref().zip(sent) {
             copies.note_answer(&sent, &answer).map_err(|error| unreachable(&error))?;
         }
@@ -257,7 +299,9 @@ impl<P: Peer> RaftNetworkV2<Types> for Link<P> {
                 copy_within(timeout * 3, &mut self.paced, &self.storage, vote, end).await?;
             }
             let request = Request::Start(vote, snapshot.meta, snapshot.snapshot);
-            match self.paced.call(request, timeout).await? {
+            let answer = self.paced.call(request, timeout).await;
+            self.disputes.note_answer(self.target, &answer);
+            match answer? {
                 Response::Start(answer) => Ok(answer),
                 Response::Failed(reason) => Err(io::Error::other(reason)),
                 _ => Err(io::ErrorKind::InvalidData.into()),

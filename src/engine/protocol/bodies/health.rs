@@ -25,12 +25,19 @@ const BROADCASTS_AHEAD: &str = "broadcastsAhead";
 const NAMESRV_UNREACHED: &str = "namesrvUnreached";
 const CERTIFICATE_EXPIRES: &str = "certificateExpires";
 const GROUP_ABSTAINS: &str = "groupAbstains";
+const GROUP_DIVERGED: &str = "groupMembersDiverged";
+const REPLICATION_STOPPED: &str = "replicationStopped";
 const PAIR_WITNESS: &str = "pairWitness";
 const PAIR_WITNESS_MISSING: &str = "pairWitnessMissing";
 const PAIR_COPIES_IN_SYNC: &str = "pairCopiesInSync";
 const PAIR_SHARED_MACHINE: &str = "pairSharedMachine";
 const PAIR_ALONE: &str = "pairAlone";
 const PAIR_OTHER_CONTROLLERS: &str = "pairOtherControllers";
+
+/// How a member refuses a leader with another log, and why it then abstains. Leaders and the doctor compare
+/// the text. Version 0.1.3 continues it.
+pub(crate) const CONTRADICTION: &str =
+    "this member has committed entries that the leader lacks, and does not follow it";
 
 type Figures = BTreeMap<String, String>;
 
@@ -64,6 +71,10 @@ pub(crate) struct HealthReport {
     pub certificate_expires: Option<TimestampMs>,
     /// Why this member of a failover group does not vote.
     pub abstention: Option<String>,
+    /// The other members whose logs have diverged from the log of this member.
+    pub diverged_members: Vec<String>,
+    /// Whether this slave no longer connects to its master, because their logs do not match.
+    pub has_stopped_replicating: bool,
     /// Only in controller mode.
     pub pair: Option<PairHealth>,
 }
@@ -169,6 +180,8 @@ impl HealthReport {
         put(NAMESRV_UNREACHED, list(&self.unreached_name_servers, ";"));
         put(CERTIFICATE_EXPIRES, self.certificate_expires.map(|time| time.0.to_string()));
         put(GROUP_ABSTAINS, self.abstention.clone());
+        put(GROUP_DIVERGED, list(&self.diverged_members, ","));
+        put(REPLICATION_STOPPED, self.has_stopped_replicating.then(|| "true".to_owned()));
         if let Some(pair) = &self.pair {
             put(PAIR_WITNESS, Some(pair.witness.clone().unwrap_or_default()));
             put(PAIR_OTHER_CONTROLLERS, pair.other_controllers.clone());
@@ -208,6 +221,8 @@ impl HealthReport {
             unreached_name_servers: list(NAMESRV_UNREACHED, ';'),
             certificate_expires: parse(figures, CERTIFICATE_EXPIRES)?.map(TimestampMs),
             abstention: figures.get(GROUP_ABSTAINS).cloned(),
+            diverged_members: list(GROUP_DIVERGED, ','),
+            has_stopped_replicating: figures.contains_key(REPLICATION_STOPPED),
             pair: PairHealth::from_figures(figures)?,
         })
     }
@@ -258,14 +273,17 @@ mod tests {
             unreached_name_servers: names(&["n:1", "n:2"]),
             certificate_expires: Some(TimestampMs(7)),
             abstention: Some("why".into()),
+            diverged_members: names(&["n1"]),
+            has_stopped_replicating: true,
             pair: None,
         });
         let pairs = Vec::from_iter(figures.iter().map(|(key, value)| format!("{key}={value}")));
         assert_eq!(
             pairs.join(" "),
-            "certificateExpires=7 damagedBytes=1 groupAbstains=why lostMessages=4 lostMessagesAt=T \
-             namesrvUnreached=n:1;n:2 purgesMissed=true rebuiltQueueEntries=3 repairedBytes=2 \
-             scrubPasses=5 scrubRemainingBytes=6 tablesLost=c tablesMended=a,b tablesUnsaved=d"
+            "certificateExpires=7 damagedBytes=1 groupAbstains=why groupMembersDiverged=n1 \
+             lostMessages=4 lostMessagesAt=T namesrvUnreached=n:1;n:2 purgesMissed=true \
+             rebuiltQueueEntries=3 repairedBytes=2 replicationStopped=true scrubPasses=5 \
+             scrubRemainingBytes=6 tablesLost=c tablesMended=a,b tablesUnsaved=d"
         );
     }
 

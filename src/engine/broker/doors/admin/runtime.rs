@@ -70,6 +70,7 @@ fn health(broker: &Broker, request: &Frame) -> HealthReport {
     };
     let broadcasts_ahead = broadcasts_ahead(broker);
     let taken_over_at = broker.offsets.shortening.taken_over_at();
+    let diverged = broker.group.get().map(|group| group.member.diverged_members());
     HealthReport {
         log_shortened_at: (!broadcasts_ahead.is_empty()).then_some(taken_over_at),
         broadcasts_ahead,
@@ -87,6 +88,8 @@ fn health(broker: &Broker, request: &Frame) -> HealthReport {
         unreached_name_servers: broker.registration.failing(),
         certificate_expires: broker.tls.expires(),
         abstention: broker.group.get().and_then(|group| group.member.abstention()),
+        diverged_members: diverged.iter().flatten().map(|id| format!("n{id}")).collect(),
+        has_stopped_replicating: broker.acknowledged.master.lock().has_stopped,
     }
 }
 

@@ -200,6 +200,9 @@ impl Joining {
         let dial = SigningDial(keys.clone());
         let member = Member::start(storage, dial.clone(), timing);
         let member = Arc::new(member.await.map_err(failed)?);
+        if let Some(seat) = &seat {
+            seat.inform(&member);
+        }
         let address = listen_address(&config, group.port())?;
         let mut tasks = JoinSet::new();
         let members = Arc::<MemberAddresses>::default();
@@ -232,7 +235,7 @@ impl Joining {
             runtime,
             pair,
         };
-        if let Some(Seat { pair, controllers }) = seat {
+        if let Some(Seat { pair, controllers, .. }) = seat {
             place.member.note_address(group.id, config.ha_address());
             tasks.spawn(boxed(stop_if_left_behind(place.member.clone(), pair.clone())));
             place.apply_rules_for_one_copy(&broker.live_config);

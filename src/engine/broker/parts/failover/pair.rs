@@ -7,9 +7,11 @@ use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
+use super::controllers::Answer;
 use crate::engine::consensus::journal::PairIdentity;
+use crate::engine::consensus::member::Member;
 use crate::engine::consensus::pair::WitnessAt;
-use crate::engine::protocol::bodies::pair::{RECOVERED_GROUP_FIELD, is_recovery_of};
+use crate::engine::protocol::bodies::pair::{RECOVERED_GROUP_FIELD, Standing, is_recovery_of};
 use crate::engine::remoting::frame::Frame;
 
 pub struct Pair {
@@ -69,6 +71,25 @@ impl Pair {
             && let Ok(group) = text.parse()
         {
             self.note_group(group, address);
+        }
+    }
+
+    /// Tells `member` where the witnesses of its group are, and in which term another member serves.
+    pub fn inform(&self, member: &Member, answers: &[Answer]) {
+        let group = self.group();
+        for Answer { controller, bulletin, .. } in answers {
+            if let Some(witness) = bulletin.witness.filter(|witness| witness.group == group) {
+                member.note_address(witness.member, controller.clone());
+            }
+            for other in &bulletin.others {
+                if let Standing::Member { group: theirs, leading: Some(leading), .. } =
+                    &other.standing
+                    && *theirs == group
+                    && let Ok(term) = u64::try_from(leading.epoch.saturating_sub(self.epoch(0)))
+                {
+                    member.note_serving_term(term);
+                }
+            }
         }
     }
 

@@ -169,7 +169,7 @@ impl Host<'_> {
             Some(known) => known,
             None if self.place.leadership.borrow().is_mine => {
                 return Err(refused(format!(
-                    "n{id} was removed from its group: stop this broker, or give it an empty store"
+                    "n{id} was removed from its group: stop this broker, or move its store to a safe place and give it an empty one"
                 )));
             }
             None => return Err(not_now(format!("this member does not know n{id}"))),
@@ -177,7 +177,7 @@ impl Host<'_> {
         let mut former = SigningDial(self.place.keys.clone()).dial(id, &known);
         if matches!(former.call(Request::Progress, TIMEOUT).await, Ok(Response::Progress(_))) {
             return Err(refused(format!(
-                "n{id} runs at {known}, so this store is a copy: give this broker an empty one"
+                "n{id} runs at {known}, so this store is a copy: move it to a safe place, and give this broker an empty one"
             )));
         }
         tracing::info!(member = id, from = known, to = address, "a member has moved");

@@ -81,6 +81,7 @@ impl Keeper {
     }
 
     fn note(&self, answers: &[Answer]) {
+        self.pair.inform(&self.place.member, answers);
         let group = self.pair.group();
         let mut offers = Vec::new();
         let mut hints = BTreeSet::new();
@@ -89,7 +90,6 @@ impl Keeper {
                 self.pair.note_group(witness.group, controller);
             }
             if let Some(witness) = bulletin.witness.filter(|witness| witness.group == group) {
-                self.place.member.note_address(witness.member, controller.clone());
                 let witness = WitnessAt::new(witness.member, controller.clone());
                 offers.push(Offer { witness, ip: *ip });
             }

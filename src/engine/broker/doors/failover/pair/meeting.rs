@@ -17,10 +17,11 @@ use super::{JoinError, announcement, introduce};
 use crate::engine::broker::Broker;
 use crate::engine::broker::config::rules::GroupMember;
 use crate::engine::broker::parts::failover::apache_epochs;
-use crate::engine::broker::parts::failover::controllers::Controllers;
+use crate::engine::broker::parts::failover::controllers::{Answer, Controllers};
 use crate::engine::broker::parts::failover::keys::MemberKeys;
 use crate::engine::broker::parts::failover::pair::Pair;
 use crate::engine::consensus::journal::{Journal, PairIdentity};
+use crate::engine::consensus::member::Member;
 use crate::engine::protocol::bodies::five::controller::Epoch;
 use crate::engine::protocol::bodies::pair::{
     Caller, MOST_MEMBERS, Rank, Standing, Welcome, is_recovery_of,
@@ -41,9 +42,16 @@ const OF_DLEDGER: &str = "the store belongs to a group of dLegerPeers: start the
 pub struct Seat {
     pub pair: Arc<Pair>,
     pub controllers: Controllers,
+    /// What the controllers have answered to a broker that was a member before this start.
+    first_answers: Vec<Answer>,
 }
 
 impl Seat {
+    /// Passes on what the controllers know, before `member` decides whether its log is current.
+    pub fn inform(&self, member: &Member) {
+        self.pair.inform(member, &self.first_answers);
+    }
+
     pub fn group(&self, own_address: String) -> GroupMember {
         let identity = self.pair.identity();
         let mut members = identity.first_members.clone();
@@ -61,9 +69,10 @@ pub async fn take_seat(
     on_wait: Option<oneshot::Sender<()>>,
 ) -> io::Result<Seat> {
     let controllers = Controllers::new(broker.registration.tls());
+    let mut first_answers = Vec::new();
     let identity = match journal.pair() {
         Some(known) => {
-            check_identity(broker, &controllers, known).await?;
+            first_answers = check_identity(broker, &controllers, known).await?;
             known.clone()
         }
         None if !journal.is_vote_lost() => return Err(io::Error::other(OF_DLEDGER)),
@@ -72,16 +81,16 @@ pub async fn take_seat(
             newcomer.enrol(&controllers, journal).await?
         }
     };
-    Ok(Seat { pair: Arc::new(Pair::new(identity)), controllers })
+    Ok(Seat { pair: Arc::new(Pair::new(identity)), controllers, first_answers })
 }
 
 /// Fails if the store belongs to another group than the one that has the name, or a recovery has left
-/// it behind.
+/// it behind. Returns the answers of the controllers.
 async fn check_identity(
     broker: &Broker,
     controllers: &Controllers,
     known: &PairIdentity,
-) -> io::Result<()> {
+) -> io::Result<Vec<Answer>> {
     let name = broker.settings().broker_name.clone();
     if known.broker_name != name {
         return Err(io::Error::other(format!(
@@ -96,26 +105,27 @@ async fn check_identity(
     let keys = Arc::clone(&broker.settings());
     let mut other = None;
     let mut is_confirmed = false;
-    for answer in controllers.announce(&keys, &asking).await {
+    let answers = controllers.announce(&keys, &asking).await;
+    for answer in &answers {
         match answer.bulletin.witness {
             Some(witness) if is_recovery_of(witness.group, known.group) => {
-                let controller = answer.controller;
+                let controller = &answer.controller;
                 let reason = format!("according to {controller}, {}", left_behind(&name));
                 return Err(io::Error::other(reason));
             }
             Some(witness) if witness.group == known.group => is_confirmed = true,
             // This controller has not learned of the last recovery yet.
             Some(witness) if is_recovery_of(known.group, witness.group) => is_confirmed = true,
-            Some(_) => other = Some(answer.controller),
+            Some(_) => other = Some(answer.controller.clone()),
             None => {}
         }
     }
     if is_confirmed {
-        return Ok(());
+        return Ok(answers);
     }
-    other.map_or(Ok(()), |controller| {
+    other.map_or(Ok(answers), |controller| {
         Err(io::Error::other(format!(
-            "the store belongs to another group than the {name} of the controller {controller}: give this broker its own store or an empty one. If that group is gone, run `{}`",
+            "the store belongs to another group than the {name} of the controller {controller}: give this broker its own store, or move this one to a safe place and start with an empty one. If that group is gone, run `{}`",
             forgetting(&controller, &name)
         )))
     })

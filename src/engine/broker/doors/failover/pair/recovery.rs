@@ -36,13 +36,13 @@ pub async fn stop_if_left_behind(member: Arc<Member>, pair: Arc<Pair>) {
     if let Err(error) = save(&member, &pair, identity) {
         tracing::error!(%error, "this broker cannot save that it was left behind");
     }
-    member.dismiss(reason).await;
+    member.dismiss(reason);
 }
 
 /// Why a broker of the group `name` does not serve.
 pub fn left_behind(name: &str) -> String {
     format!(
-        "{name} was recovered without this broker: keep a copy of its store, then give it an empty one"
+        "{name} was recovered without this broker, whose store may have the only copy of acknowledged messages: move the store to a safe place, and give the broker an empty one"
     )
 }
 
