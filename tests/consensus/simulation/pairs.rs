@@ -178,7 +178,7 @@ impl History {
 #[test]
 fn planted_bugs_of_a_witness_are_noticed() {
     for (bug, known_seed) in
-        [(Bug::VotesForStaleCopy, 2), (Bug::ForgetsAtRestart, 0), (Bug::RecordsNoEntries, 2)]
+        [(Bug::VotesForStaleCopy, 17), (Bug::ForgetsAtRestart, 7), (Bug::RecordsNoEntries, 2)]
     {
         let fails = |seed: &u64| {
             let outcome = std::panic::catch_unwind(|| run_with(*seed, 2, Some(bug)));

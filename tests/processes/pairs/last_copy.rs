@@ -28,7 +28,7 @@ fn recovered() -> Cluster {
 }
 
 /// Settings with which a broker reaches no server of this kind.
-fn without(key: &str) -> String {
+pub fn without(key: &str) -> String {
     format!("{key}=127.0.0.1:{}", free_port())
 }
 

@@ -2,6 +2,7 @@
 
 pub mod cluster;
 mod last_copy;
+mod restores;
 
 use std::fs;
 use std::io::{Read, Write};

@@ -89,9 +89,8 @@ fn subject(finding: &Finding) -> (&'static str, &str) {
             _ => ("", place),
         },
         "no-broker" | "not-checked" | "certificate-expires" => ("", place),
-        "member-gone" | "member-abstains" | "group-no-leader" | "group-no-majority" => {
-            ("/brokers", place)
-        }
+        "member-gone" | "member-abstains" | "member-diverged" | "group-no-leader"
+        | "group-no-majority" => ("/brokers", place),
         code if code.starts_with("namesrv-") => ("", place),
         code if ["group-", "queue-", "member-"].iter().any(|p| code.starts_with(p)) => {
             ("/groups", place)

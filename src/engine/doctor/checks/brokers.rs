@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{bytes, listed, span};
+use super::{bytes, listed, losses, policies, span};
 use crate::engine::doctor::facts::{Broker, ClusterFacts, Told};
 use crate::engine::doctor::rule::{Hit, Severity};
 use crate::engine::protocol::bodies::topic_config::PERM_WRITE;
@@ -22,6 +22,9 @@ const REFUSING_MARK: i64 = 90;
 /// From this number of bytes on, log that is not dispatched to queues is a warning, or an error.
 const DISPATCH_WARNING: i64 = 16 << 20;
 const DISPATCH_ERROR: i64 = 256 << 20;
+
+/// Replaces the advice to delete messages earlier, where other findings advise to keep them longer.
+const KEEP_UNREAD: &str = "Enlarge the disk, or remove other files from it. Deleting log files would lose messages that consumer groups have not read";
 
 pub(in crate::engine::doctor) fn silent(facts: &ClusterFacts) -> Vec<Hit> {
     failed(facts, true)
@@ -174,6 +177,13 @@ pub(in crate::engine::doctor) fn clock_skew(facts: &ClusterFacts) -> Vec<Hit> {
 }
 
 pub(in crate::engine::doctor) fn disk(facts: &ClusterFacts) -> Vec<Hit> {
+    let mut unread = losses::expiring(facts);
+    unread.extend(policies::holds(facts));
+    let has_unread = |name: &BrokerName| {
+        let mut names = unread.iter().flat_map(|hit| &hit.names);
+        names.any(|(word, value)| *word == "BROKER" && **value == **name)
+    };
+
     let mut hits = Vec::new();
     for (broker, told) in facts.told() {
         let refusing = told.setting("diskSpaceWarningLevelRatio", REFUSING_MARK);
@@ -200,8 +210,8 @@ pub(in crate::engine::doctor) fn disk(facts: &ClusterFacts) -> Vec<Hit> {
                 () => continue,
             };
             let found = format!("the disk of the {what} is {percent:.0} % full; {so}");
-            let hit = Hit::new(severity, broker.label(), found);
-            hits.push(hit.with("BROKER", &broker.at.address));
+            let hit = Hit::new(severity, broker.label(), found).with("BROKER", &broker.at.address);
+            hits.push(if has_unread(&broker.at.name) { hit.with_fix(KEEP_UNREAD) } else { hit });
             // Both may be on the same disk, which is reported only once.
             break;
         }

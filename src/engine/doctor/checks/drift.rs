@@ -109,7 +109,7 @@ fn of_deletion(drift: &Drift<'_>, master: &Master) -> Hit {
     match subject.kind {
         Kind::Topic => hit(Severity::Error)
             .with("TOPIC", &subject.name)
-            .with_fix("Run `rmq topic delete <TOPIC>` again"),
+            .with_fix("Run `rmq topic delete <TOPIC>` again. That also deletes the messages that the broker has accepted since"),
         Kind::Group => hit(Severity::Warning)
             .with("GROUP", &subject.name)
             .with_fix("Run `rmq group delete <GROUP>` again"),

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use super::{group_hit, listed};
+use crate::engine::admin::cluster::group_place;
 use crate::engine::admin::topics::tables::is_user_group;
 use crate::engine::doctor::facts::ClusterFacts;
 use crate::engine::doctor::rule::{Hit, Severity};
@@ -11,13 +12,19 @@ use crate::engine::protocol::bodies::survey::SharedName;
 use crate::engine::protocol::bodies::topic_config::PERM_READ;
 use crate::engine::protocol::names::is_group_topic;
 
+/// A member of a failover group does not start with another name.
+const CONNECT_MEMBERS: &str = "Let these brokers reach each other at their ports for the group; if their logs have diverged, one of them then stops. Delete no store: each may have the only copy of acknowledged messages";
+
 pub(in crate::engine::doctor) fn shared_names(facts: &ClusterFacts) -> Vec<Hit> {
     let mut reported = BTreeSet::new();
     let mut hits = Vec::new();
     for SharedName { name, id, addresses } in &facts.shared_names {
         if reported.insert(format!("{name}:{id}")) {
             let found = format!("these addresses have broker id {id}: {}", listed(addresses));
-            hits.push(Hit::new(Severity::Error, name, found));
+            let hit = Hit::new(Severity::Error, name, found);
+            let mut named = facts.told().filter(|(broker, _)| broker.at.name == *name);
+            let is_group = named.any(|(_, told)| group_place(&told.figures.0).is_some());
+            hits.push(if is_group { hit.with_fix(CONNECT_MEMBERS) } else { hit });
         }
     }
     hits

@@ -45,7 +45,11 @@ pub(in crate::engine::doctor) fn holds(facts: &ClusterFacts) -> Vec<Hit> {
             }
             None => (Severity::Warning, kept),
         };
-        Some(Hit::new(severity, &owner.name, found).with("GROUP", &owner.name))
+        Some(
+            Hit::new(severity, &owner.name, found)
+                .with("GROUP", &owner.name)
+                .with("BROKER", &at.name),
+        )
     });
     hits.collect()
 }

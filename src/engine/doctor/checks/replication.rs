@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::bytes;
-use crate::engine::admin::cluster::group_place;
+use crate::engine::admin::cluster::{group_place, log_end};
 use crate::engine::admin::view::GroupPlace;
-use crate::engine::doctor::facts::{ClusterFacts, Told};
+use crate::engine::doctor::facts::{Broker, ClusterFacts, Told};
 use crate::engine::doctor::rule::{Hit, Severity};
-use crate::engine::protocol::bodies::health::{Alone, PairHealth};
+use crate::engine::protocol::bodies::health::{Alone, CONTRADICTION, HealthReport, PairHealth};
 use crate::engine::protocol::bodies::pair::WaitingBroker;
 use crate::engine::protocol::names::BrokerName;
 
@@ -15,10 +15,16 @@ use crate::engine::protocol::names::BrokerName;
 /// (`haSlaveFallbehindMax`).
 const TOO_FAR_BEHIND: i64 = 256 << 20;
 
+const SEE_STOPPED: &str = "The slave cannot catch up: follow `rmq explain slave-stopped`";
+const RECOVER_DIVERGED: &str = "Run `rmq cluster recover <BROKER>`. The group then lacks the acknowledged messages that only the store of the diverged member has";
+
 pub(in crate::engine::doctor) fn behind(facts: &ClusterFacts) -> Vec<Hit> {
     let mut hits = Vec::new();
     for (broker, told) in facts.told() {
         let Some(replica) = told.replica.filter(|ends| ends.slave < ends.master) else { continue };
+        if !diverged_members(facts, &broker.at.name).is_empty() {
+            continue;
+        }
         let behind = replica.master.saturating_sub(replica.slave);
         // Apache 5 has renamed the key.
         let limit = told.setting("haMaxGapNotInSync", TOO_FAR_BEHIND);
@@ -30,15 +36,57 @@ pub(in crate::engine::doctor) fn behind(facts: &ClusterFacts) -> Vec<Hit> {
             replica.slave,
             replica.master
         );
-        hits.push(Hit::new(severity, broker.label(), found));
+        if why_stopped(facts, broker, told).is_some() {
+            hits.push(Hit::new(Severity::Error, broker.label(), found).with_fix(SEE_STOPPED));
+        } else {
+            hits.push(Hit::new(severity, broker.label(), found));
+        }
     }
     hits
+}
+
+pub(in crate::engine::doctor) fn stopped(facts: &ClusterFacts) -> Vec<Hit> {
+    let mut hits = Vec::new();
+    for (broker, told) in facts.told() {
+        if let Some(found) = why_stopped(facts, broker, told) {
+            hits.push(Hit::new(Severity::Error, broker.label(), found));
+        }
+    }
+    hits
+}
+
+/// Why a slave can never catch up. A member of a failover group continues where its leader's log begins.
+fn why_stopped(facts: &ClusterFacts, slave: &Broker, told: &Told) -> Option<String> {
+    if slave.is_master() || group_place(&told.figures.0).is_some() {
+        return None;
+    }
+
+    // This also holds for a slave that does not report its state, such as Apache's. An empty slave
+    // begins with the last file of its master.
+    let master = facts.masters().find(|(master, _)| master.at.name == slave.at.name);
+    if let Some(start) = master.and_then(|(_, told)| told.figures.number("commitLogMinOffset"))
+        && let Some(end) = log_end(&told.figures.0)
+        && told.replica.is_some()
+        && (1..start).contains(&end)
+    {
+        return Some(format!(
+            "its commit log ends at {end}, and its master has deleted everything before {start}"
+        ));
+    }
+
+    let health = HealthReport::from_figures(&told.figures.0).ok()?;
+    let found = "it has stopped replicating, because its commit log does not match the master's";
+    health.has_stopped_replicating.then(|| found.to_owned())
 }
 
 pub(in crate::engine::doctor) fn ahead(facts: &ClusterFacts) -> Vec<Hit> {
     let mut hits = Vec::new();
     for (broker, told) in facts.told() {
         let Some(replica) = told.replica.filter(|ends| ends.slave > ends.master) else { continue };
+        // In a failover group, the leader removes such messages, or the member reports that it has diverged.
+        if group_place(&told.figures.0).is_some() {
+            continue;
+        }
         let found = format!(
             "its commit log ends at {}, the one of its master at {}",
             replica.slave, replica.master
@@ -91,10 +139,42 @@ pub(in crate::engine::doctor) fn members_silent(facts: &ClusterFacts) -> Vec<Hit
 pub(in crate::engine::doctor) fn members_abstain(facts: &ClusterFacts) -> Vec<Hit> {
     let abstaining = facts.health().filter_map(|(broker, health)| {
         let member = broker.told.as_ref().ok()?.figures.0.get("groupMember")?;
-        let found = format!("{member}: {}", health.abstention?);
+        let reason = health.abstention.filter(|reason| !reason.starts_with(CONTRADICTION))?;
+        let found = format!("{member}: {reason}");
         Some(Hit::new(Severity::Warning, &broker.at.name, found))
     });
     abstaining.collect()
+}
+
+pub(in crate::engine::doctor) fn members_diverged(facts: &ClusterFacts) -> Vec<Hit> {
+    let mut names = Vec::from_iter(facts.told().map(|(broker, _)| &broker.at.name));
+    names.dedup();
+    let mut hits = Vec::new();
+    for name in names {
+        for member in diverged_members(facts, name) {
+            let found = format!("the log of {member} has diverged from the log of its group");
+            hits.push(Hit::new(Severity::Error, name, found).with("MEMBER", member));
+        }
+    }
+    hits
+}
+
+/// The members of the group `name` that refuse their leader, or else those that have stopped for that.
+fn diverged_members(facts: &ClusterFacts, name: &BrokerName) -> BTreeSet<String> {
+    let has_leader = facts.masters().any(|(master, _)| master.at.name == *name);
+    let mut refusing = BTreeSet::new();
+    let mut reported = BTreeSet::new();
+    for (_, told) in facts.told().filter(|(broker, _)| broker.at.name == *name) {
+        let Some(own) = group_place(&told.figures.0) else { continue };
+        let Ok(health) = HealthReport::from_figures(&told.figures.0) else { continue };
+        let refuses = health.abstention.is_some_and(|reason| reason.starts_with(CONTRADICTION));
+        if refuses && has_leader {
+            refusing.insert(own.member);
+        }
+        reported.extend(health.diverged_members);
+    }
+    // While both run, each reports the other one.
+    if refusing.is_empty() { reported } else { refusing }
 }
 
 /// Calls `check` for each member in controller mode.
@@ -202,7 +282,12 @@ fn leaderless(facts: &ClusterFacts, has_majority: bool) -> Vec<Hit> {
     });
     let hit = |(name, (answering, all)): (&BrokerName, (BTreeSet<String>, usize))| {
         let found = format!("{} of {all} members answer, and none of them leads", answering.len());
-        Hit::new(Severity::Error, name, found).with("BROKER", name)
+        let hit = Hit::new(Severity::Error, name, found).with("BROKER", name);
+        // A diverged member does not start.
+        if has_majority && !diverged_members(facts, name).is_empty() {
+            return hit.with_fix(RECOVER_DIVERGED);
+        }
+        hit
     };
     groups.into_iter().map(hit).collect()
 }

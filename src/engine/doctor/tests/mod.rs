@@ -1,6 +1,7 @@
 //! Tests the rules of `rmq doctor` with constructed facts about clusters. Each rule must find the
 //! problem that it describes, and no rule may find a problem in a healthy cluster.
 
+mod advice;
 mod gaps;
 mod groups;
 mod masters;
@@ -409,6 +410,7 @@ fn groups_that_are_offline_or_whose_members_report_something() {
 fn every_rule_is_tried_here() {
     let source = concat!(
         include_str!("mod.rs"),
+        include_str!("advice.rs"),
         include_str!("groups.rs"),
         include_str!("masters.rs"),
         include_str!("pairs.rs"),

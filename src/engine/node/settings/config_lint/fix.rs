@@ -146,7 +146,7 @@ fn refusal(file: &CheckedFile, key: &str, value: &str) -> Option<String> {
     (found != wanted).then(|| {
         format!(
             "the existing files of the store in {} have size {found}, and the broker could not open them \
-             with {wanted}; use {key}={found}, or start with an empty store",
+             with {wanted}; use {key}={found}. An empty store would work too, but would lack all of these messages",
             store.root_dir.display()
         )
     })
