@@ -82,6 +82,21 @@ impl Member {
         self.witness().filter(|witness| local_witness::host_of(witness.member).is_none())
     }
 
+    /// The address of the controller whose witness votes. A leader that takes a local witness depends on
+    /// that controller until the change is committed.
+    pub(crate) fn needed_controller(&self) -> Option<String> {
+        if let Some(witness) = self.witness_in_controller() {
+            return Some(witness.address);
+        }
+
+        let committed =
+            self.raft.server_metrics().borrow_watched().committed_membership_config.clone();
+        let is_in_controller =
+            |id: MemberId| is_witness(id) && local_witness::host_of(id).is_none();
+        let (id, node) = committed.nodes().find(|(id, _)| is_in_controller(**id))?;
+        Some(self.addresses.current(*id, node.addr.clone()))
+    }
+
     /// Whether no other member can lead without this one.
     pub(crate) fn has_local_witness(&self) -> bool {
         self.all_voters().contains(&local_witness::of(self.storage.member).member)

@@ -19,7 +19,7 @@ const MOST_TERMS: usize = 100;
 pub fn health(broker: &Broker) -> Option<PairHealth> {
     let place = broker.group.get()?;
     let other_controllers = place.pair.as_ref()?.other_controllers.lock().clone();
-    let witness = place.member.witness_in_controller().map(|witness| witness.address);
+    let witness = place.member.needed_controller();
     let mut health = PairHealth { witness, other_controllers, ..PairHealth::default() };
     let config = broker.settings();
     let Some(known) = place.member.redundancy().filter(|_| !config.is_slave()) else {
