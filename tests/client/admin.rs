@@ -214,3 +214,23 @@ async fn health_compares_the_disk_with_the_limit_of_each_broker() {
         assert_eq!(says_full, is_full, "{used} {settings}: {problem:?}");
     }
 }
+
+#[tokio::test]
+async fn a_slave_that_has_stopped_replicating_is_unhealthy_without_a_lag() {
+    let broker = Fake::start(|_| {
+        let figures = [("commitLogMaxOffset", "100"), ("replicationStopped", "true")];
+        let table = figures.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
+        Some(Reply::with_body(KvTable { table }.encode()))
+    })
+    .await;
+    let namesrv = name_server(broker.address(), broker.address()).await;
+    let admin = Admin::with_config(config(&[namesrv.address()]));
+    let master = admin.brokers_of(&Target::Cluster("C".into())).await.unwrap().remove(0);
+    let mut slave = master.clone();
+    slave.id = 1;
+
+    let slave = admin.health_of(vec![master, slave]).await.unwrap().remove(1);
+
+    assert_eq!(slave.behind_bytes, Some(0));
+    assert!(slave.problem.is_some_and(|text| text.starts_with("it has stopped replicating")));
+}

@@ -13,7 +13,7 @@ use crate::engine::admin::{Admin, for_all};
 use crate::engine::client::error::Result;
 use crate::engine::client::session::abilities::ServerKind;
 use crate::engine::protocol::bodies::absence::{Absence, AbsentMaster};
-use crate::engine::protocol::bodies::health::PairHealth;
+use crate::engine::protocol::bodies::health::{HealthReport, PairHealth};
 use crate::engine::protocol::bodies::route::{MASTER_ID, TopicRouteData};
 use crate::engine::protocol::bodies::topic_config::PERM_WRITE;
 use crate::engine::protocol::names::{BrokerName, ClusterName, TopicName};
@@ -144,11 +144,10 @@ impl Admin {
                 None => (None, Some("its master is not registered".to_owned())),
                 Some(None) => (None, Some("its master does not answer".to_owned())),
                 Some(Some(end)) => {
+                    let stopped = why_not_replicating(&figures);
                     let behind = self.behind(&broker, figures, end).await;
-                    (
-                        Some(behind),
-                        (behind > 0).then(|| format!("{behind} bytes behind its master")),
-                    )
+                    let lag = (behind > 0).then(|| format!("{behind} bytes behind its master"));
+                    (Some(behind), stopped.or(lag))
                 }
             },
         };
@@ -239,6 +238,17 @@ impl Admin {
             Err(error) => (percent >= USUAL_DISK_LIMIT)
                 .then(|| format!("{full}, and its limit cannot be read: {error}")),
         }
+    }
+}
+
+/// A slave that has stopped replicating can be ahead of its master, and then has no lag.
+fn why_not_replicating(figures: &Figures) -> Option<String> {
+    match HealthReport::from_figures(figures) {
+        Ok(report) if report.has_stopped_replicating => {
+            Some("it has stopped replicating: its log does not match the master's".to_owned())
+        }
+        Ok(_) => None,
+        Err(error) => Some(error.to_string()),
     }
 }
 
