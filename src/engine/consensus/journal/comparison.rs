@@ -34,6 +34,17 @@ impl Journal {
         Ok(!is_piece || !is_equal)
     }
 
+    /// The entry of the membership before the latest one. A leader proposes a membership only after the
+    /// previous one is committed.
+    pub(crate) fn superseded_membership(&self) -> Option<LogId> {
+        let [.., previous, latest] = &self.memberships[..] else { return None };
+        // The membership of a snapshot says nothing about the entries that the snapshot replaces.
+        if !self.contains(*latest.log_id()).unwrap_or(false) {
+            return None;
+        }
+        *previous.log_id()
+    }
+
     /// The piece that contains the byte before `end`; `None` if the journal has no such entry.
     pub(crate) fn piece_reaching(&self, end: PhysicalOffset) -> io::Result<Option<StoredPiece>> {
         if end <= self.removed_end() {

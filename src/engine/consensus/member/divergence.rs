@@ -71,7 +71,8 @@ impl Member {
 
     /// Whether a log with the entry `id` lacks an entry that this member knows to be committed.
     fn is_of_other_log(&self, journal: &Journal, id: LogId) -> bool {
-        let Some(committed) = journal.committed.max(self.visible_at_start) else { return false };
+        let known = journal.committed.max(self.visible_at_start);
+        let Some(committed) = known.max(journal.superseded_membership()) else { return false };
         // Within one log, ids have the same order as their indexes.
         if id.cmp(&committed) != id.index.cmp(&committed.index) {
             return true;
