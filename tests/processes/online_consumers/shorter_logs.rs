@@ -242,18 +242,42 @@ fn a_recovered_pair_takes_running_consumers_back() {
     assert!(!cluster.rmq("doctor").text.contains("log-shortened"));
 }
 
-#[test]
-fn the_check_survives_a_failover_before_the_consumers_return() {
+/// Like [`recovered_pair`], with new messages and with broker 2 as the new follower.
+fn whole_again() -> (Cluster, Vec<Consumer>, Vec<String>) {
     let (mut cluster, mut consumers) = recovered_pair();
     consumers.retain(|consumer| consumer.kind != Kind::Broadcast);
     let new = send(&cluster, 1, "new", 2 * LOST);
     cluster.start(2, "");
     cluster.until_whole(2);
     eventually("the new follower has the offsets", || offset_of(&cluster, 2, "Push"));
+    (cluster, consumers, new)
+}
 
+#[test]
+fn the_check_survives_a_failover_before_the_consumers_return() {
+    let (mut cluster, mut consumers, new) = whole_again();
     cluster.kill(1);
     let last = send(&cluster, 2, "last", 1);
     assert_all_get(&[new, last].concat(), &mut consumers, &cluster, 2);
+}
+
+#[test]
+fn a_member_that_knows_no_leader_accepts_no_commit_from_the_lost_log() {
+    // First the leader is left alone, and then the follower.
+    for (remaining, killed) in [(1, 2), (2, 1)] {
+        let (mut cluster, mut consumers, new) = whole_again();
+        cluster.controllers.clear();
+        cluster.kill(killed);
+        cluster.advice("group-no-leader");
+        for consumer in &mut consumers {
+            consumer.connect(&cluster, remaining);
+            consumer.commit();
+        }
+
+        cluster.start_controller(0);
+        let last = send(&cluster, remaining, "last", 1);
+        assert_all_get(&[new, last].concat(), &mut consumers, &cluster, remaining);
+    }
 }
 
 #[test]

@@ -88,7 +88,8 @@ pub fn check_pull(
     let place = (&*header.consumer_group, &*header.topic, header.queue_id);
     let pull = Pull { offset: header.queue_offset, connection: connection.id(), was_held };
 
-    if needs_check(broker, connection, place) {
+    // A slave leaves the redirect to its master. It only keeps such commits out of its table.
+    if needs_check(broker, connection, place) && offsets.positions.has_led() {
         // A pending move replaces the position anyway.
         let unexplained = if offsets.guards.is_pending(place) {
             None
@@ -117,9 +118,7 @@ pub fn check_pull(
 
 fn needs_check(broker: &Broker, connection: &Connection, place: GroupQueue<'_>) -> bool {
     let (group, _, _) = place;
-    !broker.offsets.positions.is_trusted(place, connection.id())
-        && !broker.settings().is_slave()
-        && !is_built_in(group)
+    !broker.offsets.positions.is_trusted(place, connection.id()) && !is_built_in(group)
 }
 
 fn unexplained_pull(
@@ -148,6 +147,10 @@ fn continues_reading(broker: &Broker, header: &PullMessageHeader<'_>, claim: &Cl
         // commits, which arrive every 5 s, while its pulls fail until its heartbeat.
         let place = (&*header.consumer_group, &*header.topic, header.queue_id);
         return claim.offset > claim.queue_end || !positions.lacks_history(place);
+    }
+
+    if claim.offset > claim.queue_end && broadcasts(broker, header) {
+        return true;
     }
 
     // These signs also fit a program that has been given an offset, so they count only where it can
@@ -195,7 +198,7 @@ pub fn check_light_pull(
     header: &PullMessageHeader<'_>,
     queue: &OpenQueue<'_>,
 ) -> Result<Option<Redirect>, StoreError> {
-    if broker.settings().is_slave() {
+    if !broker.offsets.positions.has_led() {
         return Ok(None);
     }
     let positions = &broker.offsets.light_positions;
@@ -224,9 +227,8 @@ pub fn check_light_pull(
 pub fn note_read(broker: &Broker, place: GroupQueue<'_>, read: Range<QueueOffset>) {
     if broker.settings().is_slave() {
         broker.offsets.note_pull_on_slave(place, read.start);
-    } else {
-        broker.offsets.positions.note_read(place, read.end);
     }
+    broker.offsets.positions.note_read(place, read.clone());
     broker.offsets.guards.note_read(place, read);
 }
 
@@ -241,7 +243,7 @@ pub fn note_read_on_slave(
     let offsets = &broker.offsets;
     offsets.guards.note_read_on_slave(place, offset);
     if offsets.positions.check(place, &claim_of(broker, slave, place, offset)).is_ok() {
-        offsets.positions.note_read(place, QueueOffset(i64::MAX));
+        offsets.positions.note_read(place, offset..QueueOffset(i64::MAX));
     }
 }
 

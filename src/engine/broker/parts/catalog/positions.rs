@@ -11,6 +11,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::net::IpAddr;
+use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
@@ -146,6 +147,17 @@ struct Table {
 }
 
 impl Table {
+    /// Keeps only the checks that a master passes on.
+    fn end_term(&mut self) {
+        self.ends = None;
+        self.began_empty = false;
+        self.lookups.clear();
+        self.positions.retain(&mut |_, position| {
+            position.readers.clear();
+            position.is_unchecked
+        });
+    }
+
     /// `None` if the position is not checked.
     fn position(
         &mut self,
@@ -200,7 +212,11 @@ impl Positions {
 
     /// Call it when this broker has copied the offsets of a master.
     pub fn note_master(&self) {
-        self.table.lock().history = History::Followed;
+        let mut table = self.table.lock();
+        if table.history != History::Followed {
+            table.history = History::Followed;
+            table.end_term();
+        }
     }
 
     /// Begins a term as the master. If the log may have lost messages, continue with
@@ -212,14 +228,10 @@ impl Positions {
             return history;
         }
 
-        table.ends = None;
-        table.began_empty = false;
-        table.lookups.clear();
+        table.end_term();
+        // A higher offset shows that the group has consumed on another broker.
         table.positions.retain(&mut |place, position| {
-            // A higher offset shows that the group has consumed on a master that kept no positions.
-            let has_stayed = committed(place).is_some_and(|offset| offset <= position.shared_end);
-            position.readers.clear();
-            position.is_unchecked && has_stayed
+            committed(place).is_some_and(|offset| offset <= position.shared_end)
         });
         history
     }
@@ -244,6 +256,11 @@ impl Positions {
         };
         table.positions.insert(place, position);
         self.changed.fetch_or(earlier_end != Some(shared_end), Ordering::AcqRel);
+    }
+
+    /// Whether this broker was the last master. That stays so while a leader waits for its majority.
+    pub fn has_led(&self) -> bool {
+        self.table.lock().history == History::Led
     }
 
     /// Whether `topic` existed at the takeover that its positions are checked against.
@@ -307,12 +324,16 @@ impl Positions {
         askers.push_back(asker);
     }
 
-    /// Notes that the group has been sent the messages before `next`.
-    pub fn note_read(&self, place: GroupQueue<'_>, next: QueueOffset) {
+    /// Notes the offsets that a pull has passed.
+    pub fn note_read(&self, place: GroupQueue<'_>, read: Range<QueueOffset>) {
         let mut table = self.table.lock();
+        let has_led = table.history == History::Led;
         let Some(position) = table.positions.get_mut(place) else { return };
-        position.delivered_to = position.delivered_to.max(next);
-        if position.is_unchecked {
+        // Only a master has checked where the pull begins.
+        if has_led || read.start <= position.delivered_to {
+            position.delivered_to = position.delivered_to.max(read.end);
+        }
+        if has_led && position.is_unchecked {
             position.is_unchecked = false;
             self.changed.store(true, Ordering::Release);
         }
