@@ -321,6 +321,11 @@ fn a_pair_whose_leader_was_alone_opens_whole() {
 }
 
 #[test]
+fn a_copy_of_a_pair_whose_leader_was_alone_opens_whole() {
+    open_pair("0dd4006e-alone-stopped", None).check_all();
+}
+
+#[test]
 fn a_pair_whose_lone_leader_was_killed_opens_whole() {
     Cluster::start(unpack_lone_leader("0dd4006e-alone-killed"), 2).check_all();
 }
