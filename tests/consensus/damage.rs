@@ -269,3 +269,33 @@ fn a_member_does_not_lead_without_a_move_that_a_snapshot_has_replaced() {
         assert_eq!(group.leader().unwrap().log.member, 2);
     });
 }
+
+/// The majority needs a member that lacks the deleted messages, so only a snapshot lets the group continue.
+#[test]
+fn a_member_that_deletes_files_right_after_a_kill_still_sends_a_snapshot() {
+    simulate(0, 3, async |mut group| {
+        group.start(0..3).await.unwrap();
+        group.settle().await.unwrap();
+        group.leader().unwrap().member.hand_over(Some(&[0])).await.unwrap();
+        group.settle().await.unwrap();
+        group.stop(2, None).await;
+        let leader = group.nodes[&0].log.clone();
+        (100..120).for_each(|id| assert!(leader.send(id, 2000)));
+        sleep(ELECTIONS).await;
+        let committed = leader.state.lock().committed;
+        for id in [0, 1] {
+            group.stop(id, Some(Crash::Kill)).await;
+        }
+
+        // Its queues know that the messages are committed, and its journal does not.
+        group.machines.get_mut(&0).unwrap().committed = committed;
+        group.start([0]).await.unwrap();
+        let restarted = group.nodes[&0].log.clone();
+        let Files::Simple(log) = &restarted.files else { unreachable!() };
+        log.delete_old_files(0).unwrap();
+        assert!(log.start() > group.nodes[&0].member.storage.journal.lock().applied().1);
+
+        group.start([2]).await.unwrap();
+        group.settle().await.unwrap();
+    });
+}

@@ -5,7 +5,6 @@
 //! merged. The member that stops changes nothing in its commit log.
 
 use std::convert::Infallible;
-use std::io;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -14,7 +13,6 @@ use crate::engine::consensus::journal::Journal;
 use crate::engine::consensus::network::disputes::Dispute;
 use crate::engine::consensus::pair::local_witness;
 use crate::engine::consensus::peers::Request;
-use crate::engine::consensus::storage::Storage;
 use crate::engine::consensus::types::{Entry, LogId, MemberId, Vote};
 
 /// Why a member has stopped, and does not start again.
@@ -24,16 +22,6 @@ pub(super) const DIVERGED: &str = "the logs of this broker and of its group have
 const PAUSE: Duration = Duration::from_millis(50);
 /// Time within which a leader with the shorter log stops. A leader of version 0.1.3 never does.
 const LEADER_STOPS: Duration = Duration::from_secs(3);
-
-/// The last entry whose messages consumers have seen. After a crash, the journal knows only an earlier one.
-pub(super) fn last_visible_entry(storage: &Storage) -> io::Result<Option<LogId>> {
-    let journal = storage.journal.lock();
-    // An old copy of the journal may have other entries for these offsets.
-    if journal.loss().is_some() {
-        return Ok(None);
-    }
-    Ok(journal.piece_reaching(storage.committed_end())?.map(|piece| piece.entry.log_id))
-}
 
 impl Member {
     /// Whether the leader that sends `request` has another log than this member. The Raft library would

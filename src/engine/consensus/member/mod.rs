@@ -102,7 +102,7 @@ impl Member {
         }
         let doubt = reconcile::run(&storage)?;
         let inquiry = Inquiry::new(&storage.journal.lock());
-        let visible_at_start = divergence::last_visible_entry(&storage)?;
+        let visible_at_start = storage.last_visible_entry()?;
         let has_orphans = storage.journal.lock().loss().is_some().into();
         let storage = Arc::new(storage);
 
