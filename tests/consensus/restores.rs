@@ -6,7 +6,7 @@ use std::time::Duration;
 use rmq::engine::consensus::local::LocalLog;
 use tokio::time::sleep;
 
-use super::controllers::CONTROLLERS;
+use super::controllers::{CONTROLLERS, controller_at};
 use super::group::{Group, Machine, simulate};
 use super::logs::{content, records};
 use super::pairs::{Pair, assert_nobody_leads, leave_alone_for_long, stop_controllers, with_pair};
@@ -154,6 +154,31 @@ fn a_term_that_was_led_twice_does_not_make_different_messages_equal() {
         acknowledge(&mut group, 6).await;
         let terms = [0, 1].map(|id| group.nodes[&id].member.progress().last.unwrap().leader_id);
         assert_eq!(terms[0], terms[1]);
+        expect_stop(&mut group, follower).await;
+    });
+}
+
+#[test]
+fn a_killed_follower_stops_instead_of_giving_up_a_committed_change_of_the_voters() {
+    with_pair(async |mut pair| {
+        leave_alone_for_long(&mut pair).await;
+        let Pair { mut group, leader, follower, .. } = pair;
+        group.model.lock().has_restores = true;
+        let backup = back_up(&mut group, leader);
+        // No message follows the backup, so only the memberships show what is committed.
+        group.start([follower]).await.unwrap();
+        sleep(ELECTIONS).await;
+        let witness = group.nodes[&follower].member.witness().unwrap();
+        assert!(controller_at(&witness.address).is_some());
+        stop_controllers(&mut group);
+        for id in [follower, leader] {
+            group.stop(id, Some(Crash::Kill)).await;
+        }
+
+        group.net.lock().cut.extend([(0, 1), (1, 0)]);
+        group.machines.insert(leader, backup);
+        group.start([leader, follower]).await.unwrap();
+        acknowledge(&mut group, 3).await;
         expect_stop(&mut group, follower).await;
     });
 }
