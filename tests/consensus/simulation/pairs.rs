@@ -7,7 +7,7 @@ use rand::RngExt;
 use rand::seq::{IndexedRandom, IteratorRandom};
 use rmq::engine::consensus::doubt::Doubt;
 use rmq::engine::consensus::local::LocalLog;
-use rmq::engine::consensus::member::Timing;
+use rmq::engine::consensus::member::{Member, Timing};
 use rmq::engine::consensus::pair::WitnessAt;
 use tokio::time::sleep;
 
@@ -131,14 +131,18 @@ impl History {
         group.start_controllers();
         sleep(group.heartbeat * 2).await;
         let member = &group.nodes[&id].member;
+        // The metrics lack a change of the voters whose entry still waits for the disk.
+        group.machines[&id].heal();
+        let voter_sets = member.raft.with_raft_state(|state| {
+            state.membership_state.effective().membership().get_joint_config().len()
+        });
+        let is_changing = voter_sets.await.unwrap_or_else(|_| voter_sets_in_metrics(member)) > 1;
         // A copy that has heard of later entries at its start cannot know that it never had them.
         let own = member.progress();
         let knows_more = |id: &u64| group.net.lock().controllers[id].lock().last() > own.last;
         if own.doubt != Doubt::None || CONTROLLERS.iter().any(knows_more) {
             return everyone;
         }
-        let voters = member.raft.metrics().borrow_watched().membership_config.clone();
-        let is_changing = voters.membership().get_joint_config().len() > 1;
         let Some(witness) = member.witness().filter(|_| !is_changing) else { return everyone };
         let Some(number) = controller_at(&witness.address) else {
             if host_of(&witness) != Some(id) {
@@ -173,6 +177,12 @@ impl History {
             in_doubt.for_each(|node| node.member.recover_without([].into()));
         }
     }
+}
+
+/// All that is known of a member whose Raft library has stopped.
+fn voter_sets_in_metrics(member: &Member) -> usize {
+    let voters = member.raft.metrics().borrow_watched().membership_config.clone();
+    voters.membership().get_joint_config().len()
 }
 
 #[test]
