@@ -66,7 +66,9 @@ fn begin_checks(broker: &Broker) {
     }
 
     for (topic, group) in offsets.pairs() {
-        if !ends.contains_key(&topic) || is_built_in(&group) {
+        // The progress of cursors is in the log, and gets shorter with it.
+        let has_cursors = broker.pops.get(&topic, &group).is_some();
+        if !ends.contains_key(&topic) || is_built_in(&group) || has_cursors {
             continue;
         }
         for (queue, offset) in offsets.of_group(&group, &topic) {

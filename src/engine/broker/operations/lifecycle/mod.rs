@@ -59,13 +59,16 @@ fn reset_waiting_messages(broker: &Broker) {
     broker.delay.check_against(&broker.store);
 }
 
+/// Also saves the new checks of positions, so that a crash cannot lose them.
 fn limit_offsets_to_log(broker: &Broker) {
     let lowered =
         broker.offsets.limit_to(&|topic: &str, queue| broker.store.max_offset(topic, queue));
     if lowered > 0 {
         tracing::warn!(lowered, "committed offsets were beyond the ends of their queues");
     }
-    broker.offsets.save_behind(&broker.store);
+    if lowered > 0 || broker.offsets.positions.has_changed() {
+        broker.offsets.save_behind(&broker.store);
+    }
 }
 
 /// Makes a group receive every message of a queue from `offset` on. [`confirm_moves`] saves that.

@@ -384,6 +384,10 @@ impl Positions {
         self.changed.store(true, Ordering::Release);
     }
 
+    pub fn has_changed(&self) -> bool {
+        self.changed.load(Ordering::Acquire)
+    }
+
     /// Whether the saved form has changed since the last call.
     pub fn take_changed(&self) -> bool {
         self.changed.swap(false, Ordering::AcqRel)
