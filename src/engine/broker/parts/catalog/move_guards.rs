@@ -48,7 +48,7 @@ pub enum Stage {
     Told,
     /// The members learn of the move from the answer to a pull.
     Untold,
-    /// A member has pulled at the target, or no member has a position of its own.
+    /// A member has pulled at the target, or the group reads through cursors.
     Followed,
 }
 

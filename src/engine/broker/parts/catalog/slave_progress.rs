@@ -10,7 +10,8 @@ use crate::engine::protocol::names::{GroupName, QueueId, QueueOffset, TopicName}
 /// A group, a topic and a queue.
 pub type QueueKey = (GroupName, TopicName, QueueId);
 
-pub fn queue_key((group, topic, queue): (&str, &str, QueueId)) -> QueueKey {
+pub fn queue_key(place: (&str, &str, QueueId)) -> QueueKey {
+    let (group, topic, queue) = place;
     (group.into(), topic.into(), queue)
 }
 
