@@ -218,7 +218,8 @@ fn recovered_pair() -> (Cluster, Vec<Consumer>) {
     until("the follower has the offsets", || {
         ["Push", "LitePull"].iter().all(|group| offset_of(&cluster, 1, group) == Some(KEPT as i64))
     });
-    cluster.kill(1);
+    // A kill could come before the follower has saved them.
+    cluster.stop(1);
 
     send(&cluster, 0, "lost", LOST);
     read_all(&mut consumers, &cluster, 0);
