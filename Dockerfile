@@ -8,6 +8,7 @@ FROM scratch AS minimal
 ARG TARGETARCH
 COPY packaging/image/root/ /
 COPY --chown=3000:3000 packaging/image/home/ /home/rocketmq/
+COPY --chown=3000:3000 src/commands/shims/conf/ /home/rocketmq/rocketmq/conf/
 COPY target/image/${TARGETARCH}/rmq /bin/rmq
 # The pattern makes the notices optional in a build for your own use. packaging/check requires them in a release.
 COPY LICENSE target/image/${TARGETARCH}/notices* /usr/share/doc/rmq/notices/
@@ -24,6 +25,7 @@ FROM ${BASE} AS debian
 # Unlike dash, bash finds the script of `sh mqadmin` in PATH, and knows `echo -e`.
 RUN ln -sf bash /bin/sh && groupadd --gid 3000 rocketmq && useradd --uid 3000 --gid 3000 --shell /bin/bash rocketmq
 COPY --chown=3000:3000 packaging/image/home/ /home/rocketmq/
+COPY --chown=3000:3000 src/commands/shims/conf/ /home/rocketmq/rocketmq/conf/
 COPY packaging/image/entrypoint /usr/local/bin/
 COPY --from=minimal /usr/share/doc/rmq/ /usr/share/doc/rmq/
 COPY --from=minimal /bin/rmq /usr/bin/rmq

@@ -9,7 +9,7 @@ up *ARGS:
 
 # Everything a change must pass
 check:
-    cargo fmt --check
+    cargo fmt --check --all
     cargo clippy --all-targets -- -D warnings
     cargo test
 

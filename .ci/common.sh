@@ -12,11 +12,11 @@ mkdir -p "$cache"
 exec 9>"$cache/lock"
 flock -n 9 || { echo "Waiting for another check that uses $cache"; flock 9; }
 
-# Cargo gives rmq the same hash in every checkout and only compares file times, so it could reuse the build of another checkout.
+# Cargo gives the crates of rmq the same hash in every checkout and only compares file times, so it could reuse the build of another checkout.
 checkout=$(stat -c '%n %i %W' "$PWD"; cksum Cargo.toml Cargo.lock; rustc --version; echo "$CARGO_TARGET_DIR")
 if [ "$checkout" != "$(cat "$cache/checkout" 2>/dev/null)" ]; then
-  cargo clean --quiet --locked --package rmq
-  cargo clean --quiet --locked --package rmq --release
+  cargo clean --quiet --locked --workspace
+  cargo clean --quiet --locked --workspace --release
   echo "$checkout" >"$cache/checkout"
 fi
 

@@ -68,16 +68,22 @@
 //! [`engine::client`] and [`engine::admin`] have all of the clients and of the administration, and
 //! [`engine::protocol`] has the names, messages and bodies that they exchange.
 //!
-//! The servers, the store and the command line are in this crate too, but not on these pages.
+//! This crate also offers the servers, the store and the command line, but not on these pages.
 //! `ARCHITECTURE.md` in the repository describes them, and
 //! `RUSTDOCFLAGS='--cfg rmq_internals' cargo doc` documents them.
+//!
+//! The crates named `rmq-*` contain the code. They are internal: only the paths of this crate stay
+//! the same from one release to the next.
 
-#[cfg_attr(not(rmq_internals), doc(hidden))]
-pub mod commands;
-pub mod engine;
+mod facade;
 #[cfg(test)]
 #[path = "../tests/support/isolation.rs"]
 mod isolation;
+
+#[cfg_attr(not(rmq_internals), doc(hidden))]
+pub use facade::commands;
+pub use facade::engine;
+pub use rmq_protocol::for_each_request;
 
 pub use engine::admin::Admin;
 pub use engine::client::consume::push::{Delivery, PushConfig, PushConsumer, StartAt};

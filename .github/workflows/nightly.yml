@@ -52,6 +52,6 @@ jobs:
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
       - run: |
-          version=$(cargo metadata --no-deps --format-version 1 | jq -r '.packages[0].rust_version')
+          version=$(cargo metadata --no-deps --format-version 1 | jq -r '.packages[] | select(.name == "rmq") | .rust_version')
           rustup toolchain install "$version" --profile minimal
           cargo "+$version" check --locked

@@ -15,7 +15,7 @@ jobs:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
       - name: Compare Cargo.toml with the tag and the repository
         run: |
-          package=$(cargo metadata --locked --no-deps --format-version 1 | jq '.packages[0]')
+          package=$(cargo metadata --locked --no-deps --format-version 1 | jq '.packages[] | select(.name == "rmq")')
           test "v$(jq -r .version <<<"$package")" = "$GITHUB_REF_NAME"
           test "$(jq -r .repository <<<"$package")" = "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY"
 

@@ -4,87 +4,87 @@
 //! here. The parser, help texts, completions, man pages and checks in `tests/` are all based on
 //! this table.
 
-use super::administration::acl::{
+use super::shell::{completions::Completions, help::ShowHelp, help::Version, man::Man};
+use crate::console_command::Console;
+use crate::local::outage::{Freeze, Restart, Stop, Thaw};
+use crate::local::{
+    controller::Controller, down::Down, kill::Kill, logs::Logs, namesrv::Namesrv, proxy::Proxy,
+    ps::Ps, ready::Ready, run::Run, shutdown::Shutdown, standalone::Standalone, start::Start,
+    up::Up,
+};
+use crate::shims::Shims;
+use rmq_administration::acl::{
     copy::AclCopy, delete::AclDelete, list::AclList, set::AclSet, show::AclShow,
     versions::AclVersions, white_list::get::WhiteListGet, white_list::set::WhiteListSet,
 };
-use super::administration::broker::{
+use rmq_administration::apply::Apply;
+use rmq_administration::broker::forget::BrokerForget;
+use rmq_administration::broker::{
     Broker, clean::BrokerClean, config_get::BrokerConfigGet, config_set::BrokerConfigSet,
     consume_stats::BrokerConsumeStats, damage::BrokerScrub, damage::BrokerSkipDamaged,
     drain::BrokerDrain, join::BrokerJoin, list::BrokerList, producers::BrokerProducers,
     retire::BrokerRetire, status::BrokerStatus, write_perm::AddWrite, write_perm::WipeWrite,
 };
-use super::administration::clients::ClientList;
-use super::administration::cluster::{
+use rmq_administration::clients::ClientList;
+use rmq_administration::cluster::{
     align::ClusterAlign, health::ClusterHealth, list::ClusterList, node::NodeAdd, node::NodeRemove,
     node::NodeReplace, node::Recover, transfer_leader::TransferLeader,
 };
-use super::administration::context::{
+use rmq_administration::context::{
     add::ContextAdd, list::ContextList, remove::ContextRemove, show::ContextShow,
     switch::ContextUse,
 };
-use super::administration::export::{
+use rmq_administration::export::{
     cluster::ExportCluster, configs::ExportConfigs, metadata::ExportMetadata,
     metrics::ExportMetrics,
 };
-use super::administration::find::Find;
-use super::administration::group::{
+use rmq_administration::find::Find;
+use rmq_administration::group::losses::{GroupAcknowledge, GroupLosses};
+use rmq_administration::group::unblock::GroupUnblock;
+use rmq_administration::group::update::GroupUpdate;
+use rmq_administration::group::{
     clients::GroupClients, create::GroupCreate, delete::GroupDelete, describe::GroupDescribe,
     keep::GroupKeep, lag::GroupLag, list::GroupList, progress::GroupProgress,
     running_info::GroupRunningInfo,
 };
-use super::administration::kv::{delete::KvDelete, get::KvGet, list::KvList, put::KvPut};
-use super::administration::namesrv_config::{get::NamesrvConfigGet, set::NamesrvConfigSet};
-use super::administration::offset::{
+use rmq_administration::kv::{delete::KvDelete, get::KvGet, list::KvList, put::KvPut};
+use rmq_administration::namesrv_config::{get::NamesrvConfigGet, set::NamesrvConfigSet};
+use rmq_administration::offset::{
     clone::OffsetClone, reset::OffsetReset, show::OffsetShow, skip::OffsetSkip,
 };
-use super::administration::policies::limit::{LimitList, LimitSet};
-use super::administration::stats::Stats;
-use super::administration::topic::{
+use rmq_administration::policies::limit::{LimitList, LimitSet};
+use rmq_administration::stats::Stats;
+use rmq_administration::topic::{
     clusters::TopicClusters, create::TopicCreate, delete::TopicDelete, describe::TopicDescribe,
     list::TopicList, order::TopicOrder, perm::TopicPerm, purge::TopicPurge,
     retention::TopicRetention, route::TopicRoute, sizes::TopicSizes, status::TopicStatus,
     update::TopicUpdate,
 };
-use super::cli::command::Command;
-use super::cli::error::{CommandResult, Kind};
-use super::cli::invocation::Cli;
-use super::compat::{mqadmin::Mqadmin, shims::Shims};
-use super::console::{Console, journal::ConsoleChanges};
-use super::diagnosis::bench::{
-    consume::BenchConsume, latency::BenchLatency, produce::BenchProduce,
-};
-use super::diagnosis::doctor::{Doctor, config::DoctorConfig, route::DoctorRoute};
-use super::diagnosis::explain::Explain;
-use super::diagnosis::store::{
+use rmq_cli::command::Command;
+use rmq_cli::error::{CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::parser::{Row, Table, command, view};
+use rmq_cli::scope::Scope;
+use rmq_compat::mqadmin::Mqadmin;
+use rmq_console::journal::ConsoleChanges;
+use rmq_diagnosis::bench::{consume::BenchConsume, latency::BenchLatency, produce::BenchProduce};
+use rmq_diagnosis::doctor::{Doctor, config::DoctorConfig, route::DoctorRoute};
+use rmq_diagnosis::explain::Explain;
+use rmq_diagnosis::store::{
     convert::StoreConvert, dump::StoreDump, hand_over::StoreHandOver, rebuild::StoreRebuild,
     repair::StoreRepair, verify::StoreVerify,
 };
-use super::local::outage::{Freeze, Restart, Stop, Thaw};
-use super::local::{
-    controller::Controller, down::Down, kill::Kill, logs::Logs, namesrv::Namesrv, proxy::Proxy,
-    ps::Ps, ready::Ready, run::Run, shutdown::Shutdown, standalone::Standalone, start::Start,
-    up::Up,
-};
-use super::messages::dlq::{
-    discard::DlqDiscard, export::DlqExport, list::DlqList, resend::DlqResend,
-};
-use super::messages::message::{
+use rmq_messages::dlq::{discard::DlqDiscard, export::DlqExport, list::DlqList, resend::DlqResend};
+use rmq_messages::message::{
     browse::MessageBrowse, by_key::MessageByKey, by_offset::MessageByOffset,
     consume_directly::MessageConsumeDirectly, get::MessageGet, list::MessageList,
     recall::MessageRecall, resend::MessageResend, timeline::MessageTimeline, trace::MessageTrace,
     waiting::MessageWaiting,
 };
-use super::messages::{consume::Consume, produce::Produce};
-use super::parser::{Row, Table, command, view};
-use super::scope::Scope;
-use super::shell::{completions::Completions, help::ShowHelp, help::Version, man::Man};
-use super::toolkit::backup::{create::BackupCreate, restore::BackupRestore, show::BackupShow};
-use super::toolkit::{apply::Apply, compare::Compare, mirror::Mirror};
-use crate::commands::administration::broker::forget::BrokerForget;
-use crate::commands::administration::group::losses::{GroupAcknowledge, GroupLosses};
-use crate::commands::administration::group::unblock::GroupUnblock;
-use crate::commands::administration::group::update::GroupUpdate;
+use rmq_messages::{consume::Consume, produce::Produce};
+use rmq_toolkit::backup::{create::BackupCreate, restore::BackupRestore, show::BackupShow};
+use rmq_toolkit::compare::Compare;
+use rmq_toolkit::mirror::Mirror;
 
 /// All commands.
 pub static COMMANDS: Table = Table { sections: SECTIONS, groups: GROUPS };
@@ -346,7 +346,7 @@ impl Command for ShowHelp {
 #[cfg(test)]
 mod tests {
     use super::{COMMANDS, GROUPS};
-    use crate::commands::parser::Help;
+    use rmq_cli::parser::Help;
 
     /// Commands of mqadmin without a corresponding command in the table, each with the reason.
     const ONLY_IN_MQADMIN: &[(&str, &str)] = &[
@@ -402,7 +402,7 @@ mod tests {
         named.extend(apart);
         named.sort_unstable();
         named.dedup();
-        let all = crate::commands::compat::mqadmin::table::COMMANDS;
+        let all = rmq_compat::mqadmin::table::COMMANDS;
         let mut all: Vec<&str> = all.iter().map(|spec| spec.name).collect();
         all.sort_unstable();
         assert_eq!(named, all);

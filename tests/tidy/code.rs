@@ -6,7 +6,7 @@ use crate::sources::{Source, check};
 const UNSAFE_FILES: [&str; 2] =
     ["src/engine/store/disk/mmap.rs", "src/engine/util/platform/windows/calls.rs"];
 /// The only file that writes to standard output and standard error.
-const PRINTING_FILE: &str = "src/commands/output/mod.rs";
+const PRINTING_FILE: &str = "src/commands/cli/output/mod.rs";
 
 #[test]
 fn unsafe_has_one_place() {
@@ -41,6 +41,20 @@ fn lints_are_switched_off_with_a_reason() {
 #[test]
 fn no_machine_paths() {
     check(machine_paths);
+}
+
+#[test]
+fn unit_tests_of_every_crate_are_isolated() {
+    check(exposed_to_the_user);
+}
+
+/// Each crate has its own binary with unit tests, which must ignore the user's environment.
+pub fn exposed_to_the_user(source: &Source) -> Vec<String> {
+    let is_crate_root = source.is_product() && source.path.ends_with("/lib.rs");
+    if !is_crate_root || source.text.contains("mod isolation;") {
+        return Vec::new();
+    }
+    vec![source.at(1, "the unit tests lack the module tests/support/isolation.rs")]
 }
 
 /// Only two files may contain `unsafe`.

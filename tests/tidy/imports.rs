@@ -1,81 +1,13 @@
-//! Checks that modules import only the modules that are allowed for them, and that files do not
-//! import each other in a circle.
+//! Checks that the files of a crate do not import each other in a circle. Between crates, the compiler
+//! rules that out.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use crate::sources::{Source, check_all, name_len};
 
-/// Each module of the engine, and `commands`, with the modules that it may use.
-const DIRECTION: &[(&str, &[&str])] = &[
-    ("util", &[]),
-    ("protocol", &["util"]),
-    ("store", &["util", "protocol"]),
-    ("remoting", &["util", "protocol"]),
-    ("replication", &["util", "protocol", "store"]),
-    ("consensus", &["util", "protocol", "store", "remoting"]),
-    ("namesrv", &["util", "protocol", "remoting"]),
-    ("controller", &["util", "protocol", "store", "remoting", "consensus"]),
-    ("broker", &["util", "protocol", "store", "remoting", "replication", "consensus"]),
-    ("client", &["util", "protocol", "remoting"]),
-    ("admin", &["util", "protocol", "remoting", "client"]),
-    ("bench", &["util", "protocol", "client"]),
-    ("doctor", &["util", "protocol", "remoting", "client", "admin"]),
-    (
-        "node",
-        &[
-            "util",
-            "protocol",
-            "store",
-            "remoting",
-            "namesrv",
-            "controller",
-            "broker",
-            "client",
-            "admin",
-            "doctor",
-        ],
-    ),
-    (
-        "cluster",
-        &["util", "protocol", "remoting", "namesrv", "broker", "client", "admin", "doctor", "node"],
-    ),
-    ("commands", &["util", "protocol", "client", "admin", "bench", "doctor", "node", "cluster"]),
-];
-
-#[test]
-fn modules_use_only_what_stands_before_them() {
-    check_all(direction);
-}
-
 #[test]
 fn no_file_imports_itself_through_others() {
     check_all(circles);
-}
-
-/// A module may use only the modules that `DIRECTION` lists for it (ARCHITECTURE.md, "Modules and
-/// direction of imports").
-pub fn direction(sources: &[Source]) -> Vec<String> {
-    let modules = Modules::of(sources);
-    let mut violations = Vec::new();
-    for source in sources.iter().filter(|source| source.is_product()) {
-        let Some(module) = source.module() else { continue };
-        let Some((_, allowed)) = DIRECTION.iter().find(|(name, _)| *name == module) else {
-            violations.push(source.at(1, format!("module `{module}` has no place in DIRECTION")));
-            continue;
-        };
-        for path in modules.paths(&module_path(source)) {
-            let used = match &path[..] {
-                [engine, used, ..] if engine == "engine" => used,
-                [used, ..] if used == "commands" => used,
-                _ => continue,
-            };
-            if used != module && !allowed.contains(&used.as_str()) {
-                let path = path.join("::");
-                violations.push(source.at(1, format!("`{module}` must not use `{path}`")));
-            }
-        }
-    }
-    violations
 }
 
 /// No file may import itself through other files. A file imports another file if it uses a name
@@ -105,7 +37,7 @@ pub fn circles(sources: &[Source]) -> Vec<String> {
 /// Returns the module in `circle` whose folder contains all other files of the circle.
 fn owner<'s>(circle: &[&'s str]) -> Option<&'s str> {
     let owns_all = |file: &&str| {
-        let folder = match file.strip_suffix("mod.rs") {
+        let folder = match file.strip_suffix("mod.rs").or(file.strip_suffix("lib.rs")) {
             Some(folder) => folder.to_owned(),
             None => file.replace(".rs", "/"),
         };
@@ -167,13 +99,15 @@ struct Module<'s> {
     passed_on: Vec<Names>,
 }
 
-/// The modules of the product by their paths from the root of the crate.
+/// The modules of the product by their paths. A path begins with the folder of the crate.
 struct Modules<'s>(BTreeMap<Names, Module<'s>>);
 
 /// Returns the path of the module that a file contains.
 fn module_path(source: &Source) -> Names {
-    let inner = source.path.trim_start_matches("src/").trim_end_matches(".rs");
-    inner.split('/').filter(|part| !["mod", "lib"].contains(part)).map(str::to_owned).collect()
+    let folder = source.crate_folder();
+    let inner = source.path[folder.len()..].trim_end_matches(".rs");
+    let parts = [folder].into_iter().chain(inner.split('/'));
+    parts.filter(|part| !["mod", "lib"].contains(part)).map(str::to_owned).collect()
 }
 
 impl<'s> Modules<'s> {
@@ -184,13 +118,6 @@ impl<'s> Modules<'s> {
             (module_path(source), Module { file: &source.path, paths, passed_on })
         };
         Self(sources.iter().filter(|source| source.is_product()).map(module).collect())
-    }
-
-    /// Returns all paths in a module that lead to a module of this crate. They begin at the root of
-    /// the crate.
-    fn paths(&self, module: &[String]) -> impl Iterator<Item = Names> {
-        let Module { paths, passed_on, .. } = &self.0[module];
-        paths.iter().chain(passed_on).filter_map(|path| self.names_from_root(module, path))
     }
 
     fn imports(&self) -> Imports<'s> {
@@ -208,7 +135,7 @@ impl<'s> Modules<'s> {
     fn names_from_root(&self, module: &[String], path: &[String]) -> Option<Names> {
         let steps_up = path.iter().take_while(|name| *name == "super").count();
         let (start, rest) = match path[0].as_str() {
-            "crate" => (&[][..], &path[1..]),
+            "crate" => (&module[..1], &path[1..]),
             "self" => (module, &path[1..]),
             "super" => (&module[..module.len().checked_sub(steps_up)?], &path[steps_up..]),
             _ if self.0.contains_key(&[module, &path[..1]].concat()) => (module, path),

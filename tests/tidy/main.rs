@@ -18,10 +18,11 @@ mod sources;
 mod translations;
 
 use code::{
-    allowed_lints, around_the_view, first_line, machine_paths, printing, unfinished, unsafe_code,
+    allowed_lints, around_the_view, exposed_to_the_user, first_line, machine_paths, printing,
+    unfinished, unsafe_code,
 };
 use documents::citations;
-use imports::{circles, direction};
+use imports::circles;
 use manual::{command_lines, keys, links};
 use settings::wrong_effects;
 use sizes::{MAX_FILE_LINES, MAX_FUNCTION_LINES, file_size, function_size};
@@ -43,10 +44,11 @@ fn each_rule_can_fail() {
         (
             released::views,
             "src/x.rs",
-            "use crate::engine::protocol::grpc::service::Command;",
+            "use rmq_protocol::request::table::RequestCode;",
             "pub use self::released::Role;",
         ),
         (released::views, "src/x.rs", "broker.config()", "broker.settings()"),
+        (exposed_to_the_user, "src/engine/store/lib.rs", "mod x;", "mod isolation;"),
         (unfinished, "src/x.rs", "todo!()", "// todo!()"),
         (first_line, "src/x.rs", "use x;", "//! X.\n"),
         (allowed_lints, "src/x.rs", "#[allow(dead_code)]", "#[allow(dead_code, reason = \"x\")]"),
@@ -63,35 +65,6 @@ fn each_rule_can_fail() {
 fn each_rule_for_several_files_can_fail() {
     type Files<'f> = &'f [(&'f str, &'f str)];
     let cases: &[(RuleForAll, Files, Files)] = &[
-        (
-            direction,
-            &[("src/engine/store/x.rs", "use crate::engine::remoting::frame;")],
-            &[("src/engine/store/x.rs", "use crate::engine::util::clock;")],
-        ),
-        (
-            direction,
-            &[(
-                "src/engine/client/x.rs",
-                "use crate::engine::{\n    util::clock,\n    store::log,\n};",
-            )],
-            &[("src/engine/client/x.rs", "use super::route;")],
-        ),
-        (
-            direction,
-            &[("src/engine/client/x.rs", "use super::super::store::Store;")],
-            &[("src/engine/client/x.rs", "use super::super::util::clock;")],
-        ),
-        (
-            direction,
-            &[("src/engine/node/mod.rs", "use crate::commands::output;")],
-            &[("src/engine/node/mod.rs", "use crate::engine::broker;")],
-        ),
-        (
-            direction,
-            &[("src/commands/x.rs", "let x = crate::engine::broker::start();")],
-            &[("src/commands/x.rs", "use super::table;")],
-        ),
-        (direction, &[("src/engine/oddity/x.rs", "")], &[("src/lib.rs", "")]),
         (
             circles,
             &[("src/a.rs", "use crate::b::{self, B};"), ("src/b.rs", "fn f() { super::a::g() }")],

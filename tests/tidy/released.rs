@@ -49,7 +49,9 @@ pub fn globs(source: &Source) -> Vec<String> {
 }
 
 pub fn views(source: &Source) -> Vec<String> {
-    let may_use = source.path.contains("/released") || WITH_FROZEN_FIELDS.contains(&&*source.path);
+    let may_use = source.path.contains("/released")
+        || source.path.starts_with("src/facade/")
+        || WITH_FROZEN_FIELDS.contains(&&*source.path);
     if !source.is_product() || may_use {
         return Vec::new();
     }

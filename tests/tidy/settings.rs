@@ -5,12 +5,12 @@ use std::collections::HashSet;
 
 use crate::sources::{Source, check_all, name_len, root};
 
-/// Files with a table of configuration keys. The second text names a module whose code is ignored
+/// Files with a table of configuration keys. The second text names a crate whose code is ignored
 /// for this table, because its own configuration has fields with the same names. The text is empty
-/// if there is no such module.
+/// if there is no such crate.
 const KEY_TABLES: &[(&str, &str)] = &[
-    ("src/engine/broker/config/keys.rs", "namesrv"),
-    ("src/engine/namesrv/config/keys.rs", "broker"),
+    ("src/engine/broker/config/keys.rs", "src/engine/namesrv/"),
+    ("src/engine/namesrv/config/keys.rs", "src/engine/broker/"),
     ("src/engine/remoting/tls/settings.rs", ""),
 ];
 
@@ -29,7 +29,7 @@ fn configuration_keys_take_effect_as_their_table_says() {
 pub fn wrong_effects(sources: &[Source]) -> Vec<String> {
     let mut violations = Vec::new();
     for (path, other) in KEY_TABLES {
-        let readers = sources.iter().filter(|s| s.is_product() && s.module() != Some(other));
+        let readers = sources.iter().filter(|s| s.is_product() && s.crate_folder() != *other);
         let read = read_fields(readers.flat_map(|source| source.code().map(|(_, code)| code)));
         let Some(table) = sources.iter().find(|source| source.path == *path) else { continue };
         let rows = table.text.lines().enumerate().filter(|(_, line)| is_row(line.trim()));

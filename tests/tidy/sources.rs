@@ -37,13 +37,10 @@ impl Source {
         })
     }
 
-    /// Returns the module of the engine that contains the file, or `commands`.
-    pub fn module(&self) -> Option<&str> {
-        let inner = self.path.strip_prefix("src/")?;
-        match inner.strip_prefix("engine/") {
-            Some(inner) => inner.split(['/', '.']).next().filter(|m| *m != "mod"),
-            None => inner.starts_with("commands").then_some("commands"),
-        }
+    /// Returns the folder of the crate that contains this file of the product, with a final `/`.
+    pub fn crate_folder(&self) -> &str {
+        let mut folders = self.path.rmatch_indices('/').map(|(at, _)| &self.path[..=at]);
+        folders.find(|folder| root().join(folder).join("Cargo.toml").exists()).unwrap_or("src/")
     }
 
     pub fn at(&self, line: usize, what: impl std::fmt::Display) -> String {

@@ -4,16 +4,17 @@ use std::borrow::Borrow;
 
 use serde::Serialize;
 
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::values::{local_time, or_dash};
-use crate::commands::messages::message_view::body_start;
-use crate::commands::output::report::{Report, Rows};
-use crate::commands::output::view::{Column, View};
-use crate::engine::admin::messages::find::Match;
-use crate::engine::admin::view::{Found, FoundKind};
-use crate::engine::util::clock::TimestampMs;
+use rmq_admin::messages::find::Match;
+use rmq_admin::view::Found;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::report::{Report, Rows};
+use rmq_cli::output::view::{Column, View};
+use rmq_cli::values::body_start;
+use rmq_cli::values::{local_time, or_dash};
+use rmq_cli::views::cluster::name_columns;
+use rmq_util::clock::TimestampMs;
 
 /// Find topics, consumer groups, clients and messages
 ///
@@ -38,7 +39,7 @@ impl Command for Find {
     }
 }
 
-pub(crate) fn fetch(cli: &Cli, text: &str) -> Rows<FoundRow> {
+pub fn fetch(cli: &Cli, text: &str) -> Rows<FoundRow> {
     let text = text.trim();
     if text.is_empty() {
         return Err(CommandError::usage("there is no text to find"));
@@ -58,7 +59,7 @@ pub(crate) fn fetch(cli: &Cli, text: &str) -> Rows<FoundRow> {
 /// A result of a search.
 #[derive(Serialize, schemars::JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct FoundRow {
+pub struct FoundRow {
     #[serde(flatten)]
     pub found: Found,
     /// When the broker stored the message.
@@ -91,16 +92,6 @@ impl Borrow<Found> for FoundRow {
     }
 }
 
-fn name_columns<R: Borrow<Found>>() -> Vec<Column<R>> {
-    vec![
-        Column::text("KIND", |r: &R| format!("{:?}", r.borrow().kind).to_lowercase()),
-        Column::text("TOPIC", |r: &R| or_dash(r.borrow().topic.as_ref())),
-        Column::text("GROUP", |r: &R| or_dash(r.borrow().group.as_ref())),
-        Column::text("CLIENT", |r: &R| or_dash(r.borrow().client.as_ref())),
-        Column::text("ID", |r: &R| or_dash(r.borrow().id.as_ref())),
-    ]
-}
-
 impl View for FoundRow {
     fn columns() -> Vec<Column<Self>> {
         let mut columns = name_columns();
@@ -115,21 +106,5 @@ impl View for FoundRow {
 
     fn name(&self) -> String {
         self.found.name()
-    }
-}
-
-impl View for Found {
-    fn columns() -> Vec<Column<Self>> {
-        name_columns()
-    }
-
-    fn name(&self) -> String {
-        let name = match self.kind {
-            FoundKind::Topic => self.topic.as_ref().map(ToString::to_string),
-            FoundKind::Group => self.group.as_ref().map(ToString::to_string),
-            FoundKind::Client => self.client.as_ref().map(ToString::to_string),
-            FoundKind::Message => self.id.clone(),
-        };
-        name.unwrap_or_default()
     }
 }

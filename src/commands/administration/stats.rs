@@ -2,15 +2,16 @@
 
 use serde::Serialize;
 
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::values::or_dash;
-use crate::commands::output::report::{Report, Rows};
-use crate::commands::output::view::{Column, View};
-use crate::engine::admin::Answers;
-use crate::engine::admin::view::TopicTraffic;
-use crate::engine::protocol::names::{GroupName, TopicName};
+use rmq_admin::Answers;
+use rmq_admin::view::TopicTraffic;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::changes::Conclude;
+use rmq_cli::output::report::{Report, Rows};
+use rmq_cli::output::view::{Column, View};
+use rmq_cli::values::or_dash;
+use rmq_protocol::names::{GroupName, TopicName};
 
 /// Show message rates of topics and consumer groups
 ///
@@ -43,7 +44,7 @@ impl Command for Stats {
     }
 }
 
-pub(crate) fn fetch(cli: &Cli, only: Option<&str>, with_internal: bool) -> Rows<FlowRow> {
+pub fn fetch(cli: &Cli, only: Option<&str>, with_internal: bool) -> Rows<FlowRow> {
     let topics = cli.inquire(async |admin| match only {
         Some(_) => Ok(admin.traffic(only).await?),
         None => Ok(admin.all_traffic(with_internal).await?),
@@ -65,21 +66,21 @@ pub(crate) fn fetch(cli: &Cli, only: Option<&str>, with_internal: bool) -> Rows<
 /// Messages into a topic, and from there to one consumer group.
 #[derive(Debug, Serialize, schemars::JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct FlowRow {
+pub struct FlowRow {
     /// The topic.
     pub(crate) topic: TopicName,
     /// The consumer group; null if the topic has no consumers.
-    pub(crate) group: Option<GroupName>,
+    pub group: Option<GroupName>,
     /// Number of messages that the group has not consumed yet; null if the topic has no consumers.
-    pub(crate) behind: Option<i64>,
+    pub behind: Option<i64>,
     /// Messages stored per second, over the last minute.
-    pub(crate) in_tps: f64,
+    pub in_tps: f64,
     /// Messages delivered to the group per second, over the last minute.
-    pub(crate) out_tps: Option<f64>,
+    pub out_tps: Option<f64>,
     /// Messages stored in the last day, as far as it was counted.
-    pub(crate) in_day: i64,
+    pub in_day: i64,
     /// Messages delivered to the group in the last day, as far as it was counted.
-    pub(crate) out_day: Option<i64>,
+    pub out_day: Option<i64>,
 }
 
 fn flows(traffic: &TopicTraffic) -> Vec<FlowRow> {

@@ -1,12 +1,13 @@
 //! Converts errors of clients into errors of commands, with exit code and hint.
 
 use super::error::{CommandError, Kind};
-use crate::engine::client::error::{ClientError, Obstacle};
-use crate::engine::protocol::light::is_light_queue;
-use crate::engine::protocol::name_rules::{TOOLS_GROUP, TRACE_TOPIC};
-use crate::engine::protocol::names::RETRY_TOPIC_PREFIX;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::util::text::escaping::quoted;
+use rmq_client::error::{ClientError, Obstacle};
+use rmq_protocol::light::is_light_queue;
+use rmq_protocol::name_rules::{TOOLS_GROUP, TRACE_TOPIC};
+use rmq_protocol::names::GroupName;
+use rmq_protocol::names::RETRY_TOPIC_PREFIX;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_util::text::escaping::quoted;
 
 /// Hint for a request that access control refused.
 pub const WHO_SIGNS: &str =
@@ -134,5 +135,18 @@ fn obstacle_hint(obstacle: Obstacle) -> &'static str {
              checks nothing"
         }
         Obstacle::Closed => "a server that insists on TLS closes what is not; --tls speaks it",
+    }
+}
+
+/// Converts the error for a missing retry topic: such a group has never been online. Other errors
+/// keep their text.
+pub fn never_online(group: &GroupName, error: ClientError) -> CommandError {
+    match error {
+        ClientError::NoRoute { namesrv, .. } => {
+            CommandError::not_found(format!("consumer group `{group}` has never been online"))
+                .because(format!("name server {namesrv} has no route for its retry topic"))
+                .hint("rmq group list")
+        }
+        error => error.into(),
     }
 }

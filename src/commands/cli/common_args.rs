@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::{Args, FromArgMatches};
 
 use super::values::duration;
-use crate::commands::output::{Colour, Format};
+use crate::output::{Colour, Format};
 
 /// Options of every command.
 #[derive(Clone, Debug, Default, clap::Args)]

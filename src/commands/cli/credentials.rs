@@ -6,11 +6,11 @@ use std::sync::Once;
 
 use super::common_args::GlobalArgs;
 use super::error::{CommandError, CommandResult};
-use crate::commands::administration::context::Context;
-use crate::engine::protocol::request::signature::Credentials;
-use crate::engine::util::text::INPUT_LOG;
-use crate::engine::util::text::reading::{MAX_FILE_LEN, read_text};
-use crate::engine::util::yaml::tree::Node;
+use crate::contexts::Context;
+use rmq_protocol::request::signature::Credentials;
+use rmq_util::text::INPUT_LOG;
+use rmq_util::text::reading::{MAX_FILE_LEN, read_text};
+use rmq_util::yaml::tree::Node;
 
 /// Returns the account that signs the requests of a command, or `None` if no account is configured.
 pub fn credentials(

@@ -6,10 +6,11 @@
 use super::error::{CommandError, CommandResult};
 use super::invocation::Cli;
 
+#[doc(hidden)]
 impl Cli {
     /// Asks for the name of the context if it is protected. Otherwise asks for a yes if there are
     /// `warnings`, unless `--yes` is given. `action` continues the words "this command".
-    pub(crate) fn confirm_disturbance(&self, action: &str, warnings: &[String]) -> CommandResult {
+    pub fn confirm_disturbance(&self, action: &str, warnings: &[String]) -> CommandResult {
         for warning in warnings {
             self.out.warn(warning);
         }
@@ -29,7 +30,7 @@ impl Cli {
     }
 
     /// Asks for the name of a protected context before a benchmark uses `topic`.
-    pub(crate) fn confirm_load(&self, topic: &str) -> CommandResult {
+    pub fn confirm_load(&self, topic: &str) -> CommandResult {
         self.confirm_disturbance(&format!("puts load on topic `{topic}`"), &[])
     }
 }

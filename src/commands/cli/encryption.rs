@@ -5,10 +5,8 @@ use std::sync::Arc;
 
 use super::common_args::GlobalArgs;
 use super::error::{CommandError, CommandResult};
-use crate::commands::administration::context::Context;
-use crate::engine::client::tls::{
-    self, ClientTls, Dialling, Files, Named, Secret, ServerTrust, TlsError,
-};
+use crate::contexts::Context;
+use rmq_remoting::tls::{self, ClientTls, Dialling, Files, Named, Secret, ServerTrust, TlsError};
 
 /// Environment variable with the password of an encrypted `--cert-key`.
 const PASSWORD: &str = "RMQ_CERT_KEY_PASSWORD";

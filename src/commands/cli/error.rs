@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::engine::util::nearest::nearest;
+use rmq_util::nearest::nearest;
 
 /// Kind of a failure; determines the exit code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -9,13 +9,13 @@ use super::credentials::credentials;
 use super::encryption::encryption;
 use super::error::{CommandError, CommandResult, Kind};
 use super::signals::ctrl_c::CtrlC;
-use crate::commands::administration::context::{Context, Contexts, context_of_environment};
-use crate::commands::output::Printer;
-use crate::commands::output::selection::ViewArgs;
-use crate::commands::output::suggestions::for_same_cluster;
-use crate::engine::admin::Admin;
-use crate::engine::client::session::config::{ClientConfig, NamesrvAddrs, share_a_name_server};
-use crate::engine::node::host::open_files;
+use crate::contexts::{Context, Contexts, context_of_environment};
+use crate::output::Printer;
+use crate::output::selection::ViewArgs;
+use crate::output::suggestions::for_same_cluster;
+use rmq_admin::Admin;
+use rmq_client::session::config::{ClientConfig, NamesrvAddrs, share_a_name_server};
+use rmq_node::host::open_files;
 
 /// Name server that is used if none is configured.
 const DEFAULT_NAME_SERVER: &str = "localhost:9876";
@@ -42,7 +42,8 @@ impl Cli {
     }
 
     /// The same options for the cluster with the name servers `namesrv`, without a context.
-    pub(crate) fn at_name_servers(&self, namesrv: &str) -> Self {
+    #[doc(hidden)]
+    pub fn at_name_servers(&self, namesrv: &str) -> Self {
         self.with_options(GlobalArgs {
             namesrv: Some(namesrv.into()),
             context: None,
@@ -52,7 +53,8 @@ impl Cli {
 
     /// For a command that uses two clusters: the same options for the context `name`. If the context has
     /// an account, it signs, whatever the options and the environment say.
-    pub(crate) fn in_context(&self, name: &str) -> CommandResult<Self> {
+    #[doc(hidden)]
+    pub fn in_context(&self, name: &str) -> CommandResult<Self> {
         let mut global =
             GlobalArgs { context: Some(name.to_owned()), namesrv: None, ..self.global.clone() };
         let contexts = Contexts::load()?;
@@ -111,7 +113,8 @@ impl Cli {
 
     /// Returns the context that applies, with its name: that of `--context`, then that of `RMQ_CONTEXT`, or the
     /// current one if neither `-n` nor `NAMESRV_ADDR` selects a cluster. The two variables must agree.
-    pub(crate) fn context(&self) -> CommandResult<Option<(String, Context)>> {
+    #[doc(hidden)]
+    pub fn context(&self) -> CommandResult<Option<(String, Context)>> {
         let owned = |(name, context): (&str, &Context)| (name.to_owned(), context.clone());
         match (&self.global.namesrv, &self.global.context) {
             (_, Some(name)) => Ok(Some(owned((name, Contexts::load()?.named(name)?)))),
@@ -153,7 +156,8 @@ impl Cli {
     }
 
     /// Returns a hint whose commands use the cluster of this command.
-    pub(crate) fn suggestion(&self, hint: &str) -> String {
+    #[doc(hidden)]
+    pub fn suggestion(&self, hint: &str) -> String {
         if self.out.is_for_browser() {
             hint.to_owned()
         } else {
@@ -163,7 +167,8 @@ impl Cli {
 
     /// Whether a request may go to applications where the brokers leave a question open. The console
     /// repeats its commands by itself, so it sends none.
-    pub(crate) fn may_ask_members(&self) -> bool {
+    #[doc(hidden)]
+    pub fn may_ask_members(&self) -> bool {
         !self.out.is_for_browser()
     }
 
@@ -242,17 +247,20 @@ impl Cli {
     }
 
     /// Creates a client of the cluster. If it misses a broker, the command ends with [`Kind::Partial`].
-    pub(crate) fn admin(&self) -> CommandResult<Admin> {
+    #[doc(hidden)]
+    pub fn admin(&self) -> CommandResult<Admin> {
         Ok(self.admin_with(self.client_config()?))
     }
 
     /// Like [`Cli::admin`], with other settings.
-    pub(crate) fn admin_with(&self, config: ClientConfig) -> Admin {
+    #[doc(hidden)]
+    pub fn admin_with(&self, config: ClientConfig) -> Admin {
         Admin::with_config(config).reporting_to(self.out.gaps.clone())
     }
 
     /// Like [`Cli::with_admin`] for `work` that only looks. It waits only once for a silent server.
-    pub(crate) fn inquire<T>(
+    #[doc(hidden)]
+    pub fn inquire<T>(
         &self,
         work: impl AsyncFnOnce(Admin) -> CommandResult<T>,
     ) -> CommandResult<T> {
@@ -316,7 +324,7 @@ fn run_on_all_processors(task: Task<'_>) -> CommandResult<()> {
     Ok(())
 }
 
-pub(crate) fn name_servers_of_environment() -> Option<String> {
+pub fn name_servers_of_environment() -> Option<String> {
     std::env::var("NAMESRV_ADDR").ok().filter(|text| !text.trim().is_empty())
 }
 

@@ -4,24 +4,24 @@ use tracing::field::Field;
 use tracing::level_filters::LevelFilter;
 use tracing::{Event, Subscriber};
 use tracing_subscriber::field::MakeExt;
-use tracing_subscriber::filter::Targets;
 use tracing_subscriber::fmt::format::debug_fn;
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
 
 use super::error::{CommandError, CommandResult};
 use super::invocation::Cli;
-use crate::commands::output::{self, Printer, log_files};
-use crate::engine::node::settings::Warning;
-use crate::engine::util::text::INPUT_LOG;
-use crate::engine::util::text::escaping::one_line;
+use super::log_targets::{Filter, Lines};
+use crate::output::{self, Printer, log_files};
+use rmq_node::settings::Warning;
+use rmq_util::text::INPUT_LOG;
+use rmq_util::text::escaping::one_line;
 
 /// Environment variable with the log level, such as `debug`, or `rmq::engine::client=trace` for one
 /// module.
 pub const LOG_VARIABLE: &str = "RMQ_LOG";
 
 /// Also writes the output of a server to the files of its `roles`, if it has a folder for them.
-pub(crate) fn copy_to_files(cli: &Cli, roles: &[&str], is_script: bool) {
+pub fn copy_to_files(cli: &Cli, roles: &[&str], is_script: bool) {
     log_files::begin(roles, is_script).unwrap_or_else(|problem| cli.out.warn(&problem));
 }
 
@@ -45,7 +45,7 @@ pub fn start(cli: &Cli, is_node: bool) -> CommandResult {
     let input = if cli.global.quiet { "error" } else { "warn" };
     // The Raft library warns of each request that does not reach another broker.
     let directives = format!("openraft=error,{INPUT_LOG}={input},{directives}");
-    let filter: Targets = directives.parse().map_err(|error| {
+    let filter = Filter::parse(&directives).map_err(|error| {
         CommandError::usage(format!("{LOG_VARIABLE}=`{directives}` is no log level"))
             .because(error)
             .hint("write error, warn, info, debug or trace")
@@ -63,12 +63,14 @@ pub fn start(cli: &Cli, is_node: bool) -> CommandResult {
             name => write!(line, "{name}={}", one_line(&value)),
         }
     });
+    let format = tracing_subscriber::fmt::format()
+        .with_ansi(output::log_is_coloured(cli.global.color))
+        .with_target(is_node || cli.global.verbose > 1);
     tracing_subscriber::fmt()
         .fmt_fields(fields.delimited(" "))
+        .event_format(Lines(format))
         .with_max_level(LevelFilter::TRACE)
         .with_writer(|| log_files::Copied(output::log_stream()))
-        .with_ansi(output::log_is_coloured(cli.global.color))
-        .with_target(is_node || cli.global.verbose > 1)
         .finish()
         .with(filter)
         .init();

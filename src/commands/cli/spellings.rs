@@ -51,7 +51,7 @@ pub(crate) fn added_to(command: Command) -> Command {
 
 /// Parses `arguments`. A group, key or topic that a command takes by position can also be an option,
 /// and the same cluster can be named twice.
-pub(crate) fn parse(
+pub fn parse(
     parser: impl Fn() -> Command,
     arguments: &[OsString],
 ) -> Result<ArgMatches, clap::Error> {
@@ -103,10 +103,7 @@ fn as_option(command: Command, (name, letter): (&'static str, char)) -> Command 
 }
 
 /// Refuses `-n 3`, which is a count in other tools. `command` returns the parser of the command.
-pub(crate) fn check_namesrv(
-    given: Option<&str>,
-    command: impl FnOnce() -> Command,
-) -> CommandResult {
+pub fn check_namesrv(given: Option<&str>, command: impl FnOnce() -> Command) -> CommandResult {
     // Resolvers read 0 and larger numbers as IPv4 addresses.
     let Some(number @ 1..0x100_0000) = given.and_then(|text| text.parse::<u32>().ok()) else {
         return Ok(());

@@ -4,7 +4,7 @@ use super::error::{CommandError, CommandResult};
 use super::invocation::interrupted;
 use super::signals::ctrl_c::CtrlC;
 use super::signals::watchdog::guard;
-use crate::engine::util::platform::{Signal, SignalListener};
+use rmq_util::platform::{Signal, SignalListener};
 
 /// Receives the signals that ask the command to end.
 pub struct Stopping {
@@ -24,7 +24,8 @@ impl Stopping {
     }
 
     /// Runs `work` until it ends or a signal arrives.
-    pub(crate) async fn or<T>(
+    #[doc(hidden)]
+    pub async fn or<T>(
         &mut self,
         work: impl Future<Output = CommandResult<T>>,
     ) -> CommandResult<T> {
@@ -41,7 +42,8 @@ impl Stopping {
     }
 
     /// Like [`Stopping::asked`], and returns which signal has arrived.
-    pub(crate) async fn next(&mut self) -> Signal {
+    #[doc(hidden)]
+    pub async fn next(&mut self) -> Signal {
         tokio::select! {
             () = self.interrupt.pressed() => Signal::SIGINT,
             _ = self.terminate.recv() => Signal::SIGTERM,

@@ -1,12 +1,12 @@
 //! Selects the brokers to which a command applies.
 
 use super::error::{CommandError, CommandResult};
-use crate::engine::admin::Admin;
-use crate::engine::admin::servers::cluster_view::ClusterView;
-use crate::engine::admin::servers::{BrokerAt, Target};
-use crate::engine::client::error::ClientError;
-use crate::engine::protocol::bodies::route::ClusterInfo;
-use crate::engine::protocol::names::{ClusterName, TopicName};
+use rmq_admin::Admin;
+use rmq_admin::servers::cluster_view::ClusterView;
+use rmq_admin::servers::{BrokerAt, Target};
+use rmq_client::error::ClientError;
+use rmq_protocol::bodies::route::ClusterInfo;
+use rmq_protocol::names::{ClusterName, TopicName};
 
 /// Options that choose brokers.
 #[derive(Debug, clap::Args)]
@@ -21,11 +21,13 @@ pub struct TargetArgs {
 
 impl TargetArgs {
     /// Selects `cluster`, for commands that apply to whole clusters only.
-    pub(crate) fn of_cluster(cluster: Option<String>) -> Self {
+    #[doc(hidden)]
+    pub fn of_cluster(cluster: Option<String>) -> Self {
         Self { cluster, broker: None }
     }
 
-    pub(crate) fn of_broker(broker: &str) -> Self {
+    #[doc(hidden)]
+    pub fn of_broker(broker: &str) -> Self {
         Self { cluster: None, broker: Some(broker.to_owned()) }
     }
 
@@ -42,12 +44,14 @@ impl TargetArgs {
     }
 
     /// Like [`TargetArgs::one`], with the brokers that the name server knows.
-    pub(crate) async fn resolve(&self, admin: &Admin) -> CommandResult<Target> {
+    #[doc(hidden)]
+    pub async fn resolve(&self, admin: &Admin) -> CommandResult<Target> {
         self.only_target(self.view(admin).await?)
     }
 
     /// Like [`TargetArgs::resolve`], for a caller that has the view of all clusters.
-    pub(crate) fn resolve_in(&self, all: ClusterView) -> CommandResult<Target> {
+    #[doc(hidden)]
+    pub fn resolve_in(&self, all: ClusterView) -> CommandResult<Target> {
         self.only_target(self.select(all)?)
     }
 
@@ -62,7 +66,8 @@ impl TargetArgs {
     }
 
     /// Returns the selected brokers, including slaves, of which at least one is registered. Without a selection, returns all.
-    pub(crate) async fn view(&self, admin: &Admin) -> CommandResult<ClusterView> {
+    #[doc(hidden)]
+    pub async fn view(&self, admin: &Admin) -> CommandResult<ClusterView> {
         if let Some(address) = self.address() {
             return Ok(admin.view_of(&Target::Broker(address.to_owned())).await?);
         }
@@ -83,13 +88,15 @@ impl TargetArgs {
     }
 
     /// Like [`TargetArgs::view`], without slaves, unless `--broker` has the address of one.
-    pub(crate) async fn view_of_masters(&self, admin: &Admin) -> CommandResult<ClusterView> {
+    #[doc(hidden)]
+    pub async fn view_of_masters(&self, admin: &Admin) -> CommandResult<ClusterView> {
         let view = self.view(admin).await?;
         Ok(if self.broker.is_some() { view } else { view.masters() })
     }
 
     /// The selected masters that have `topic`.
-    pub(crate) async fn view_of_topic(
+    #[doc(hidden)]
+    pub async fn view_of_topic(
         &self,
         admin: &Admin,
         topic: &TopicName,
@@ -113,12 +120,14 @@ impl TargetArgs {
     }
 
     /// The value of `--cluster`.
-    pub(crate) fn cluster(&self) -> Option<&str> {
+    #[doc(hidden)]
+    pub fn cluster(&self) -> Option<&str> {
         self.cluster.as_deref()
     }
 
     /// Whether `--cluster` or `--broker` is given.
-    pub(crate) fn is_named(&self) -> bool {
+    #[doc(hidden)]
+    pub fn is_named(&self) -> bool {
         self.cluster.is_some() || self.broker.is_some()
     }
 

@@ -7,7 +7,7 @@ use jiff::civil::{Date, DateTime, Time};
 use jiff::tz::{AmbiguousOffset, Offset, TimeZone};
 use jiff::{Timestamp, Zoned};
 
-use crate::engine::util::clock::TimestampMs;
+use rmq_util::clock::TimestampMs;
 
 /// Units of durations, with their length in milliseconds.
 const UNITS: [(&[&str], u64); 5] = [
@@ -65,7 +65,7 @@ pub(crate) fn parse(text: &str, tense: Tense, now: &Zoned) -> Result<TimestampMs
 }
 
 /// Appends the name of `zone` to `text`, if that is a date or a time of day without a zone.
-pub(crate) fn in_zone(text: &str, zone: &str) -> String {
+pub fn in_zone(text: &str, zone: &str) -> String {
     let with = |zone| format!("{} {zone}", text.trim());
     // Every local time exists in UTC. If `zone` skips the time, the command reports that.
     let is_local = parse(&with("UTC"), Tense::Past, &Zoned::now()).is_ok();

@@ -5,8 +5,8 @@ use std::time::Duration;
 use jiff::Zoned;
 
 use super::times::{self, Tense};
-use crate::engine::protocol::delay_level::DelayLevels;
-use crate::engine::util::clock::TimestampMs;
+use rmq_protocol::delay_level::DelayLevels;
+use rmq_util::clock::TimestampMs;
 
 /// Parses a duration: `500ms`, `5s`, `2m`, `1h30m` or `3d`. A number without a unit is in seconds.
 pub fn duration(text: &str) -> Result<Duration, String> {
@@ -100,7 +100,7 @@ pub fn time(text: &str) -> Result<TimestampMs, String> {
 }
 
 /// Like [`time`], but `10m` means in ten minutes.
-pub(crate) fn future_time(text: &str) -> Result<TimestampMs, String> {
+pub fn future_time(text: &str) -> Result<TimestampMs, String> {
     times::parse(text, Tense::Future, &Zoned::now())
 }
 
@@ -134,10 +134,25 @@ pub fn utc_time(moment: TimestampMs) -> String {
         .map_or_else(|_| moment.to_string(), |t| t.strftime("%Y-%m-%dT%H:%M:%S%.3fZ").to_string())
 }
 
+/// Characters of the body in a table.
+const BODY_START: usize = 60;
+
+/// The start of a body on one line, or its size if it is no text.
+pub fn body_start(text: Option<&str>, size: usize) -> String {
+    let Some(body) = text else { return format!("{size} bytes") };
+    // Each word has a character, so more words are not needed.
+    let words: Vec<&str> = body.split_whitespace().take(BODY_START).collect();
+    let mut start = words.join(" ");
+    if let Some((end, _)) = start.char_indices().nth(BODY_START) {
+        start.replace_range(end.., "...");
+    }
+    start
+}
+
 #[cfg(test)]
 mod tests {
     use super::{Start, delay_level, duration, end, pair, start, utc_time};
-    use crate::engine::util::clock::TimestampMs;
+    use rmq_util::clock::TimestampMs;
     use std::time::Duration;
 
     #[test]

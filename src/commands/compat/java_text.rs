@@ -4,13 +4,13 @@ use std::fmt;
 
 use serde::Serialize;
 
-use crate::commands::cli::values;
-use crate::engine::protocol::bodies::json::fastjson::{Form, write};
-use crate::engine::protocol::bodies::json::text::push_double;
-use crate::engine::protocol::message::received::ReceivedMessage;
-use crate::engine::protocol::names::QueueOffset;
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::java_hash::sized_hash_map_order;
+use rmq_cli::values;
+use rmq_protocol::bodies::json::fastjson::{Form, write};
+use rmq_protocol::bodies::json::text::push_double;
+use rmq_protocol::message::received::ReceivedMessage;
+use rmq_protocol::names::QueueOffset;
+use rmq_util::clock::TimestampMs;
+use rmq_util::java_hash::sized_hash_map_order;
 
 /// Returns the first `most` characters of `text`. mqadmin truncates texts that are too long for
 /// their column (`UtilAll.frontStringAtLeast`).

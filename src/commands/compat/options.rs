@@ -8,8 +8,7 @@
 use std::collections::HashMap;
 use std::str::FromStr;
 
-use crate::commands::cli::error::{CommandError, CommandResult};
-use crate::engine::util::generics::SortIndirect;
+use rmq_cli::error::{CommandError, CommandResult};
 
 /// An option of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -86,7 +85,7 @@ impl Opt {
     }
 
     /// The shortest form on a command line, such as `-t` or `--attributes`.
-    pub(crate) fn written(&self) -> String {
+    pub fn written(&self) -> String {
         format!("{}{}", if self.letters().is_some() { "-" } else { "--" }, self.name())
     }
 }
@@ -101,7 +100,7 @@ const COMMON: [Opt; 2] = [
 pub fn with_common_options(own: &[Opt]) -> Vec<Opt> {
     let mut options: Vec<Opt> = own.to_vec();
     options.extend(COMMON.iter().filter(|common| own.iter().all(|o| o.short != common.short)));
-    options.order_by_key(|option| option.name().to_ascii_lowercase());
+    options.sort_by_key(|option| option.name().to_ascii_lowercase());
     options
 }
 

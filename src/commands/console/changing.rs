@@ -16,16 +16,16 @@ use super::journal::ConsoleChange;
 use super::scene;
 use super::site::{Site, Viewer, refused};
 use super::views::change::{self, Stage};
-use crate::commands::messages::message_view::MessageView;
-use crate::commands::parser::Table;
+use rmq_cli::parser::Table;
+use rmq_messages::message_view::MessageView;
 
-use crate::commands::cli::error::CommandError;
-use crate::commands::output::Format;
-use crate::commands::output::html::Asked;
-use crate::commands::output::progress::Meter;
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::{CollectSorted, spawn_blocking};
-use crate::engine::util::text::escaping::printable;
+use rmq_cli::error::CommandError;
+use rmq_cli::output::Format;
+use rmq_cli::output::html::Asked;
+use rmq_cli::output::progress::Meter;
+use rmq_util::clock::TimestampMs;
+use rmq_util::tasks::spawn_blocking;
+use rmq_util::text::escaping::printable;
 
 /// Most bytes that a form proposes.
 const LONGEST_PROPOSAL: usize = 256 << 10;
@@ -181,7 +181,7 @@ fn proposals(subject: Option<Answer>) -> BTreeMap<String, String> {
         ("keys", Some(keys.join(" "))),
         ("body", body.clone().filter(is_plain)),
     ];
-    fields.into_iter().filter_map(|(name, text)| Some((name.to_owned(), text?))).collect_sorted()
+    fields.into_iter().filter_map(|(name, text)| Some((name.to_owned(), text?))).collect()
 }
 
 /// The change that a form has chosen.

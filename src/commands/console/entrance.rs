@@ -17,12 +17,12 @@ use super::data::clusters::{self, Cluster, Reach};
 use super::live;
 use super::site::{Site, Viewer, html, refused};
 use super::ui::frame;
-use crate::commands::administration::context::Contexts;
-use crate::commands::output::Format;
-use crate::commands::output::html::encoded;
-use crate::commands::output::language::Language;
-use crate::engine::util::generics::spawn_blocking;
-use crate::engine::util::monitor::Monitor;
+use rmq_cli::contexts::Contexts;
+use rmq_cli::output::Format;
+use rmq_cli::output::html::encoded;
+use rmq_cli::output::language::Language;
+use rmq_util::monitor::Monitor;
+use rmq_util::tasks::spawn_blocking;
 
 /// Headers of all answers. Browsers run no script and load no file from elsewhere, whatever a message
 /// contains.

@@ -10,19 +10,19 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 
 use super::access::{ADMIN, User};
-use crate::commands::administration::acl;
-use crate::commands::cli::target::TargetArgs;
-use crate::commands::output::report::{Report, Rows};
-use crate::engine::util::platform;
+use rmq_administration::acl;
+use rmq_cli::output::report::{Report, Rows};
+use rmq_cli::target::TargetArgs;
+use rmq_util::platform;
 
 use super::directory;
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::values::{local_time, or_dash};
-use crate::commands::output::view::{Column, View};
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::text::versioned;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::view::{Column, View};
+use rmq_cli::values::{local_time, or_dash};
+use rmq_util::clock::TimestampMs;
+use rmq_util::text::versioned;
 
 /// The words of the command that shows the records.
 pub(super) const COMMAND: [&str; 2] = ["console", "changes"];

@@ -21,8 +21,8 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::data::cache::{Answer, Key};
-use crate::commands::output::language::chinese;
-use crate::engine::util::generics::join_all;
+use rmq_cli::output::language::chinese;
+use rmq_util::tasks::join_all;
 
 use super::data::history::History;
 use super::data::page::Page;
@@ -30,8 +30,8 @@ use super::data::source::{AnySource, ON_DEMAND, Source};
 use super::data::sources::BROKERS;
 use super::data::template::{Values, filled};
 use super::site::{Site, Viewer, html};
-use crate::commands::cli::error::{CommandError, Kind};
-use crate::commands::output::html::{encoded, with_code};
+use rmq_cli::error::{CommandError, Kind};
+use rmq_cli::output::html::{encoded, with_code};
 
 /// A page waits no longer for results. The browser gets the missing ones later.
 const PATIENCE: Duration = Duration::from_millis(80);

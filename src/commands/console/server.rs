@@ -23,11 +23,10 @@ use super::site::{Site, Viewer};
 use super::views::Content;
 use super::views::message::body_of;
 use super::{live, scene, views};
-use crate::commands::messages::message_view::MessageView;
-use crate::commands::output::Format;
-use crate::commands::output::html::encoded;
-use crate::engine::util::generics::CollectSorted;
-use crate::engine::util::monitor::Monitor;
+use rmq_cli::output::Format;
+use rmq_cli::output::html::encoded;
+use rmq_messages::message_view::MessageView;
+use rmq_util::monitor::Monitor;
 
 /// Path of the login form.
 pub const SIGN_IN: &str = "/sign-in";
@@ -104,7 +103,7 @@ impl Site {
             }
         }
         query.retain(|name, _| name != "language" && name != "context");
-        Values { path: path.collect_sorted(), query, proto: self.proto.clone() }
+        Values { path: path.collect(), query, proto: self.proto.clone() }
     }
 
     /// Answers a request for a page, its updates, its data, or the preview of a change.

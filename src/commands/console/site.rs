@@ -16,12 +16,12 @@ use super::data::cache::{Answer, Cache};
 use super::data::clusters::{Cluster, Clusters};
 use super::data::source::AnySource;
 
-use crate::commands::output::Format;
-use crate::commands::output::language::Language;
-use crate::commands::output::progress::Meter;
-use crate::commands::parser::Table;
-use crate::engine::util::generics::spawn_blocking;
-use crate::engine::util::monitor::{Labels, Metrics, Monitored};
+use rmq_cli::output::Format;
+use rmq_cli::output::language::Language;
+use rmq_cli::output::progress::Meter;
+use rmq_cli::parser::Table;
+use rmq_util::monitor::{Labels, Metrics, Monitored};
+use rmq_util::tasks::spawn_blocking;
 
 /// Limit for the pages in browsers that receive new results at the same time.
 pub const MOST_LIVE_PAGES: usize = 100;

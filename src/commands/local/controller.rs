@@ -2,14 +2,14 @@
 
 use std::path::PathBuf;
 
-use crate::commands::cli::command::Command;
-use crate::commands::cli::error::{CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::logging::warn;
-use crate::commands::cli::values::pair;
-use crate::engine::node::NamesrvOptions;
-use crate::engine::node::controller::ControllerNode;
-use crate::engine::node::settings::java_properties::Pairs;
+use rmq_cli::command::Command;
+use rmq_cli::error::{CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::logging::warn;
+use rmq_cli::values::pair;
+use rmq_node::NamesrvOptions;
+use rmq_node::controller::ControllerNode;
+use rmq_node::settings::java_properties::Pairs;
 
 /// Run a controller, the witness for pairs of brokers
 ///
@@ -17,7 +17,7 @@ use crate::engine::node::settings::java_properties::Pairs;
 /// It keeps no messages. It runs in the foreground until Ctrl-C or SIGTERM, by default on port 9878.
 /// With enableControllerInNamesrv=true, a name server does the same work.
 #[derive(Debug, clap::Args)]
-pub(crate) struct Controller {
+pub struct Controller {
     /// Configuration file in Apache's .properties format
     #[arg(short, long = "configFile", alias = "config", value_name = "FILE")]
     config: Option<PathBuf>,
@@ -42,7 +42,7 @@ pub(crate) struct Controller {
 
 impl Controller {
     /// The controller that Apache's script `mqcontroller` starts. `defaults` are Java's system properties.
-    pub(crate) fn of_script(defaults: Pairs, config: Option<PathBuf>, print: bool) -> Self {
+    pub fn of_script(defaults: Pairs, config: Option<PathBuf>, print: bool) -> Self {
         let settings = Vec::new();
         Self { config, port: None, bind: None, settings, strict_config: false, print, defaults }
     }

@@ -2,15 +2,14 @@
 
 use super::nodes::Which;
 use super::nodes::selection::{Effect, Local};
-use crate::commands::administration::context::{Context, Contexts};
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::output::progress;
-use crate::commands::output::view::{Column, View};
-use crate::engine::client::session::config::share_a_name_server;
-use crate::engine::cluster::state::foreign_directories;
-use crate::engine::cluster::{ClusterView, Clusters, DownView};
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::contexts::{Context, Contexts};
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::progress;
+use rmq_client::session::config::share_a_name_server;
+use rmq_cluster::state::foreign_directories;
+use rmq_cluster::{ClusterView, Clusters, DownView};
 
 /// Stop a local cluster
 ///
@@ -118,17 +117,4 @@ fn text(view: &DownView) -> String {
         text.push_str(&format!("; deleted {}", purged.display()));
     }
     text
-}
-
-impl View for DownView {
-    fn columns() -> Vec<Column<Self>> {
-        vec![
-            Column::text("CLUSTER", |v: &Self| v.name.clone()),
-            Column::text("STOPPED", |v| v.stopped.join(",")),
-        ]
-    }
-
-    fn name(&self) -> String {
-        self.name.clone()
-    }
 }

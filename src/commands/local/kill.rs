@@ -2,10 +2,10 @@
 
 use super::nodes::NodeRow;
 use super::nodes::action::{Action, NodeArgs};
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::engine::util::platform::Signal;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_util::platform::Signal;
 
 /// Kill a node of a local cluster
 ///

@@ -2,11 +2,10 @@
 
 use super::nodes::Which;
 use super::nodes::selection::Effect;
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::output::view::{Column, View};
-use crate::engine::cluster::{LogLine, TailFrom};
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cluster::{LogLine, TailFrom};
 
 /// Show the logs of a local cluster
 #[derive(Debug, clap::Args)]
@@ -56,17 +55,4 @@ pub fn print_lines(cli: &Cli, lines: &[LogLine]) -> CommandResult {
 /// Creates the error for a log that cannot be read.
 pub fn unreadable(error: std::io::Error) -> CommandError {
     CommandError::io("reading the logs", &error)
-}
-
-impl View for LogLine {
-    fn columns() -> Vec<Column<Self>> {
-        vec![
-            Column::text("NODE", |l: &Self| l.node.clone()),
-            Column::text("LINE", |l| l.line.clone()),
-        ]
-    }
-
-    fn name(&self) -> String {
-        self.node.clone()
-    }
 }

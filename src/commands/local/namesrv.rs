@@ -6,17 +6,15 @@ use std::sync::Arc;
 use tokio::sync::Notify;
 use tokio::sync::futures::OwnedNotified;
 
-use crate::commands::cli::common_args::GlobalArgs;
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-pub use crate::commands::cli::logging::warn;
-use crate::commands::cli::values::pair;
-use crate::commands::console;
-use crate::commands::parser::Table;
-use crate::engine::node::settings::java_properties::Pairs;
-use crate::engine::node::{NamesrvNode, NamesrvOptions, StartError, run_dir};
-use crate::engine::util::generics::spawn;
-use crate::engine::util::text::escaping::quoted;
+use rmq_cli::common_args::GlobalArgs;
+use rmq_cli::error::CommandResult;
+use rmq_cli::invocation::Cli;
+use rmq_cli::logging::warn;
+use rmq_cli::parser::Table;
+use rmq_cli::values::pair;
+use rmq_node::settings::java_properties::Pairs;
+use rmq_node::{NamesrvNode, NamesrvOptions, run_dir};
+use rmq_util::tasks::spawn;
 
 /// Run a name server
 ///
@@ -73,10 +71,10 @@ impl Namesrv {
             cli.out.text(&node.banner().join("\n"))?;
             let console = node.take_console().map(|listener| {
                 let global = beside(&node);
-                move |stopped| console::serve_beside(table, global, listener, stopped)
+                move |stopped| rmq_console::serve_beside(table, global, listener, stopped)
             });
             if console.is_some() {
-                match console::passwords_beside() {
+                match rmq_console::passwords_beside() {
                     Ok(text) => cli.out.text(&text)?,
                     // Accounts of the cluster can still sign in.
                     Err(error) => cli.out.warn(&format!("the console has no passwords: {error}")),
@@ -121,56 +119,4 @@ fn print(cli: &Cli, options: &NamesrvOptions) -> CommandResult {
     let (config, warnings) = options.checked()?;
     warn(cli, &warnings);
     cli.out.text(config.to_text().trim_end())
-}
-
-const READ_ONLY: &str = "under systemd, allow the directory with `systemctl edit rmq`: add \
-     ReadWritePaths=DIRECTORY in the section [Service]; in a container, mount a writable volume";
-
-/// Whether `error` or one of its causes is a write to a read-only file system.
-fn is_read_only(error: &(dyn std::error::Error + 'static)) -> bool {
-    let kind = error.downcast_ref().map(std::io::Error::kind);
-    kind == Some(std::io::ErrorKind::ReadOnlyFilesystem) || error.source().is_some_and(is_read_only)
-}
-
-impl From<StartError> for CommandError {
-    fn from(error: StartError) -> Self {
-        let (kind, hint) = match &error {
-            StartError::ConfigFile { source, .. } => {
-                let missing = source.kind() == std::io::ErrorKind::NotFound;
-                (if missing { Kind::NotFound } else { Kind::Failed }, None)
-            }
-            StartError::Setting { .. } | StartError::UnknownKeys(_) => {
-                (Kind::Usage, Some("-p prints all keys and their values"))
-            }
-            StartError::PortTaken { .. } => {
-                (Kind::Failed, Some("stop that process, or choose another port with --port"))
-            }
-            StartError::StoreInUse { .. } => {
-                (Kind::Failed, Some("give each broker a storePathRootDir of its own"))
-            }
-            StartError::StoreFiles { path, .. } => {
-                let hint = format!(
-                    "`rmq store verify {}` shows the damage and how to repair it; Apache does not \
-                     start with such files either, or loses messages",
-                    quoted(&path.to_string_lossy())
-                );
-                return Self::new(Kind::Failed, error.to_string()).hint(hint);
-            }
-            StartError::Listen { source, .. } => {
-                let is_address = source.kind() == std::io::ErrorKind::AddrNotAvailable;
-                (
-                    Kind::Failed,
-                    is_address.then_some("bindAddress must be an address of this machine"),
-                )
-            }
-            StartError::File { source, .. } if is_read_only(source) => {
-                (Kind::Failed, Some(READ_ONLY))
-            }
-            StartError::Role(source) if is_read_only(source.as_ref()) => {
-                (Kind::Failed, Some(READ_ONLY))
-            }
-            StartError::File { .. } | StartError::Role(_) => (Kind::Failed, None),
-        };
-        Self { kind, headline: error.to_string(), cause: None, hint: hint.map(str::to_owned) }
-    }
 }

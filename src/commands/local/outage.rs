@@ -2,16 +2,16 @@
 
 use super::nodes::NodeRow;
 use super::nodes::action::{Action, NodeArgs};
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandResult, Kind};
+use rmq_cli::invocation::Cli;
 
 /// Stop one node of a local cluster; `rmq down` stops all
 ///
 /// A broker flushes its store and unregisters. `rmq start` starts the node again.
 #[derive(Debug, clap::Args)]
 #[command(arg_required_else_help = true)]
-pub(crate) struct Stop {
+pub struct Stop {
     #[command(flatten)]
     node: NodeArgs,
 }
@@ -30,7 +30,7 @@ impl Command for Stop {
 ///
 /// The node reads its configuration file again. The command waits until the node is ready.
 #[derive(Debug, clap::Args)]
-pub(crate) struct Restart {
+pub struct Restart {
     #[command(flatten)]
     node: NodeArgs,
 }
@@ -51,7 +51,7 @@ impl Command for Restart {
 ///
 /// The connections of the node stay open, but it answers nothing until `rmq thaw`.
 #[derive(Debug, clap::Args)]
-pub(crate) struct Freeze {
+pub struct Freeze {
     #[command(flatten)]
     node: NodeArgs,
 }
@@ -69,7 +69,7 @@ impl Command for Freeze {
 
 /// Resume a node that `rmq freeze` has suspended
 #[derive(Debug, clap::Args)]
-pub(crate) struct Thaw {
+pub struct Thaw {
     #[command(flatten)]
     node: NodeArgs,
 }

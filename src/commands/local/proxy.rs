@@ -2,12 +2,12 @@
 
 use std::path::PathBuf;
 
-use super::namesrv::warn;
-use crate::commands::cli::command::Command;
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::values::pair;
-use crate::engine::node::proxy::process::{ProxyNode, ProxyOptions};
+use rmq_cli::command::Command;
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::logging::warn;
+use rmq_cli::values::pair;
+use rmq_node::proxy::process::{ProxyNode, ProxyOptions};
 
 /// Run a proxy: one address for clients that cannot reach the brokers
 ///

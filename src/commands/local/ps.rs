@@ -2,10 +2,10 @@
 
 use super::nodes::selection::Local;
 use super::nodes::{NodeRow, Which};
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::engine::cluster::Clusters;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cluster::Clusters;
 
 /// List the nodes of local clusters
 ///

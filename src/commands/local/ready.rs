@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use super::nodes::running;
-use crate::commands::cli::command::Command;
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::engine::node::{NodeRecord, health, run_dir};
+use rmq_cli::command::Command;
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_node::{NodeRecord, health, run_dir};
 
 /// Time limit for the answer of a server.
 const PATIENCE: Duration = Duration::from_secs(3);

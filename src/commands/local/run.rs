@@ -10,17 +10,17 @@ use super::nodes::Which;
 use super::nodes::selection::throwaway_clusters;
 use super::up::layout::LayoutArgs;
 use super::up::{refuse_open, set_up};
-use crate::commands::administration::context::CONTEXT_VARIABLE;
-use crate::commands::cli::command::Command;
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::stopping::Stopping;
-use crate::commands::toolkit::apply::SetupArgs;
-use crate::engine::cluster::state::UpOptions;
-use crate::engine::cluster::{ClusterError, Place, UpView};
-use crate::engine::node::NodeKind;
-use crate::engine::node::state_dir::THROWAWAY_VARIABLE;
-use crate::engine::util::platform;
+use rmq_administration::apply::SetupArgs;
+use rmq_cli::command::Command;
+use rmq_cli::contexts::CONTEXT_VARIABLE;
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::stopping::Stopping;
+use rmq_cluster::state::UpOptions;
+use rmq_cluster::{ClusterError, Place, UpView};
+use rmq_node::NodeKind;
+use rmq_node::state_dir::THROWAWAY_VARIABLE;
+use rmq_util::platform;
 
 /// Ports for clusters: below those that systems give to outgoing connections.
 const PORTS: std::ops::Range<u16> = 12_000..20_000;
@@ -44,7 +44,7 @@ const PREFIX: &str = "rmq-run-";
 /// its endpoint.
 #[derive(Debug, clap::Args)]
 #[command(override_usage = "rmq run [OPTIONS] -- <COMMAND>...")]
-pub(crate) struct Run {
+pub struct Run {
     #[command(flatten)]
     layout: LayoutArgs,
     #[command(flatten)]

@@ -5,15 +5,13 @@ use std::time::Duration;
 use clap::ValueEnum;
 
 use super::nodes::running;
-use crate::commands::cli::command::Command;
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::output::progress;
-use crate::engine::util::platform::Signal;
+use rmq_cli::command::Command;
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::progress;
+use rmq_util::platform::Signal;
 
-use crate::engine::node::{NodeKind, NodeRecord};
-
-pub use super::released::{Nodes, stop_all};
+use rmq_node::{NodeKind, NodeRecord};
 
 /// Maximum time to wait for a server to stop. A broker flushes its store first.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -31,7 +29,7 @@ pub struct Shutdown {
 
 /// Which nodes to stop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(crate) enum Servers {
+pub enum Servers {
     Broker,
     Namesrv,
     All,
@@ -68,7 +66,7 @@ impl Command for Shutdown {
     }
 }
 
-pub(crate) fn stop_servers(cli: &Cli, which: Servers) -> CommandResult {
+pub fn stop_servers(cli: &Cli, which: Servers) -> CommandResult {
     let mut stopped = 0;
     for kind in which.kinds() {
         let mut nodes = running()?;

@@ -2,16 +2,17 @@
 
 use std::path::PathBuf;
 
-use super::namesrv::{run_with_console, warn};
-use crate::commands::cli::common_args::GlobalArgs;
-use crate::commands::cli::error::CommandResult;
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::values::pair;
-use crate::commands::console::SharedConsole;
-use crate::commands::parser::Table;
-use crate::commands::scope::{ENFORCE_TLS, Purpose, REQUIRE_ACCOUNTS};
-use crate::commands::toolkit::apply::SetupArgs;
-use crate::engine::node::StandaloneOptions;
+use super::namesrv::run_with_console;
+use rmq_administration::apply::SetupArgs;
+use rmq_cli::common_args::GlobalArgs;
+use rmq_cli::error::CommandResult;
+use rmq_cli::invocation::Cli;
+use rmq_cli::logging::warn;
+use rmq_cli::parser::Table;
+use rmq_cli::scope::{ENFORCE_TLS, Purpose, REQUIRE_ACCOUNTS};
+use rmq_cli::values::pair;
+use rmq_console::SharedConsole;
+use rmq_node::StandaloneOptions;
 
 /// Run a name server and a broker in one process, on one port
 ///

@@ -2,10 +2,11 @@
 
 use super::message_format::MessageFormat;
 use super::message_view::with_fields;
-use crate::commands::cli::invocation::Cli;
-use crate::engine::client::consume::push::{Delivery, PushConfig};
-use crate::engine::client::produce::producer::{Producer, ProducerConfig};
-use crate::engine::protocol::message::properties::property;
+use rmq_cli::invocation::Cli;
+use rmq_client::consume::delivery::Delivery;
+use rmq_client::consume::push_config::PushConfig;
+use rmq_client::produce::producer::{Producer, ProducerConfig};
+use rmq_protocol::message::properties::property;
 
 /// Sends a reply for each message that requests one.
 pub struct Answering {

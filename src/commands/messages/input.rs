@@ -12,15 +12,15 @@ use std::time::{Duration, Instant};
 use parking_lot::{Condvar, Mutex};
 use tokio::sync::Notify;
 
-use super::lines::Lines;
 use super::message_format::Record;
 use super::payload::Payload;
-use crate::commands::cli::error::{CommandError, CommandResult};
-use crate::commands::content::jsonl::{Incoming, Objects};
-use crate::commands::content::layout::LayoutArgs;
-use crate::commands::content::protobuf::Schema;
-use crate::commands::content::spreadsheet::Sheet;
-use crate::engine::util::generics::spawn_blocking;
+use crate::content::jsonl::{Incoming, Objects};
+use crate::content::layout::LayoutArgs;
+use crate::content::protobuf::Schema;
+use crate::content::spreadsheet::Sheet;
+use rmq_cli::error::{CommandError, CommandResult};
+use rmq_cli::lines::Lines;
+use rmq_util::tasks::spawn_blocking;
 
 /// Most messages that wait for the command.
 const AHEAD: usize = 2048;

@@ -7,11 +7,11 @@ use std::io::{self, BufRead};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 
-use super::lines::{MAX_LINE_LEN, read_until, skip_empty};
-use crate::commands::cli::values::utc_time;
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::text::INPUT_LOG;
-use crate::engine::util::text::reading::{Text, is_damaged};
+use rmq_cli::lines::{MAX_LINE_LEN, read_until, skip_empty};
+use rmq_cli::values::utc_time;
+use rmq_util::clock::TimestampMs;
+use rmq_util::text::INPUT_LOG;
+use rmq_util::text::reading::{Text, is_damaged};
 
 /// Description of the format strings, for help texts.
 pub const FORMAT_HELP: &str = "\
@@ -416,7 +416,7 @@ fn unhex(digits: &[u8]) -> Result<Vec<u8>, ReadError> {
 #[cfg(test)]
 mod tests {
     use super::{Fields, MessageFormat, Record};
-    use crate::engine::util::clock::TimestampMs;
+    use rmq_util::clock::TimestampMs;
 
     fn format(text: &str) -> MessageFormat {
         text.parse().expect("a valid format")

@@ -5,52 +5,62 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 
 use super::message_format::Fields;
-use crate::commands::cli::values::{local_time, or_dash};
-use crate::commands::output::view::{AnyRow, Column, View};
-use crate::engine::protocol::message::properties::property;
-use crate::engine::protocol::message::received::ReceivedMessage;
-use crate::engine::protocol::message::record::upper_hex;
-use crate::engine::protocol::names::{
+use rmq_cli::output::view::{AnyRow, Column, View};
+use rmq_cli::values::body_start;
+use rmq_cli::values::{local_time, or_dash};
+use rmq_protocol::message::properties::property;
+use rmq_protocol::message::received::ReceivedMessage;
+use rmq_protocol::message::record::upper_hex;
+use rmq_protocol::names::{
     BrokerName, MessageQueue, PhysicalOffset, QueueId, QueueOffset, TopicName,
 };
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::CollectSorted;
-
-/// Characters of the body in a table.
-const BODY_START: usize = 60;
+use rmq_util::clock::TimestampMs;
 
 /// A message. A body that is not UTF-8 is in `bodyHex` instead of `body`.
 #[derive(Clone, Debug, Serialize, schemars::JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct MessageView {
     /// The topic.
-    pub(crate) topic: TopicName,
+    #[doc(hidden)]
+    pub topic: TopicName,
     /// Name of the broker.
-    pub(crate) broker_name: BrokerName,
+    #[doc(hidden)]
+    pub broker_name: BrokerName,
     /// Id of the queue.
-    pub(crate) queue_id: QueueId,
+    #[doc(hidden)]
+    pub queue_id: QueueId,
     /// Offset in the queue.
-    pub(crate) queue_offset: QueueOffset,
+    #[doc(hidden)]
+    pub queue_offset: QueueOffset,
     /// Message id that the producer assigned.
-    pub(crate) msg_id: String,
+    #[doc(hidden)]
+    pub msg_id: String,
     /// Offset id: the broker's address and the offset in its commit log.
-    pub(crate) offset_msg_id: String,
+    #[doc(hidden)]
+    pub offset_msg_id: String,
     /// The tag.
-    pub(crate) tag: Option<String>,
+    #[doc(hidden)]
+    pub tag: Option<String>,
     /// The message keys.
-    pub(crate) keys: Vec<String>,
+    #[doc(hidden)]
+    pub keys: Vec<String>,
     /// Properties that the sender set, except tag and keys.
-    pub(crate) properties: BTreeMap<String, String>,
+    #[doc(hidden)]
+    pub properties: BTreeMap<String, String>,
     /// The body; null if it is not UTF-8.
-    pub(crate) body: Option<String>,
+    #[doc(hidden)]
+    pub body: Option<String>,
     /// The body in hexadecimal digits if it is not UTF-8, otherwise null.
-    pub(crate) body_hex: Option<String>,
+    #[doc(hidden)]
+    pub body_hex: Option<String>,
     /// Size of the body in bytes.
-    pub(crate) body_size: usize,
+    #[doc(hidden)]
+    pub body_size: usize,
     /// When the producer created the message.
     pub(crate) born_timestamp: TimestampMs,
     /// When the broker stored the message.
-    pub(crate) store_timestamp: TimestampMs,
+    #[doc(hidden)]
+    pub store_timestamp: TimestampMs,
     /// Address of the producer, `ip:port`.
     pub(crate) born_host: String,
     /// Address of the broker that stored the message, `ip:port`.
@@ -58,7 +68,8 @@ pub struct MessageView {
     /// Offset in the commit log.
     pub(crate) commit_log_offset: PhysicalOffset,
     /// Number of retries so far.
-    pub(crate) reconsume_times: i32,
+    #[doc(hidden)]
+    pub reconsume_times: i32,
 }
 
 /// Returns the properties that the sender set, except tag and keys.
@@ -83,7 +94,7 @@ impl MessageView {
             offset_msg_id: message.offset_message_id(),
             tag: message.tags().map(str::to_owned),
             keys: message.keys().map(str::to_owned).collect(),
-            properties: own_properties(message).map(owned).collect_sorted(),
+            properties: own_properties(message).map(owned).collect(),
             body,
             body_hex,
             body_size: message.body.len(),
@@ -98,7 +109,8 @@ impl MessageView {
 }
 
 impl MessageView {
-    pub(crate) fn lite_topic(&self) -> Option<&str> {
+    #[doc(hidden)]
+    pub fn lite_topic(&self) -> Option<&str> {
         self.properties.get(property::LITE_TOPIC).map(String::as_str)
     }
 
@@ -109,18 +121,6 @@ impl MessageView {
     pub(super) fn body_start(&self) -> String {
         body_start(self.body.as_deref(), self.body_size)
     }
-}
-
-/// The start of a body on one line, or its size if it is no text.
-pub(crate) fn body_start(text: Option<&str>, size: usize) -> String {
-    let Some(body) = text else { return format!("{size} bytes") };
-    // Each word has a character, so more words are not needed.
-    let words: Vec<&str> = body.split_whitespace().take(BODY_START).collect();
-    let mut start = words.join(" ");
-    if let Some((end, _)) = start.char_indices().nth(BODY_START) {
-        start.replace_range(end.., "...");
-    }
-    start
 }
 
 /// Calls `with` with the values of `message` for a format string. `number` is the position of the

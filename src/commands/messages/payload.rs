@@ -4,11 +4,11 @@ use std::fs::File;
 use std::io::{BufRead, BufReader, IsTerminal, Read};
 use std::path::Path;
 
-use super::lines::{Lines, drop_cr, read_until};
 use super::message_format::{MessageFormat, ReadError, Record};
-use crate::commands::cli::error::{CommandError, CommandResult};
-use crate::engine::client::produce::outgoing::MAX_BODY_LEN;
-use crate::engine::util::text::reading::read_bytes;
+use rmq_cli::error::{CommandError, CommandResult};
+use rmq_cli::lines::{Lines, drop_cr, read_until};
+use rmq_client::produce::outgoing::MAX_BODY_LEN;
+use rmq_util::text::reading::read_bytes;
 
 /// A source of messages.
 pub enum Payload {

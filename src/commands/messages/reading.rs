@@ -12,17 +12,17 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::task::JoinSet;
 
-use crate::commands::cli::values::Start;
-use crate::engine::admin::Admin;
-use crate::engine::admin::messages::cursor::ended_early;
-use crate::engine::client::consume::pull::{PullConsumer, PullResult};
-use crate::engine::client::consume::subscription::Filter;
-use crate::engine::client::error::{ClientError, Result};
-use crate::engine::client::session::read_ahead::ReadAhead;
-use crate::engine::protocol::message::received::ReceivedMessage;
-use crate::engine::protocol::names::{MessageQueue, QueueId, QueueOffset, TopicName};
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::boxed;
+use rmq_admin::Admin;
+use rmq_admin::messages::cursor::ended_early;
+use rmq_cli::values::Start;
+use rmq_client::consume::pull::{PullConsumer, PullResult};
+use rmq_client::consume::subscription::Filter;
+use rmq_client::error::{ClientError, Result};
+use rmq_client::session::read_ahead::ReadAhead;
+use rmq_protocol::message::received::ReceivedMessage;
+use rmq_protocol::names::{MessageQueue, QueueId, QueueOffset, TopicName};
+use rmq_util::clock::TimestampMs;
+use rmq_util::tasks::boxed;
 
 /// Maximum number of messages per pull (`pullBatchSize`).
 const PULL_BATCH: i32 = 32;
@@ -188,7 +188,8 @@ impl Reader {
     }
 
     /// Waits until the start in each queue is known, so that no message sent afterwards is missed.
-    pub(crate) async fn until_positioned(&mut self) {
+    #[doc(hidden)]
+    pub async fn until_positioned(&mut self) {
         self.positioned.recv().await;
     }
 

@@ -2,28 +2,33 @@
 
 use serde::Serialize;
 
-use crate::commands::output::view::{AnyRow, Column, View};
-use crate::engine::client::produce::producer::SendResult;
-use crate::engine::client::produce::transaction::LocalState;
-use crate::engine::protocol::names::{BrokerName, QueueId, QueueOffset, TopicName};
+use rmq_cli::output::view::{AnyRow, Column, View};
+use rmq_client::produce::producer::SendResult;
+use rmq_client::produce::transaction::LocalState;
+use rmq_protocol::names::{BrokerName, QueueId, QueueOffset, TopicName};
 
 /// A sent message or batch.
 #[derive(Clone, Debug, Serialize, schemars::JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct SendView {
     /// SEND_OK, or which flush or replication did not finish in time.
-    pub(crate) send_status: &'static str,
+    #[doc(hidden)]
+    pub send_status: &'static str,
     /// Message id that the producer assigned; several ids of a batch are separated by commas.
-    pub(crate) msg_id: String,
+    #[doc(hidden)]
+    pub msg_id: String,
     /// Offset id: the broker's address and the offset in its commit log; several ids of a batch are
     /// separated by commas.
     pub(crate) offset_msg_id: String,
     /// The topic.
-    pub(crate) topic: TopicName,
+    #[doc(hidden)]
+    pub topic: TopicName,
     /// Name of the broker.
-    pub(crate) broker_name: BrokerName,
+    #[doc(hidden)]
+    pub broker_name: BrokerName,
     /// Id of the queue.
-    pub(crate) queue_id: QueueId,
+    #[doc(hidden)]
+    pub queue_id: QueueId,
     /// Offset in the queue.
     pub(crate) queue_offset: QueueOffset,
     /// Result of the transaction, as in Java's `LocalTransactionState`: `COMMIT_MESSAGE`,

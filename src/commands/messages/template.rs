@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use super::message_format::Record;
 use super::payload::numbered;
-use crate::commands::cli::error::{CommandError, CommandResult};
-use crate::engine::client::error::ClientError;
-use crate::engine::client::produce::outgoing::Message;
-use crate::engine::client::produce::producer::QueueChoice;
-use crate::engine::protocol::message::properties::property;
-use crate::engine::protocol::names::{QueueId, TopicName};
-use crate::engine::util::clock::TimestampMs;
+use rmq_cli::error::{CommandError, CommandResult};
+use rmq_client::error::ClientError;
+use rmq_client::produce::outgoing::Message;
+use rmq_client::produce::producer::QueueChoice;
+use rmq_protocol::message::properties::property;
+use rmq_protocol::names::{QueueId, TopicName};
+use rmq_util::clock::TimestampMs;
 
 /// When the broker delivers a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

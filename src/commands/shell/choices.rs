@@ -1,10 +1,10 @@
 //! Completes the values that rmq knows without a cluster: fixed sets, keys of settings, and the
 //! commands of mqadmin.
 
-use crate::commands::compat::mqadmin::table as mqadmin;
-use crate::engine::cluster::Topology;
-use crate::engine::doctor::catalog::RULES;
-use crate::engine::node::settings::{broker_keys, namesrv_keys, values_of};
+use rmq_cluster::Topology;
+use rmq_compat::mqadmin::table as mqadmin;
+use rmq_doctor::catalog::RULES;
+use rmq_node::settings::{broker_keys, namesrv_keys, values_of};
 
 const PERMISSIONS: &[&str] = &["DENY", "PUB", "SUB", "PUB|SUB"];
 

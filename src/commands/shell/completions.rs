@@ -4,9 +4,9 @@ use clap_complete::Shell;
 use clap_complete::env::Shells;
 
 use super::live::VARIABLE;
-use crate::commands::cli::command::Command;
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
+use rmq_cli::command::Command;
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_cli::invocation::Cli;
 
 /// Print a completion script for a shell
 ///

@@ -2,11 +2,12 @@
 
 use clap::Args;
 
-use crate::commands::cli::command::Command;
-use crate::commands::cli::common_args::GlobalArgs;
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::parser::{Help, LONG_VERSION, MAX_WIDTH, Table};
+use crate::LONG_VERSION;
+use rmq_cli::command::Command;
+use rmq_cli::common_args::GlobalArgs;
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::parser::{Help, MAX_WIDTH, Table};
 
 /// The global options that `rmq help output` explains. All others are about connections.
 const OF_OUTPUT: [&str; 5] = ["output", "quiet", "verbose", "color", "yes"];

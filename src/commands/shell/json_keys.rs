@@ -7,7 +7,7 @@ use std::fmt::Write;
 
 use serde_json::Value;
 
-use crate::commands::parser::Table;
+use rmq_cli::parser::Table;
 
 /// Returns the text of `docs/json.md`.
 pub fn page(commands: &Table) -> String {
@@ -107,7 +107,7 @@ fn type_name(schema: &Value) -> String {
 #[cfg(test)]
 mod tests {
     use super::page;
-    use crate::commands::table::COMMANDS;
+    use crate::table::COMMANDS;
 
     #[test]
     fn every_key_has_a_meaning() {

@@ -13,18 +13,18 @@ use clap_complete::engine::{ArgValueCompleter, CompletionCandidate};
 use clap_complete::env::Shells;
 
 use super::choices;
-use crate::commands::administration::context::Contexts;
-use crate::commands::cli::common_args::GlobalArgs;
-use crate::commands::cli::error::CommandResult;
-use crate::commands::cli::invocation::Cli;
-use crate::commands::local::nodes::Which;
-use crate::commands::local::nodes::selection::Effect;
-use crate::engine::admin::Admin;
-use crate::engine::admin::topics::kind::TopicKind;
-use crate::engine::admin::topics::tables::is_user_group;
-use crate::engine::cluster::Clusters;
-use crate::engine::util::platform::{self, UserFolder};
-use crate::engine::util::text_file;
+use crate::local::nodes::Which;
+use crate::local::nodes::selection::Effect;
+use rmq_admin::Admin;
+use rmq_admin::topics::kind::TopicKind;
+use rmq_admin::topics::tables::is_user_group;
+use rmq_cli::common_args::GlobalArgs;
+use rmq_cli::contexts::Contexts;
+use rmq_cli::error::CommandResult;
+use rmq_cli::invocation::Cli;
+use rmq_cluster::Clusters;
+use rmq_util::platform::{self, UserFolder};
+use rmq_util::text_file;
 
 /// Environment variable with which a completion script asks for completions.
 pub const VARIABLE: &str = "RMQ_COMPLETE";
@@ -52,6 +52,7 @@ enum Kind {
 /// Prints completions if a completion script has asked for them. Returns whether it has. `parser`
 /// creates the parser of the command line.
 pub fn answer(arguments: &[OsString], parser: fn() -> clap::Command) -> bool {
+    let parser = || with_completers("", parser());
     let here = std::env::current_dir().ok();
     let (shells, shell) = (Shells::builtins(), std::env::var(VARIABLE).unwrap_or_default());
     if let (Some(shell), [_, dashes, words @ ..]) = (shells.completer(&shell), arguments)
@@ -71,6 +72,14 @@ pub fn answer(arguments: &[OsString], parser: fn() -> clap::Command) -> bool {
     // Without words, the variable asks for the script.
     let complete = clap_complete::CompleteEnv::with_factory(parser).var(VARIABLE);
     complete.try_complete(arguments.iter().cloned(), here.as_deref()).unwrap_or(true)
+}
+
+/// Adds completion to the arguments of `command` and of its subcommands. `path` has the words of `command`.
+fn with_completers(path: &str, command: clap::Command) -> clap::Command {
+    command.mut_args(|argument| completed(path, argument)).mut_subcommands(|inner| {
+        let inner_path = format!("{path} {}", inner.get_name());
+        with_completers(inner_path.trim_start(), inner)
+    })
 }
 
 fn with_commands_after_help(root: clap::Command) -> clap::Command {
@@ -176,10 +185,7 @@ fn of_cluster(kind: Kind) -> CommandResult<Vec<String>> {
 }
 
 /// Returns the names of users. Internal names follow after an empty one.
-async fn ask(
-    admin: &Admin,
-    kind: Kind,
-) -> Result<Vec<String>, crate::engine::client::error::ClientError> {
+async fn ask(admin: &Admin, kind: Kind) -> Result<Vec<String>, rmq_client::error::ClientError> {
     let parted = |all: Vec<String>, is_own: &dyn Fn(&str) -> bool| {
         let (own, internal): (Vec<_>, _) = all.into_iter().partition(|name| is_own(name));
         if kind == Kind::UserTopic { own } else { [own, internal].join(&String::new()) }

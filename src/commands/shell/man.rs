@@ -6,9 +6,9 @@ use std::path::PathBuf;
 use clap_mangen::roff::{Roff, bold, roman};
 
 use super::json_keys;
-use crate::commands::cli::error::{CommandError, CommandResult};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::parser::{Help, Row, Table};
+use rmq_cli::error::{CommandError, CommandResult};
+use rmq_cli::invocation::Cli;
+use rmq_cli::parser::{Help, Row, Table};
 
 /// The environment variables that all commands read.
 const ENVIRONMENT: &[(&str, &str)] = &[

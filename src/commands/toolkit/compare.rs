@@ -6,24 +6,24 @@ use std::time::Duration;
 use serde::Serialize;
 
 use super::backup::{on_thread, open, with_bar};
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::values::{duration, or_dash, pair};
-use crate::commands::output::fitting::wrapped;
-use crate::commands::output::progress::Bar;
-use crate::commands::output::view::{Column, View};
-use crate::commands::toolkit::coverage::{CoverageArgs, warn_of_partial};
-use crate::engine::admin::toolkit::compare::{
+use crate::coverage::{CoverageArgs, warn_of_partial};
+use rmq_admin::toolkit::compare::{
     Depth, Identity, Part, Recording, Row, Scope, Source, Verdict, compare,
 };
-use crate::engine::admin::toolkit::copy::Meter;
-use crate::engine::admin::toolkit::copy::names::Names;
-use crate::engine::admin::toolkit::copy::notes::DEFAULT_NAME;
-use crate::engine::admin::toolkit::coverage::Coverage;
-use crate::engine::admin::toolkit::transfer::error::CopyError;
-use crate::engine::admin::toolkit::transfer::site::Site;
-use crate::engine::util::generics::{CollectSorted, SortIndirect};
+use rmq_admin::toolkit::copy::Meter;
+use rmq_admin::toolkit::copy::names::Names;
+use rmq_admin::toolkit::copy::notes::DEFAULT_NAME;
+use rmq_admin::toolkit::coverage::Coverage;
+use rmq_admin::toolkit::transfer::error::CopyError;
+use rmq_admin::toolkit::transfer::site::Site;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::fitting::wrapped;
+use rmq_cli::output::progress::Bar;
+use rmq_cli::output::view::{Column, View};
+use rmq_cli::values::{duration, pair};
+use rmq_cli::views::comparison::verdict_text;
 
 /// Most differences that are put into words.
 const SHOWN: usize = 20;
@@ -36,7 +36,7 @@ const SHOWN: usize = 20;
 /// do not fit. The exit code is 1 if the sides differ; new messages, topics and groups in the target
 /// are no difference.
 #[derive(Debug, clap::Args)]
-pub(crate) struct Compare {
+pub struct Compare {
     /// The source: backups, the oldest first, or - for standard input
     #[arg(value_name = "FILE", required_unless_present = "from", conflicts_with = "from")]
     files: Vec<PathBuf>,
@@ -138,7 +138,7 @@ impl Compare {
             None => Source::Backup(record(cli, &self.files, identity).await?),
         };
         let names = Names::new(&self.rename, &self.rename_group);
-        let moved = self.moved.iter().map(|group| group.as_str().into()).collect_sorted();
+        let moved = self.moved.iter().map(|group| group.as_str().into()).collect();
         let scope = Scope { patterns: self.patterns.clone(), names, moved, ..Scope::default() };
         let (depth, meter) = (if self.full { Depth::Full } else { Depth::Quick }, Meter::default());
         let work = compare(source, &target, scope, (depth, identity), &meter);
@@ -240,7 +240,7 @@ pub(super) async fn check(
 /// A line for each of the worst rows.
 fn in_words<'r>(rows: impl Iterator<Item = &'r Row>) -> Vec<String> {
     let mut rows: Vec<&Row> = rows.collect();
-    rows.order_by(|a, b| b.result.cmp(&a.result));
+    rows.sort_by(|a, b| b.result.cmp(&a.result));
     let lines = rows.iter().take(SHOWN).map(|row| {
         let first = row.counts.first_offset.map(|offset| format!(" (first at offset {offset})"));
         format!("{}: {}{}", row.name(), row.differences.join(", "), first.unwrap_or_default())
@@ -248,43 +248,6 @@ fn in_words<'r>(rows: impl Iterator<Item = &'r Row>) -> Vec<String> {
     let more = (rows.len() > SHOWN)
         .then(|| format!("and {} more; `rmq compare --all` lists them", rows.len() - SHOWN));
     lines.chain(more).collect()
-}
-
-fn word(verdict: Verdict) -> String {
-    format!("{verdict:?}").to_lowercase()
-}
-
-impl View for Row {
-    const SPARE: &'static [&'static str] = &["DIFFERENCES"];
-
-    fn columns() -> Vec<Column<Self>> {
-        vec![
-            Column::text("COMPARED", Self::name),
-            Column::number("SOURCE", |r| r.counts.source.to_string()),
-            Column::number("TARGET", |r| r.counts.target.to_string()),
-            Column::text("RESULT", |r| word(r.result)),
-            Column::text("DIFFERENCES", |r| {
-                or_dash(Some(r.differences.join(", ")).filter(|words| !words.is_empty()))
-            }),
-            Column::text("TARGET QUEUE", |r: &Self| or_dash(r.target_queue.as_ref())).wide(),
-        ]
-    }
-
-    fn name(&self) -> String {
-        let (topic, group) = (or_dash(self.topic.as_ref()), or_dash(self.group.as_ref()));
-        let queue = or_dash(self.queue.as_ref().or(self.target_queue.as_ref()));
-        match self.part {
-            Part::Settings if self.topic.is_some() => format!("topic {topic}"),
-            Part::Settings if self.group.is_some() => format!("group {group}"),
-            Part::Settings => "brokers".to_owned(),
-            Part::Queue => format!("queue {queue} of {topic}"),
-            Part::Group => format!("group {group} in {topic}"),
-            Part::DeadLetters => format!("dead letters of {group}"),
-            Part::Delayed => format!("delayed messages of {topic}"),
-            Part::InFlight if self.topic.is_some() => format!("source of {topic}"),
-            Part::InFlight => "source".to_owned(),
-        }
-    }
 }
 
 /// The sum of the rows of one part.
@@ -321,7 +284,7 @@ impl View for Total {
             Column::text("COMPARED", Self::name),
             Column::number("SOURCE", |r| r.source.to_string()),
             Column::number("TARGET", |r| r.target.to_string()),
-            Column::text("RESULT", |r| word(r.result)),
+            Column::text("RESULT", |r| verdict_text(r.result)),
         ]
     }
 

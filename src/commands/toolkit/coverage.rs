@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use crate::commands::cli::error::CommandResult;
-use crate::commands::cli::invocation::Cli;
-use crate::engine::admin::Admin;
-use crate::engine::admin::toolkit::backup::Header;
-use crate::engine::admin::toolkit::copy::catalog::matches;
-use crate::engine::admin::toolkit::coverage::Coverage;
-use crate::engine::admin::toolkit::transfer::site::Site;
+use rmq_admin::Admin;
+use rmq_admin::toolkit::backup::Header;
+use rmq_admin::toolkit::copy::catalog::matches;
+use rmq_admin::toolkit::coverage::Coverage;
+use rmq_admin::toolkit::transfer::site::Site;
+use rmq_cli::error::CommandResult;
+use rmq_cli::invocation::Cli;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct CoverageArgs {

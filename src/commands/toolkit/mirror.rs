@@ -10,27 +10,27 @@ use super::admin_of;
 use super::compare::check;
 use super::mirror_preview::PreviewRow;
 use super::omissions::{Omissions, note_purged};
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::stopping::Stopping;
-use crate::commands::cli::values::{counted, duration};
-use crate::commands::output::progress::Status;
-use crate::commands::output::stream::Stream;
-use crate::commands::output::view::{Column, View};
-use crate::commands::toolkit::coverage::CoverageArgs;
-use crate::engine::admin::Admin;
-use crate::engine::admin::toolkit::compare::{Scope, Source};
-use crate::engine::admin::toolkit::copy::notes::DEFAULT_NAME;
-use crate::engine::admin::toolkit::copy::origin::digest;
-use crate::engine::admin::toolkit::coverage::Coverage;
-use crate::engine::admin::toolkit::mirror;
-use crate::engine::admin::toolkit::mirror::Lag;
-use crate::engine::admin::toolkit::transfer::site::Site;
-use crate::engine::node::state_dir::state_dir;
-use crate::engine::protocol::names::GroupName;
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::file_lock::FileLock;
+use crate::coverage::CoverageArgs;
+use rmq_admin::Admin;
+use rmq_admin::toolkit::compare::{Scope, Source};
+use rmq_admin::toolkit::copy::notes::DEFAULT_NAME;
+use rmq_admin::toolkit::copy::origin::digest;
+use rmq_admin::toolkit::coverage::Coverage;
+use rmq_admin::toolkit::mirror;
+use rmq_admin::toolkit::mirror::Lag;
+use rmq_admin::toolkit::transfer::site::Site;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::progress::Status;
+use rmq_cli::output::stream::Stream;
+use rmq_cli::output::view::{Column, View};
+use rmq_cli::stopping::Stopping;
+use rmq_cli::values::{counted, duration};
+use rmq_node::state_dir::state_dir;
+use rmq_protocol::names::GroupName;
+use rmq_util::clock::TimestampMs;
+use rmq_util::file_lock::FileLock;
 
 /// Interval at which offsets are translated and the state is shown.
 const STEP: Duration = Duration::from_secs(1);
@@ -46,7 +46,7 @@ const STEP: Duration = Duration::from_secs(1);
 /// and start them on the target. Only --finish copies the delayed messages that still wait. It ends
 /// with a quick `rmq compare`. A mirror in the other direction takes a move back.
 #[derive(Debug, clap::Args)]
-pub(crate) struct Mirror {
+pub struct Mirror {
     /// The source: a context, or addresses of name servers
     #[arg(long, value_name = "CONTEXT")]
     from: String,

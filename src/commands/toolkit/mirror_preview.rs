@@ -2,9 +2,9 @@
 
 use serde::Serialize;
 
-use crate::commands::cli::values::or_dash;
-use crate::commands::output::view::{Column, View};
-use crate::engine::admin::toolkit::mirror::Mirror;
+use rmq_admin::toolkit::mirror::Mirror;
+use rmq_cli::output::view::{Column, View};
+use rmq_cli::values::or_dash;
 
 /// What a mirror would do for a topic or a consumer group.
 #[derive(Serialize, schemars::JsonSchema)]

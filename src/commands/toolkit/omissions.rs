@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::engine::admin::toolkit::copy::catalog::Unsettled;
-use crate::engine::admin::toolkit::copy::offsets::Carried;
-use crate::engine::protocol::names::{TopicName, is_group_topic};
+use rmq_admin::toolkit::copy::catalog::Unsettled;
+use rmq_admin::toolkit::copy::offsets::Carried;
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_protocol::names::{TopicName, is_group_topic};
 
 /// Messages that an operator has let go are no omission.
 pub(super) fn note_purged(cli: &Cli, count: u64) {

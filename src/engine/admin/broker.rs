@@ -8,18 +8,18 @@ use super::servers::outcome::{Failure, Outcome};
 use super::servers::{BrokerAt, Target};
 use super::view::BrokerConfigRow;
 use super::{Admin, for_all};
-use crate::engine::client::error::{ClientError, Result};
-use crate::engine::protocol::bodies::groups::connections::{ProducerConnection, ProducerTable};
-use crate::engine::protocol::bodies::health::HealthReport;
-use crate::engine::protocol::bodies::lists::KvTable;
-use crate::engine::protocol::bodies::stats::ConsumeStatsList;
-use crate::engine::protocol::headers::clients::ProducerGroupHeader;
-use crate::engine::protocol::headers::groups::GetBrokerConsumeStatsHeader;
-use crate::engine::protocol::headers::own::{ALL_DAMAGE_FIGURES, AT_NEXT_START};
-use crate::engine::protocol::names::GroupName;
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::remoting::frame::Request;
-use crate::engine::util::properties;
+use rmq_client::error::{ClientError, Result};
+use rmq_protocol::bodies::groups::connections::{ProducerConnection, ProducerTable};
+use rmq_protocol::bodies::health::HealthReport;
+use rmq_protocol::bodies::lists::KvTable;
+use rmq_protocol::bodies::stats::ConsumeStatsList;
+use rmq_protocol::frame::Request;
+use rmq_protocol::headers::clients::ProducerGroupHeader;
+use rmq_protocol::headers::groups::GetBrokerConsumeStatsHeader;
+use rmq_protocol::headers::own::{ALL_DAMAGE_FIGURES, AT_NEXT_START};
+use rmq_protocol::names::GroupName;
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_util::properties;
 
 /// Files and queues that a broker can be told to delete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,7 +77,8 @@ impl Admin {
     }
 
     /// Returns the settings of the broker at `address`.
-    pub(crate) async fn settings_at(&self, address: &str) -> Result<Vec<properties::Property>> {
+    #[doc(hidden)]
+    pub async fn settings_at(&self, address: &str) -> Result<Vec<properties::Property>> {
         let answer =
             self.session().ask(address, None, &Request::of(RequestKind::GetBrokerConfig)).await?;
         Ok(properties::parse(&String::from_utf8_lossy(answer.body())))
@@ -92,7 +93,8 @@ impl Admin {
     }
 
     /// Like [`Admin::broker_figures`]. A `field` in the request makes rmq brokers add figures.
-    pub(crate) async fn figures_of_each(
+    #[doc(hidden)]
+    pub async fn figures_of_each(
         &self,
         brokers: Vec<BrokerAt>,
         field: Option<&'static str>,
@@ -123,7 +125,8 @@ impl Admin {
     }
 
     /// Sets `key` on each of `brokers`.
-    pub(crate) async fn config_set_on(
+    #[doc(hidden)]
+    pub async fn config_set_on(
         &self,
         brokers: &[BrokerAt],
         key: &str,
@@ -136,7 +139,8 @@ impl Admin {
 
     /// Like [`Admin::config_set_on`], with the request of Apache's `mqadmin`. A broker without a file then announces
     /// a new `brokerIP1` or `listenPort` at once.
-    pub(crate) async fn config_set_like_mqadmin(
+    #[doc(hidden)]
+    pub async fn config_set_like_mqadmin(
         &self,
         brokers: &[BrokerAt],
         key: &str,
@@ -151,7 +155,8 @@ impl Admin {
     }
 
     /// Returns the health of the broker at `address`, with the progress of the check of its store.
-    pub(crate) async fn health_report(&self, address: &str) -> Result<HealthReport> {
+    #[doc(hidden)]
+    pub async fn health_report(&self, address: &str) -> Result<HealthReport> {
         let mut request = Request::of(RequestKind::GetBrokerRuntimeInfo);
         request.fields.set(ALL_DAMAGE_FIGURES, "true".to_owned());
         let figures: KvTable = self.body_of(address, None, &request, self.timeout()).await?;
@@ -160,12 +165,14 @@ impl Admin {
     }
 
     /// Starts a check for damage on each of `brokers`.
-    pub(crate) async fn scrub(&self, brokers: &[BrokerAt]) -> Vec<Outcome> {
+    #[doc(hidden)]
+    pub async fn scrub(&self, brokers: &[BrokerAt]) -> Vec<Outcome> {
         self.change_each(brokers, Request::of(RequestKind::ScrubStore)).await
     }
 
     /// Makes each of `brokers` give up the messages that wait for a repair.
-    pub(crate) async fn skip_damaged(&self, brokers: &[BrokerAt]) -> Vec<Outcome> {
+    #[doc(hidden)]
+    pub async fn skip_damaged(&self, brokers: &[BrokerAt]) -> Vec<Outcome> {
         self.change_each(brokers, Request::of(RequestKind::SkipDamaged)).await
     }
 
@@ -176,7 +183,8 @@ impl Admin {
     }
 
     /// Returns the members of one producer group, with the request that all releases have.
-    pub(crate) async fn producer_group_at(
+    #[doc(hidden)]
+    pub async fn producer_group_at(
         &self,
         address: &str,
         group: &GroupName,

@@ -6,21 +6,20 @@ use super::servers::BrokerAt;
 use super::servers::outcome::Failure;
 use super::view::{BrokerLoad, BrokerRow, GroupPlace};
 use super::{Admin, for_all};
-use crate::engine::client::error::Result;
-use crate::engine::protocol::bodies::health::PairHealth;
-use crate::engine::protocol::bodies::lists::KvTable;
-use crate::engine::protocol::bodies::route::MASTER_ID;
-use crate::engine::protocol::names::BrokerName;
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::remoting::frame::Request;
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::CollectSorted;
+use rmq_client::error::Result;
+use rmq_protocol::bodies::health::PairHealth;
+use rmq_protocol::bodies::lists::KvTable;
+use rmq_protocol::bodies::route::MASTER_ID;
+use rmq_protocol::frame::Request;
+use rmq_protocol::names::BrokerName;
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_util::clock::TimestampMs;
 
 const MILLIS_PER_HOUR: f64 = 3_600_000.0;
 /// The runtime figure of delivered messages per second, as RocketMQ 4 and 5 spell it.
 pub(super) const DELIVERY_RATE: [&str; 2] = ["getTransferedTps", "getTransferredTps"];
 
-pub(crate) struct Listed {
+pub struct Listed {
     pub row: BrokerRow,
     /// Only in controller mode.
     pub pair: Option<PairHealth>,
@@ -42,19 +41,22 @@ impl Admin {
     }
 
     /// The registered members of a failover group, for the commands that expect it to lack a master at times.
-    pub(crate) async fn members_of_broker(&self, group: &BrokerName) -> Result<Vec<Listed>> {
+    #[doc(hidden)]
+    pub async fn members_of_broker(&self, group: &BrokerName) -> Result<Vec<Listed>> {
         let nodes = self.for_side_question().view().await?.named(group).present();
         Ok(self.brokers_with_pairs(nodes).await)
     }
 
     /// The leader of a failover group; `None` while none is registered.
-    pub(crate) async fn leader_of(&self, group: &BrokerName) -> Result<Option<BrokerRow>> {
+    #[doc(hidden)]
+    pub async fn leader_of(&self, group: &BrokerName) -> Result<Option<BrokerRow>> {
         let mut rows = self.members_of_broker(group).await?.into_iter().map(|member| member.row);
         Ok(rows.find(|row| row.broker_id == MASTER_ID))
     }
 
     /// Like [`Admin::cluster_list`], with the state of the groups in controller mode.
-    pub(crate) async fn brokers_with_pairs(&self, brokers: Vec<BrokerAt>) -> Vec<Listed> {
+    #[doc(hidden)]
+    pub async fn brokers_with_pairs(&self, brokers: Vec<BrokerAt>) -> Vec<Listed> {
         let rows =
             for_all(brokers, |BrokerAt { cluster, name: broker_name, id: broker_id, address }| {
                 let admin = self.clone();
@@ -85,7 +87,7 @@ impl Admin {
             .iter()
             .filter(|listed| listed.row.broker_id == MASTER_ID)
             .filter_map(|listed| Some((listed.row.broker_name.clone(), listed.log_end?)))
-            .collect_sorted();
+            .collect();
         for Listed { row, log_end: end, .. } in
             rows.iter_mut().filter(|listed| listed.row.broker_id != MASTER_ID)
         {
@@ -128,7 +130,7 @@ pub fn log_end(figures: &BTreeMap<String, String>) -> Option<i64> {
 }
 
 /// The load of a broker, from its runtime figures.
-pub(crate) fn load(table: &BTreeMap<String, String>) -> BrokerLoad {
+pub fn load(table: &BTreeMap<String, String>) -> BrokerLoad {
     let text = |key: &str| table.get(key).map(String::as_str);
     let number = |key: &str| text(key).and_then(|text| text.trim().parse::<i64>().ok());
     let rate = |key: &str| -> Option<f64> { text(key)?.split(' ').next()?.parse().ok() };

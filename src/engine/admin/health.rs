@@ -6,19 +6,18 @@ use std::time::Duration;
 use serde::Serialize;
 use tokio::time::Instant;
 
-use crate::engine::admin::cluster::{group_place, log_end};
-use crate::engine::admin::servers::BrokerAt;
-use crate::engine::admin::view::GroupPlace;
-use crate::engine::admin::{Admin, for_all};
-use crate::engine::client::error::Result;
-use crate::engine::client::session::abilities::ServerKind;
-use crate::engine::protocol::bodies::absence::{Absence, AbsentMaster};
-use crate::engine::protocol::bodies::health::{HealthReport, PairHealth};
-use crate::engine::protocol::bodies::route::{MASTER_ID, TopicRouteData};
-use crate::engine::protocol::bodies::topic_config::PERM_WRITE;
-use crate::engine::protocol::names::{BrokerName, ClusterName, TopicName};
-use crate::engine::util::generics::CollectSorted;
-use crate::engine::util::properties;
+use crate::cluster::{group_place, log_end};
+use crate::servers::BrokerAt;
+use crate::view::GroupPlace;
+use crate::{Admin, for_all};
+use rmq_client::error::Result;
+use rmq_client::session::abilities::ServerKind;
+use rmq_protocol::bodies::absence::{Absence, AbsentMaster};
+use rmq_protocol::bodies::health::{HealthReport, PairHealth};
+use rmq_protocol::bodies::route::{MASTER_ID, TopicRouteData};
+use rmq_protocol::bodies::topic_config::PERM_WRITE;
+use rmq_protocol::names::{BrokerName, ClusterName, TopicName};
+use rmq_util::properties;
 
 /// Maximum time for a slave to receive what its master has stored.
 const STEP: Duration = Duration::from_secs(1);
@@ -72,12 +71,12 @@ impl From<&AbsentMaster> for BrokerHealth {
 type Figures = BTreeMap<String, String>;
 
 /// The health of a broker, with details that only rmq's commands use.
-pub(crate) struct CheckedBroker {
-    pub(crate) row: BrokerHealth,
+pub struct CheckedBroker {
+    pub row: BrokerHealth,
     /// The members of its group, in the form of `dLegerPeers`.
     peers: String,
     /// For the leader of a pair: a machine that has a broker and the witness.
-    pub(crate) shared_machine: Option<String>,
+    pub shared_machine: Option<String>,
 }
 
 impl Admin {
@@ -88,7 +87,8 @@ impl Admin {
     }
 
     /// Like [`Admin::health_of`], with the details.
-    pub(crate) async fn check_brokers(&self, brokers: Vec<BrokerAt>) -> Vec<CheckedBroker> {
+    #[doc(hidden)]
+    pub async fn check_brokers(&self, brokers: Vec<BrokerAt>) -> Vec<CheckedBroker> {
         let masters: BTreeMap<BrokerName, Option<i64>> =
             for_all(brokers.iter().filter(|broker| broker.is_master()).cloned(), |broker| {
                 let admin = self.clone();
@@ -99,7 +99,7 @@ impl Admin {
             })
             .await
             .into_iter()
-            .collect_sorted();
+            .collect();
         let rows = for_all(brokers, |broker| {
             let (admin, master) = (self.clone(), masters.get(&broker.name).copied());
             async move { admin.health(broker, master).await }

@@ -6,16 +6,16 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::Admin;
-use crate::engine::client::error::{ClientError, Result, unreadable};
-use crate::engine::protocol::headers::members::{
+use rmq_client::error::{ClientError, Result, unreadable};
+use rmq_protocol::frame::Request;
+use rmq_protocol::headers::members::{
     ChangeMembersHeader, ChangeMembersReply, TransferLeaderHeader, TransferLeaderReply,
 };
-use crate::engine::protocol::names::BrokerName;
-use crate::engine::protocol::request::ext::Header;
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::connection::CallError;
-use crate::engine::remoting::frame::Request;
+use rmq_protocol::names::BrokerName;
+use rmq_protocol::request::ext::Header;
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_remoting::connection::CallError;
 
 /// How long a request is repeated while the group has no leader. An election takes about one second.
 const PATIENCE: Duration = Duration::from_secs(10);

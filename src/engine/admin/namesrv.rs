@@ -9,21 +9,19 @@ use std::collections::BTreeMap;
 use super::Admin;
 use super::servers::outcome::{Failure, Outcome};
 use super::view::{NamesrvConfigRow, WritePermRow};
-use crate::engine::client::error::{Result, none_on, unreadable, unreadable_body};
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::lists::KvTable;
-use crate::engine::protocol::bodies::topic_config::PERM_WRITE;
-use crate::engine::protocol::headers::kv::{
+use rmq_client::error::{Result, none_on, unreadable, unreadable_body};
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::lists::KvTable;
+use rmq_protocol::bodies::topic_config::PERM_WRITE;
+use rmq_protocol::frame::{Frame, Request};
+use rmq_protocol::headers::kv::{
     GetKvConfigReply, KvConfigKeyHeader, KvNamespaceHeader, PutKvConfigHeader,
 };
-use crate::engine::protocol::headers::register::{
-    AddWritePermReply, BrokerNameHeader, WipeWritePermReply,
-};
-use crate::engine::protocol::names::BrokerName;
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::frame::{Frame, Request};
-use crate::engine::util::properties;
+use rmq_protocol::headers::register::{AddWritePermReply, BrokerNameHeader, WipeWritePermReply};
+use rmq_protocol::names::BrokerName;
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_util::properties;
 
 /// Namespace with the numbers of queues of ordered topics (`NamesrvUtil`).
 pub const ORDER_TOPIC_CONFIG: &str = "ORDER_TOPIC_CONFIG";
@@ -59,7 +57,8 @@ impl Admin {
     }
 
     /// Like [`Admin::kv_get`], from the name server at `address`.
-    pub(crate) async fn kv_get_at(
+    #[doc(hidden)]
+    pub async fn kv_get_at(
         &self,
         address: &str,
         namespace: &str,

@@ -3,15 +3,15 @@
 //! They return only the brokers that are registered, and do not read a change back. The product uses
 //! `servers/cluster_view.rs` and `change/` instead.
 
-use crate::engine::admin::servers::outcome::{Failure, Outcome};
-use crate::engine::admin::servers::{BrokerAt, Target, brokers_in};
-use crate::engine::admin::{Admin, for_all};
-use crate::engine::client::error::{ClientError, Result};
-use crate::engine::client::session::route::fetch_route;
-use crate::engine::protocol::bodies::route::{ClusterInfo, MASTER_ID, TopicRouteData};
-use crate::engine::protocol::names::TopicName;
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::remoting::frame::Request;
+use crate::servers::outcome::{Failure, Outcome};
+use crate::servers::{BrokerAt, Target, brokers_in};
+use crate::{Admin, for_all};
+use rmq_client::error::{ClientError, Result};
+use rmq_client::session::route::fetch_route;
+use rmq_protocol::bodies::route::{ClusterInfo, MASTER_ID, TopicRouteData};
+use rmq_protocol::frame::Request;
+use rmq_protocol::names::TopicName;
+use rmq_protocol::request::kinds::RequestKind;
 
 impl Admin {
     /// Returns all brokers and clusters that the name server knows.

@@ -4,14 +4,14 @@
 use super::groups::counting::Counting;
 use super::view::{GroupTraffic, TopicTraffic};
 use super::{Admin, Answers, for_all};
-use crate::engine::client::error::{ClientError, Result, none_on};
-use crate::engine::protocol::bodies::stats::BrokerStatsData;
-use crate::engine::protocol::bodies::survey::MessageFlow;
-use crate::engine::protocol::headers::admin::ViewBrokerStatsHeader;
-use crate::engine::protocol::names::{GroupName, TopicName, is_group_topic};
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::frame::Request;
+use rmq_client::error::{ClientError, Result, none_on};
+use rmq_protocol::bodies::stats::BrokerStatsData;
+use rmq_protocol::bodies::survey::MessageFlow;
+use rmq_protocol::frame::Request;
+use rmq_protocol::headers::admin::ViewBrokerStatsHeader;
+use rmq_protocol::names::{GroupName, TopicName, is_group_topic};
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::responses::ResponseCode;
 
 /// Name of the statistic of stored messages; the key is a topic.
 pub const TOPIC_PUT_NUMS: &str = "TOPIC_PUT_NUMS";
@@ -55,7 +55,8 @@ impl Admin {
         self.counted_traffic(only, &Counting::corrected(self)).await
     }
 
-    pub(crate) async fn counted_traffic(
+    #[doc(hidden)]
+    pub async fn counted_traffic(
         &self,
         only: Option<&str>,
         counting: &Counting,

@@ -7,13 +7,13 @@ use serde::Serialize;
 
 use super::servers::BrokerAt;
 use super::servers::outcome::{Failure, Outcome};
-use crate::engine::protocol::bodies::acl::AclConfig;
-use crate::engine::protocol::bodies::data_version::DataVersion;
-use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
-use crate::engine::protocol::names::{
+use rmq_protocol::bodies::acl::AclConfig;
+use rmq_protocol::bodies::data_version::DataVersion;
+use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use rmq_protocol::names::{
     BrokerName, ClientId, ClusterName, GroupName, MessageQueue, QueueId, QueueOffset, TopicName,
 };
-use crate::engine::util::clock::TimestampMs;
+use rmq_util::clock::TimestampMs;
 
 /// A broker and its load, as in `mqadmin clusterList`.
 #[derive(Clone, Debug, PartialEq, Serialize, schemars::JsonSchema)]

@@ -20,13 +20,13 @@ use super::parts::tables::master_copy::CopiedProgress;
 use super::parts::tables::opening::OpenedTables;
 use super::parts::tables::sharing::{SharedTables, Watcher};
 use super::parts::tables::{FlushLog, Table, Tables};
-use crate::engine::broker::config::added::BrokerSettings;
-use crate::engine::consensus::local::{Scope, Work};
-use crate::engine::protocol::bodies::survey::{Loss, LossCause};
-use crate::engine::protocol::bodies::users::UserInfo;
-use crate::engine::protocol::names::{GroupName, QueueId, QueueOffset, TopicName};
-use crate::engine::store::Disk;
-use crate::engine::util::clock::TimestampMs;
+use crate::config::added::BrokerSettings;
+use rmq_consensus::local::{Scope, Work};
+use rmq_protocol::bodies::survey::{Loss, LossCause};
+use rmq_protocol::bodies::users::UserInfo;
+use rmq_protocol::names::{GroupName, QueueId, QueueOffset, TopicName};
+use rmq_store::Disk;
+use rmq_util::clock::TimestampMs;
 
 /// Topic, queue and the offset after its last message.
 pub type QueueEnds = Vec<(TopicName, QueueId, QueueOffset)>;

@@ -2,17 +2,17 @@
 
 use std::time::Duration;
 
-use crate::engine::protocol::bodies::BodyError;
-use crate::engine::protocol::name_rules::NameError;
-use crate::engine::protocol::names::{BrokerName, MessageQueue, TopicName};
-use crate::engine::protocol::request::availability::Availability;
-use crate::engine::protocol::request::ext::FieldError;
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::protocol::request::table::RequestCode;
-use crate::engine::remoting::address_server::FetchError;
-use crate::engine::remoting::connection::CallError;
-use crate::engine::remoting::frame::Frame;
+use rmq_protocol::bodies::BodyError;
+use rmq_protocol::frame::Frame;
+use rmq_protocol::name_rules::NameError;
+use rmq_protocol::names::{BrokerName, MessageQueue, TopicName};
+use rmq_protocol::request::availability::Availability;
+use rmq_protocol::request::ext::FieldError;
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
+use rmq_remoting::address_server::FetchError;
+use rmq_remoting::connection::CallError;
 
 /// If access control rejects a request, the remark of the response contains this text. The response
 /// code is not enough: Apache's brokers use the code 1, as for many other errors.
@@ -170,7 +170,8 @@ pub struct SendAttempt {
 
 impl ClientError {
     /// Address of the server that has failed; `None` if the error is not about a single server.
-    pub(crate) fn server(&self) -> Option<&str> {
+    #[doc(hidden)]
+    pub fn server(&self) -> Option<&str> {
         match self {
             Self::NoRoute { namesrv: address, .. }
             | Self::Broker { address, .. }
@@ -223,28 +224,28 @@ impl ClientError {
     }
 
     /// Whether the server does not have the request.
-    pub(crate) fn is_unsupported(&self) -> bool {
+    #[doc(hidden)]
+    pub fn is_unsupported(&self) -> bool {
         self.response_code() == Some(ResponseCode::RequestCodeNotSupported)
     }
 
     /// Whether the account lacks the right for the request, or the server does not have the request.
-    pub(crate) fn is_beyond_account_or_version(&self) -> bool {
+    #[doc(hidden)]
+    pub fn is_beyond_account_or_version(&self) -> bool {
         self.is_refused() || self.is_unsupported()
     }
 
     /// Whether the server lacks a request that all name servers or all brokers have.
-    pub(crate) fn is_from_proxy(&self) -> bool {
+    #[doc(hidden)]
+    pub fn is_from_proxy(&self) -> bool {
         let Self::Broker { request, .. } = self else { return false };
         self.is_unsupported()
             && RequestKind::from(*request).availability() == Availability::Everywhere
     }
 
     /// Creates the error for a request that the server at `address` cannot handle.
-    pub(in crate::engine) fn unsupported(
-        request: RequestKind,
-        address: &str,
-        remark: String,
-    ) -> Self {
+    #[doc(hidden)]
+    pub fn unsupported(request: RequestKind, address: &str, remark: String) -> Self {
         Self::Broker {
             request: request.to_code(),
             code: ResponseCode::RequestCodeNotSupported,
@@ -264,7 +265,8 @@ impl ClientError {
     }
 
     /// Creates the error for an unexpected response code.
-    pub(in crate::engine) fn refused(
+    #[doc(hidden)]
+    pub fn refused(
         request: RequestKind,
         answer: &Frame,
         address: &str,
@@ -287,7 +289,8 @@ impl ClientError {
     }
 
     /// Creates the error for a response that cannot be decoded.
-    pub(in crate::engine) fn bad_answer(
+    #[doc(hidden)]
+    pub fn bad_answer(
         request: RequestKind,
         address: &str,
         problem: impl std::fmt::Display,
@@ -301,15 +304,12 @@ impl ClientError {
 }
 
 /// Converts an error in a response header into a [`ClientError`] that names request and server.
-pub(in crate::engine) fn unreadable(
-    request: RequestKind,
-    address: &str,
-) -> impl Fn(FieldError) -> ClientError + '_ {
+pub fn unreadable(request: RequestKind, address: &str) -> impl Fn(FieldError) -> ClientError + '_ {
     move |error| ClientError::bad_answer(request, address, error)
 }
 
 /// Converts an error in a response body into a [`ClientError`] that names request and server.
-pub(in crate::engine) fn unreadable_body(
+pub fn unreadable_body(
     request: RequestKind,
     address: &str,
 ) -> impl Fn(BodyError) -> ClientError + '_ {
@@ -317,7 +317,7 @@ pub(in crate::engine) fn unreadable_body(
 }
 
 /// Returns `None` if a server answered with `code`, and otherwise the value or error in `outcome`.
-pub(crate) fn none_on<T>(code: ResponseCode, outcome: Result<T>) -> Result<Option<T>> {
+pub fn none_on<T>(code: ResponseCode, outcome: Result<T>) -> Result<Option<T>> {
     match outcome {
         Ok(value) => Ok(Some(value)),
         Err(ClientError::Broker { code: answered, .. }) if answered == code => Ok(None),

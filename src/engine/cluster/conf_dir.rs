@@ -6,9 +6,8 @@ use std::path::Path;
 use super::ClusterError;
 use super::spec::ConfFile;
 use super::state::system;
-use crate::engine::util::generics::SortIndirect;
-use crate::engine::util::properties::{self, Property};
-use crate::engine::util::text::INPUT_LOG;
+use rmq_util::properties::{self, Property};
+use rmq_util::text::INPUT_LOG;
 
 /// Extensions of configuration files.
 const ENDINGS: &[&str] = &["properties", "conf"];
@@ -34,6 +33,6 @@ pub fn read(dir: &Path) -> Result<Vec<ConfFile>, ClusterError> {
         }
         files.push(ConfFile { file: name.to_owned(), keys });
     }
-    files.order_by(|a, b| a.file.cmp(&b.file));
+    files.sort_by(|a, b| a.file.cmp(&b.file));
     Ok(files)
 }

@@ -13,10 +13,10 @@ use std::process::{Child, Command, Stdio};
 use super::plan::{Plan, PlannedNode};
 use super::state::system;
 use super::{ClusterError, Clusters, NodeState, NodeView};
-use crate::engine::node::host::process::ProcessId;
-use crate::engine::node::{NodeKind, NodeRecord, state_dir};
-use crate::engine::util::text::versioned;
-use crate::engine::util::{platform, properties, text_file};
+use rmq_node::host::process::ProcessId;
+use rmq_node::{NodeKind, NodeRecord, state_dir};
+use rmq_util::text::versioned;
+use rmq_util::{platform, properties, text_file};
 
 /// Environment variable that tells a node the path of its process file.
 const PROCESS_FILE_VARIABLE: &str = "RMQ_PROCESS_FILE";
@@ -164,7 +164,8 @@ impl Clusters {
 
 impl Plan {
     /// Whether all brokers will require an account. The user can have added the setting to their files.
-    pub(crate) fn requires_accounts(&self) -> bool {
+    #[doc(hidden)]
+    pub fn requires_accounts(&self) -> bool {
         self.of_kind(NodeKind::Broker).all(|broker| {
             let planned = properties::parse(&broker.config_text);
             // A new broker has no file, and one with an unreadable file does not start.

@@ -12,17 +12,17 @@ use super::plan::{Plan, PlannedNode};
 use super::spec::Spec;
 use super::state::{UpOptions, UpRequest, mark_foreign_directories};
 use super::{ClusterError, ClusterView, Clusters, DownView, NodeState, NodeView, Place, UpView};
-use crate::engine::node::NodeKind;
-use crate::engine::node::host::ports;
-use crate::engine::node::host::process::ProcessId;
-use crate::engine::protocol::bodies::route::MASTER_ID;
-use crate::engine::protocol::headers::register::BrokerNameHeader;
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::remoting::client::Client;
-use crate::engine::remoting::connection::NoRequests;
-use crate::engine::remoting::frame::Request;
-use crate::engine::util::holder;
-use crate::engine::util::platform::Signal;
+use rmq_node::NodeKind;
+use rmq_node::host::ports;
+use rmq_node::host::process::ProcessId;
+use rmq_protocol::bodies::route::MASTER_ID;
+use rmq_protocol::frame::Request;
+use rmq_protocol::headers::register::BrokerNameHeader;
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_remoting::client::Client;
+use rmq_remoting::connection::NoRequests;
+use rmq_util::holder;
+use rmq_util::platform::Signal;
 
 /// How long to wait for the end of a process after SIGKILL.
 const KILL_PATIENCE: Duration = Duration::from_secs(5);
@@ -38,7 +38,8 @@ struct Stopped {
 
 impl Clusters {
     /// Returns the nodes that [`Clusters::up`] would run. Changes nothing.
-    pub(crate) fn plan_for(&self, options: &UpOptions) -> Result<Plan, ClusterError> {
+    #[doc(hidden)]
+    pub fn plan_for(&self, options: &UpOptions) -> Result<Plan, ClusterError> {
         let (known, _) = self.find_or_new(&options.request.place)?;
         Ok(Plan::new(&options.applied_to(&known)?)?)
     }
@@ -48,7 +49,8 @@ impl Clusters {
         self.up_with(&UpOptions { request: request.clone(), ..UpOptions::default() }).await
     }
 
-    pub(crate) async fn up_with(&self, options: &UpOptions) -> Result<UpView, ClusterError> {
+    #[doc(hidden)]
+    pub async fn up_with(&self, options: &UpOptions) -> Result<UpView, ClusterError> {
         let began = Instant::now();
         let place = &options.request.place;
         let _lock = self.lock_cluster(|| Ok(self.find_or_new(place)?.0.dir)).await?;
@@ -184,7 +186,8 @@ impl Clusters {
     }
 
     /// Stops a node as [`Clusters::down`] does. Does nothing if the node does not run.
-    pub(crate) async fn stop(&self, place: &Place, node: &str) -> Result<NodeView, ClusterError> {
+    #[doc(hidden)]
+    pub async fn stop(&self, place: &Place, node: &str) -> Result<NodeView, ClusterError> {
         let _lock = self.lock_cluster(|| Ok(self.find(place)?.dir)).await?;
         let plan = Plan::new(&self.find(place)?)?;
         let planned = plan.node(node).ok_or_else(|| plan.no_such_node(node))?;
@@ -195,11 +198,8 @@ impl Clusters {
     }
 
     /// Stops and starts a node. A name server has its routes again when this returns.
-    pub(crate) async fn restart(
-        &self,
-        place: &Place,
-        node: &str,
-    ) -> Result<NodeView, ClusterError> {
+    #[doc(hidden)]
+    pub async fn restart(&self, place: &Place, node: &str) -> Result<NodeView, ClusterError> {
         self.stop(place, node).await?;
         let view = self.start(place, node).await?;
         if view.kind() == NodeKind::Namesrv {

@@ -20,9 +20,8 @@ use tokio::time::Instant;
 use super::plan::PlannedNode;
 use super::state::{state_file, system};
 use super::{ClusterError, Clusters};
-use crate::engine::util::file_lock::FileLock;
-use crate::engine::util::generics::CollectSorted;
-use crate::engine::util::holder;
+use rmq_util::file_lock::FileLock;
+use rmq_util::holder;
 
 /// Pause between two attempts to lock a file.
 const RETRY_PAUSE: Duration = Duration::from_millis(5);
@@ -69,7 +68,7 @@ impl Clusters {
         nodes: &[&PlannedNode],
     ) -> Result<Vec<FileLock>, ClusterError> {
         let ports: BTreeSet<u16> =
-            nodes.iter().flat_map(|node| &node.ports).map(|planned| planned.port).collect_sorted();
+            nodes.iter().flat_map(|node| &node.ports).map(|planned| planned.port).collect();
         let mut locks = Vec::new();
         for port in ports {
             locks.push(self.lock_file(&self.home.join(format!(".ports/{port}"))).await?);

@@ -6,16 +6,16 @@ use std::time::Duration;
 use super::seats::Seat;
 use super::shape::invalid;
 use super::spec::{PlanError, Spec, Topology};
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::five::controller::SyncStates;
-use crate::engine::protocol::names::BrokerName;
-use crate::engine::protocol::request::controller::GET_SYNC_STATES;
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::remoting::client::Client;
-use crate::engine::remoting::frame::Request;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::five::controller::SyncStates;
+use rmq_protocol::frame::Request;
+use rmq_protocol::names::BrokerName;
+use rmq_protocol::request::controller::GET_SYNC_STATES;
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_remoting::client::Client;
 
 /// The setting of the cluster that `--failover` stands for.
-pub(crate) const CONTROLLER_MODE: &str = "enableControllerMode";
+pub const CONTROLLER_MODE: &str = "enableControllerMode";
 
 pub(super) fn is_on(value: Option<&str>) -> bool {
     value.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
@@ -28,7 +28,8 @@ impl Spec {
     }
 
     /// Whether brokers elect their master.
-    pub(crate) fn has_failover(&self) -> bool {
+    #[doc(hidden)]
+    pub fn has_failover(&self) -> bool {
         self.topology == Topology::Group
             || self.has_controllers()
             || self.has_switch("enableDLegerCommitLog")

@@ -13,12 +13,12 @@ use std::sync::Arc;
 use super::ClusterError;
 use super::seats::Seat;
 use super::spec::{DEFAULT_BASE_PORT, PORT_STEP, PlanError, Spec, Topology};
-use crate::engine::node::settings::{is_broker_key, is_namesrv_key};
-use crate::engine::node::{CONSOLE_PORT, NodeKind, NodeRecord, Role, run_dir};
-use crate::engine::protocol::bodies::topic_config::PERM_WRITE;
-use crate::engine::remoting::client::Client;
-use crate::engine::remoting::connection::Router;
-use crate::engine::remoting::tls::{ClientTls, Dialling, Mode, ServerTrust, TlsSettings};
+use rmq_node::settings::{is_broker_key, is_namesrv_key};
+use rmq_node::{CONSOLE_PORT, NodeKind, NodeRecord, Role, run_dir};
+use rmq_protocol::bodies::topic_config::PERM_WRITE;
+use rmq_remoting::client::Client;
+use rmq_remoting::connection::Router;
+use rmq_remoting::tls::{ClientTls, Dialling, Mode, ServerTrust, TlsSettings};
 
 /// Default address on which nodes listen and which they give to clients.
 const LOOPBACK: &str = "127.0.0.1";
@@ -138,7 +138,8 @@ impl Plan {
     }
 
     /// Whether the nodes accept only TLS connections.
-    pub(crate) fn insists_on_tls(&self) -> bool {
+    #[doc(hidden)]
+    pub fn insists_on_tls(&self) -> bool {
         self.tls.mode() == Mode::Enforcing
     }
 

@@ -11,12 +11,12 @@ use super::logs::last_lines;
 use super::pairs::{CONTROLLER_MODE, is_on, sync_gap};
 use super::plan::{Plan, PlannedNode};
 use super::{ClusterError, Clusters, NodeState, NodeView};
-use crate::engine::node::NodeKind;
-use crate::engine::node::health::{self, Seat};
-use crate::engine::protocol::bodies::topic_config::PERM_WRITE;
-use crate::engine::remoting::client::Client;
-use crate::engine::remoting::connection::NoRequests;
-use crate::engine::util::properties;
+use rmq_node::NodeKind;
+use rmq_node::health::{self, Seat};
+use rmq_protocol::bodies::topic_config::PERM_WRITE;
+use rmq_remoting::client::Client;
+use rmq_remoting::connection::NoRequests;
+use rmq_util::properties;
 
 /// Limits of the pause between two checks of a node. The pause is a tenth of the time waited so far,
 /// so that the checks leave the processors to a node that starts slowly.

@@ -1,7 +1,7 @@
 //! Public functions that the product does not use.
 
 use super::plan::{Plan, PlannedNode};
-use crate::engine::node::Role;
+use rmq_node::Role;
 
 impl Plan {
     /// The nodes of `role`.

@@ -2,9 +2,9 @@
 //! folder with configuration files. Performs no I/O.
 
 use super::spec::{ConfFile, PORT_STEP, PlanError, Spec, Topology};
-use crate::engine::broker::config::BrokerRole;
-use crate::engine::broker::config::keys::BrokerConfig;
-use crate::engine::util::config_keys::ConfigValue;
+use rmq_broker::config::BrokerRole;
+use rmq_broker::config::keys::BrokerConfig;
+use rmq_util::config_keys::ConfigValue;
 
 /// A broker of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -12,8 +12,8 @@ use serde::Deserialize;
 use super::shape::invalid;
 use super::state::system;
 use super::{ClusterError, Plan, PlanError, Spec};
-use crate::engine::remoting::tls::authority;
-use crate::engine::util::text_file;
+use rmq_remoting::tls::authority;
+use rmq_util::text_file;
 
 const FIRST_USER: &str = "initAuthenticationUser";
 const CERTIFICATE_PATH: &str = "tls.server.certPath";
@@ -23,7 +23,7 @@ const KEY: &str = "server.key";
 
 /// What a client of a secure cluster needs.
 #[derive(Deserialize)]
-pub(crate) struct Access {
+pub struct Access {
     pub username: String,
     pub password: String,
     /// PEM file of the authority.
@@ -63,7 +63,8 @@ impl Spec {
     }
 
     /// Returns `None` unless the cluster was made secure.
-    pub(crate) fn access(&self) -> Option<Access> {
+    #[doc(hidden)]
+    pub fn access(&self) -> Option<Access> {
         if self.tls_file(CERTIFICATE).as_os_str() != self.setting(CERTIFICATE_PATH)? {
             return None;
         }

@@ -6,22 +6,21 @@
 
 use super::seats::{Seat, letter, member};
 use super::spec::{ConfFile, PlanError, Spec, Topology};
-use crate::engine::broker::config::BrokerRole;
-use crate::engine::util::generics::SortIndirect;
+use rmq_broker::config::BrokerRole;
 
 /// Most brokers of a reshaped cluster. Ten ports for each fit between two clusters.
 const MOST_BROKERS: u16 = 9;
 
 /// Whether a send waits for a slave.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Replication {
+pub enum Replication {
     Async,
     Sync,
 }
 
 /// The parts of a shape that a user has asked for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct ShapeChange {
+pub struct ShapeChange {
     pub masters: Option<u16>,
     pub copies: Option<u16>,
     pub replication: Option<Replication>,
@@ -141,7 +140,7 @@ impl Spec {
         self.conf.clear();
         if shape != Shape::of(&self.seats()?) {
             self.conf = shape.brokers();
-            self.conf.order_by_key(|broker| {
+            self.conf.sort_by_key(|broker| {
                 order.iter().position(|seat| seat.node == broker.node()).unwrap_or(usize::MAX)
             });
         }
@@ -167,7 +166,8 @@ impl Spec {
     }
 
     /// The options of `rmq up` that give a cluster this layout.
-    pub(crate) fn layout_options(&self) -> String {
+    #[doc(hidden)]
+    pub fn layout_options(&self) -> String {
         let topology = format!("--topology {}", self.topology.name());
         match (self.topology, self.own_shape()) {
             (Topology::Folder, _) => "--conf DIR".to_owned(),
@@ -187,7 +187,7 @@ impl Spec {
 #[cfg(test)]
 mod tests {
     use super::{Replication, ShapeChange, Spec, Topology};
-    use crate::engine::cluster::{Plan, PlanError};
+    use crate::{Plan, PlanError};
 
     fn named(topology: Topology) -> Spec {
         Spec { topology, ..Spec::new("test", "/test") }

@@ -6,12 +6,12 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::engine::broker::config::keys::BrokerConfig;
-use crate::engine::namesrv::config::keys::NamesrvConfig;
-use crate::engine::node::settings::{is_broker_key, is_namesrv_key};
-use crate::engine::remoting::tls::TlsSettings;
-use crate::engine::util::config_keys::SetError;
-use crate::engine::util::nearest::nearest;
+use rmq_broker::config::keys::BrokerConfig;
+use rmq_namesrv::config::keys::NamesrvConfig;
+use rmq_node::settings::{is_broker_key, is_namesrv_key};
+use rmq_remoting::tls::TlsSettings;
+use rmq_util::config_keys::SetError;
+use rmq_util::nearest::nearest;
 
 /// Default port of the first broker (`config.md` 6.3).
 pub const DEFAULT_BASE_PORT: u16 = 10911;

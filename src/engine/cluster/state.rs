@@ -15,9 +15,8 @@ use serde::{Deserialize, Serialize};
 use super::shape::ShapeChange;
 use super::spec::{ConfFile, DEFAULT_NODES, PlanError, Spec, Topology};
 use super::{ClusterError, Clusters};
-use crate::engine::util::generics::SortIndirect;
-use crate::engine::util::text::versioned;
-use crate::engine::util::text_file;
+use rmq_util::text::versioned;
+use rmq_util::text_file;
 
 /// Name of a cluster if the user gives none.
 pub const DEFAULT_NAME: &str = "default";
@@ -75,7 +74,7 @@ impl UpRequest {
 
 /// All options of `rmq up`. Programs build an [`UpRequest`] field by field, so it gets no further one.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct UpOptions {
+pub struct UpOptions {
     pub request: UpRequest,
     pub shape: ShapeChange,
     pub is_secure: bool,
@@ -186,7 +185,7 @@ impl Clusters {
                 names.push(name.to_owned());
             }
         }
-        names.order();
+        names.sort();
         names.dedup();
         Ok(names)
     }
@@ -254,7 +253,7 @@ pub(super) fn mark_foreign_directories(dir: &Path) -> Result<(), ClusterError> {
 }
 
 /// The directories in `dir` that a purge keeps, because they had files before the cluster.
-pub(crate) fn foreign_directories(dir: &Path) -> Vec<&'static str> {
+pub fn foreign_directories(dir: &Path) -> Vec<&'static str> {
     let is_marked = |name: &&str| foreign_mark(dir, name).try_exists().unwrap_or(true);
     DIRECTORIES.iter().copied().filter(is_marked).collect()
 }

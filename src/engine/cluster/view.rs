@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use serde::Serialize;
 
-use crate::engine::node::{NodeKind, Role};
+use rmq_node::{NodeKind, Role};
 
 /// State of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, schemars::JsonSchema)]
@@ -45,7 +45,8 @@ pub struct NodeView {
 }
 
 impl NodeView {
-    pub(crate) fn kind(&self) -> NodeKind {
+    #[doc(hidden)]
+    pub fn kind(&self) -> NodeKind {
         self.role.kind_of(&self.node)
     }
 }

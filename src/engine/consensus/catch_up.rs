@@ -27,7 +27,7 @@ use super::network::addresses::{Locating, progress_of};
 use super::pair::{is_witness, local_witness};
 use super::peers::{Dial, Peer, Request, Response};
 use super::types::{LogId, MemberId, Vote};
-use crate::engine::util::generics::{CollectSorted, join_all};
+use rmq_util::tasks::join_all;
 
 /// Pause between two rounds of questions.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -59,7 +59,7 @@ async fn end_doubt<D: Dial>(member: &Member, dial: D, mut members: BTreeMap<Memb
     // The members according to the journal are newer than those in the configuration.
     let known = member.storage.journal.lock().latest_membership();
     if known.log_id().is_some() {
-        members = known.nodes().map(|(id, node)| (*id, node.addr.clone())).collect_sorted();
+        members = known.nodes().map(|(id, node)| (*id, node.addr.clone())).collect();
     }
     let (mut peers, mut goal) = (Peers::new(), None);
     let mut waiting_since = began;

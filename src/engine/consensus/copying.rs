@@ -10,7 +10,7 @@ use std::time::Duration;
 use super::peers::{OlderMessages, Peer, Request, Response};
 use super::storage::Storage;
 use super::types::{Piece, Vote};
-use crate::engine::protocol::names::PhysicalOffset;
+use rmq_protocol::names::PhysicalOffset;
 
 /// Timeout for each piece.
 const TIMEOUT: Duration = Duration::from_secs(10);

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use super::format;
 use super::types::{LogId, MemberId};
-use crate::engine::protocol::names::PhysicalOffset;
+use rmq_protocol::names::PhysicalOffset;
 
 /// Whether a member may vote.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

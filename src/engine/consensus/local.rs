@@ -12,8 +12,8 @@ use std::ops::Range;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 
-use crate::engine::protocol::names::PhysicalOffset;
-use crate::engine::store::GroupLog;
+use rmq_protocol::names::PhysicalOffset;
+use rmq_store::GroupLog;
 
 /// What the leader has to do.
 pub enum Work {

@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 
 use super::storage::Storage;
 use super::types::{Change, LogId, StoredMembership, Types};
-use crate::engine::protocol::names::PhysicalOffset;
+use rmq_protocol::names::PhysicalOffset;
 
 /// Content of a snapshot: the offset where the first piece of the group begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

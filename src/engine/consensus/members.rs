@@ -16,7 +16,6 @@ use super::member::Member;
 use super::pair::is_witness;
 use super::peers::{Peer, Request, Response};
 use super::types::{Change, MemberId};
-use crate::engine::util::generics::CollectSorted;
 
 /// Most entries that a follower may lack to become the leader in a planned change.
 const MAX_LAG: u64 = 1000;
@@ -46,7 +45,7 @@ impl Member {
     /// All members except witnesses, with their addresses; empty before the group is founded.
     pub fn members(&self) -> BTreeMap<MemberId, String> {
         let recorded = self.recorded_members().into_iter().filter(|(id, _)| !is_witness(*id));
-        recorded.map(|(id, address)| (id, self.addresses.current(id, address))).collect_sorted()
+        recorded.map(|(id, address)| (id, self.addresses.current(id, address))).collect()
     }
 
     /// All members with the addresses at which they have joined.
@@ -54,7 +53,7 @@ impl Member {
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow_watched();
         let nodes = metrics.membership_config.membership().nodes();
-        nodes.map(|(id, node)| (*id, node.addr.clone())).collect_sorted()
+        nodes.map(|(id, node)| (*id, node.addr.clone())).collect()
     }
 
     /// The members that vote, except witnesses.
@@ -67,7 +66,7 @@ impl Member {
     pub(super) fn all_voters(&self) -> BTreeSet<MemberId> {
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow_watched();
-        metrics.membership_config.membership().voter_ids().collect_sorted()
+        metrics.membership_config.membership().voter_ids().collect()
     }
 
     /// If this member leads: the others that do not answer, except witnesses.
@@ -196,7 +195,7 @@ impl Member {
             )));
         }
         if known.is_none() {
-            let nodes = [(id, BasicNode::new(address))].collect_sorted();
+            let nodes = [(id, BasicNode::new(address))].into_iter().collect();
             self.change(ChangeMembers::AddNodes(nodes)).await?;
         }
         if theirs.doubt != Doubt::None {

@@ -15,7 +15,7 @@ use super::doubt::Progress;
 use super::format;
 use super::machine::LogStart;
 use super::types::{MemberId, Piece, Types, Vote, bytes_of};
-use crate::engine::protocol::names::PhysicalOffset;
+use rmq_protocol::names::PhysicalOffset;
 
 /// What a member has of the messages from before the group.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -53,7 +53,8 @@ pub enum Request {
 
 impl Request {
     /// Number of bytes of its pieces and settings.
-    pub(crate) fn bytes(&self) -> usize {
+    #[doc(hidden)]
+    pub fn bytes(&self) -> usize {
         match self {
             Self::Append(rpc) => rpc.entries.iter().map(bytes_of).sum(),
             Self::Copy(_, piece) => piece.len as usize,

@@ -15,23 +15,23 @@ use super::member::Member;
 use super::network::dead_leader::until_refused;
 use super::peers::{Dial, Peer, Request, Response};
 use super::types::{Change, MemberId, Piece};
-use crate::engine::protocol::request::ext::FieldList;
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::client::Client;
-use crate::engine::remoting::connection::{CallError, Connection, Router};
-use crate::engine::remoting::frame::{self, Frame, Reply};
-use crate::engine::util::generics::spawn;
+use rmq_protocol::frame::{self, Frame, Reply};
+use rmq_protocol::request::ext::FieldList;
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_remoting::client::Client;
+use rmq_remoting::connection::{CallError, Connection, Router};
+use rmq_util::tasks::spawn;
 
 /// Request code of all frames. Apache's DLedger uses codes from 51,000 on for the same purpose.
-pub(crate) const GROUP_REQUEST: i32 = 51_100;
+pub const GROUP_REQUEST: i32 = 51_100;
 /// Request code of a frame whose body is the frame of a client. A member passes it on to the leader.
 pub const CLIENT_REQUEST: i32 = 51_101;
 /// Field with the address of the client, in a frame that one member sends for it to another.
-pub(crate) const CLIENT_ADDRESS: &str = "clientAddress";
+pub const CLIENT_ADDRESS: &str = "clientAddress";
 
 /// Wraps `request` in a [`CLIENT_REQUEST`], so that the broker of another member handles it.
-pub(crate) fn for_broker(request: &frame::Request) -> frame::Request {
+pub fn for_broker(request: &frame::Request) -> frame::Request {
     // The body is a frame without its length.
     let inner = request.encode(0, false).split_off(4);
     frame::Request::of(RequestKind::Other(CLIENT_REQUEST)).with_body(inner)
@@ -70,7 +70,7 @@ impl Peer for RemotingPeer {
 }
 
 /// Sends `request` to `address` in a frame with `fields`, and waits for the answer.
-pub(crate) async fn call(
+pub async fn call(
     client: &Client,
     address: &str,
     fields: FieldList,

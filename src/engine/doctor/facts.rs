@@ -3,29 +3,26 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::engine::admin::groups::survey::GroupState;
-use crate::engine::admin::messages::waiting::{Delay, Half};
-use crate::engine::admin::servers::BrokerAt;
-use crate::engine::admin::servers::outcome::Failure;
-use crate::engine::admin::toolkit::masters::Masters;
-use crate::engine::admin::toolkit::masters::drift::Overdue;
-use crate::engine::protocol::bodies::groups::connections::ConsumerConnection;
-use crate::engine::protocol::bodies::groups::running_info::ConsumerRunningInfo;
-use crate::engine::protocol::bodies::health::HealthReport;
-use crate::engine::protocol::bodies::pair::WaitingBroker;
-use crate::engine::protocol::bodies::policy::PoliciesOnBroker;
-use crate::engine::protocol::bodies::stats::{ConsumeStats, OffsetWrapper};
-use crate::engine::protocol::bodies::survey::{AbsentBroker, SharedName};
-use crate::engine::protocol::bodies::topic_config::TopicConfig;
-use crate::engine::protocol::names::{BrokerName, ClientId, GroupName, MessageQueue, TopicName};
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::CollectSorted;
-
-pub use super::released::Facts;
+use rmq_admin::groups::survey::GroupState;
+use rmq_admin::messages::waiting::{Delay, Half};
+use rmq_admin::servers::BrokerAt;
+use rmq_admin::servers::outcome::Failure;
+use rmq_admin::toolkit::masters::Masters;
+use rmq_admin::toolkit::masters::drift::Overdue;
+use rmq_protocol::bodies::groups::connections::ConsumerConnection;
+use rmq_protocol::bodies::groups::running_info::ConsumerRunningInfo;
+use rmq_protocol::bodies::health::HealthReport;
+use rmq_protocol::bodies::pair::WaitingBroker;
+use rmq_protocol::bodies::policy::PoliciesOnBroker;
+use rmq_protocol::bodies::stats::{ConsumeStats, OffsetWrapper};
+use rmq_protocol::bodies::survey::{AbsentBroker, SharedName};
+use rmq_protocol::bodies::topic_config::TopicConfig;
+use rmq_protocol::names::{BrokerName, ClientId, GroupName, MessageQueue, TopicName};
+use rmq_util::clock::TimestampMs;
 
 /// State of a cluster.
 #[derive(Debug, Default)]
-pub(crate) struct ClusterFacts {
+pub struct ClusterFacts {
     /// The name servers, in the order given.
     pub name_servers: Vec<NameServer>,
     /// All brokers that any name server knows, sorted by cluster, name and id.
@@ -244,7 +241,7 @@ impl ClusterFacts {
     /// Returns the numbers of name servers, brokers, topics and groups.
     pub(super) fn counts(&self) -> [usize; 4] {
         let topics: BTreeSet<&TopicName> =
-            self.masters().flat_map(|(_, told)| told.topics.keys()).collect_sorted();
+            self.masters().flat_map(|(_, told)| told.topics.keys()).collect();
         [self.name_servers.len(), self.brokers.len(), topics.len(), self.groups.len()]
     }
 }

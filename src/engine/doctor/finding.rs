@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use serde::Serialize;
 
 use super::rule::{ClusterRule, Hit, OTHER_FIX, Severity};
-use crate::engine::util::text::escaping::quoted;
+use rmq_util::text::escaping::quoted;
 
 /// A problem that a rule found.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, schemars::JsonSchema)]

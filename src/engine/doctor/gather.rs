@@ -6,23 +6,24 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
+
 use super::checks;
 use super::facts::{Broker, ClusterFacts, Figures, Known, NameServer, Replica, Told};
 use super::gather_groups::{self, Examiner};
-use crate::engine::admin::cluster::{group_place, log_end};
-use crate::engine::admin::servers::BrokerAt;
-use crate::engine::admin::servers::outcome::Failure;
-use crate::engine::admin::toolkit::masters::{Detail, Masters};
-use crate::engine::admin::{Admin, Gap, for_all};
-use crate::engine::client::error::{ClientError, Result};
-use crate::engine::protocol::bodies::health::HealthReport;
-use crate::engine::protocol::bodies::survey::AbsentBroker;
-use crate::engine::protocol::bodies::topic_config::PERM_WRITE;
-use crate::engine::protocol::name_rules::CHECK_MAX_TIME_TOPIC;
-use crate::engine::protocol::names::{BrokerName, DEAD_LETTER_TOPIC_PREFIX, GroupName, TopicName};
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::{CollectSorted, SortIndirect};
+use rmq_admin::cluster::{group_place, log_end};
+use rmq_admin::servers::BrokerAt;
+use rmq_admin::servers::outcome::Failure;
+use rmq_admin::toolkit::masters::{Detail, Masters};
+use rmq_admin::{Admin, Gap, for_all};
+use rmq_client::error::{ClientError, Result};
+use rmq_protocol::bodies::health::HealthReport;
+use rmq_protocol::bodies::survey::AbsentBroker;
+use rmq_protocol::bodies::topic_config::PERM_WRITE;
+use rmq_protocol::name_rules::CHECK_MAX_TIME_TOPIC;
+use rmq_protocol::names::{BrokerName, DEAD_LETTER_TOPIC_PREFIX, GroupName, TopicName};
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_util::clock::TimestampMs;
 
 /// How often servers that differ are checked again, and the pause before.
 const LOOKS: u32 = 2;
@@ -32,52 +33,53 @@ const LOOK_AGAIN: Duration = Duration::from_millis(150);
 ///
 /// # Errors
 /// No name server answers.
-pub(super) async fn gather(
-    admin: &Admin,
-    seen: &[AbsentBroker],
-    examiner: Examiner<'_>,
-) -> Result<ClusterFacts> {
-    let mut name_servers = name_servers(admin).await?;
-    let known = name_servers.iter().filter_map(|server| server.known.as_ref().ok());
-    let brokers: BTreeSet<BrokerAt> =
-        known.flat_map(|known| known.brokers.clone()).collect_sorted();
-    let asked = for_all(brokers.iter().cloned(), |at| {
-        let admin = admin.clone();
-        async move {
-            let told = broker(&admin, &at).await.map_err(|error| Failure::from(&error));
-            Broker { at, told }
+pub(super) fn gather<'a>(
+    admin: &'a Admin,
+    seen: &'a [AbsentBroker],
+    examiner: Examiner<'a>,
+) -> BoxFuture<'a, Result<ClusterFacts>> {
+    Box::pin(async move {
+        let mut name_servers = name_servers(admin).await?;
+        let known = name_servers.iter().filter_map(|server| server.known.as_ref().ok());
+        let brokers: BTreeSet<BrokerAt> = known.flat_map(|known| known.brokers.clone()).collect();
+        let asked = for_all(brokers.iter().cloned(), |at| {
+            let admin = admin.clone();
+            async move {
+                let told = broker(&admin, &at).await.map_err(|error| Failure::from(&error));
+                Broker { at, told }
+            }
+        });
+        let masters: Vec<BrokerName> =
+            brokers.iter().filter(|at| at.is_master()).map(|at| at.name.clone()).collect();
+        let surveyed = gather_groups::groups(admin, brokers.iter().cloned().collect(), examiner);
+        let (mut brokers, (groups, survey), ()) =
+            tokio::join!(asked, surveyed, permissions(admin, &mut name_servers, &masters));
+        let replicas = replicas(admin, &brokers).await;
+        for (at, replica) in replicas {
+            for broker in brokers.iter_mut().filter(|broker| broker.at == at) {
+                broker.told.iter_mut().for_each(|told| told.replica = Some(replica));
+            }
         }
-    });
-    let masters: Vec<BrokerName> =
-        brokers.iter().filter(|at| at.is_master()).map(|at| at.name.clone()).collect();
-    let surveyed = gather_groups::groups(admin, brokers.iter().cloned().collect(), examiner);
-    let (mut brokers, (groups, survey), ()) =
-        tokio::join!(asked, surveyed, permissions(admin, &mut name_servers, &masters));
-    let replicas = replicas(admin, &brokers).await;
-    for (at, replica) in replicas {
-        for broker in brokers.iter_mut().filter(|broker| broker.at == at) {
-            broker.told.iter_mut().for_each(|told| told.replica = Some(replica));
-        }
-    }
-    let mut facts = ClusterFacts {
-        name_servers,
-        brokers,
-        groups,
-        group_states: survey.groups,
-        ..ClusterFacts::default()
-    };
-    add_new_routes(admin, &mut facts).await;
-    let masters = Vec::from_iter(facts.masters().map(|(broker, _)| broker.at.clone()));
-    facts.policies = admin.policies(&masters).await;
-    facts.closed_masters = closed_masters(admin, &facts).await;
-    add_clusters(admin, &mut facts, examiner).await;
-    // Last, so that it includes a broker that was stopped during the examination.
-    add_absences(admin, &mut facts, seen).await;
-    let mut gaps = admin.take_gaps().gaps;
-    gaps.extend(survey.gaps);
-    gaps.extend(facts.group_states.values().filter_map(|group| group.gap.clone()));
-    facts.gaps = gaps_to_report(&facts, gaps);
-    Ok(facts)
+        let mut facts = ClusterFacts {
+            name_servers,
+            brokers,
+            groups,
+            group_states: survey.groups,
+            ..ClusterFacts::default()
+        };
+        add_new_routes(admin, &mut facts).await;
+        let masters = Vec::from_iter(facts.masters().map(|(broker, _)| broker.at.clone()));
+        facts.policies = admin.policies(&masters).await;
+        facts.closed_masters = closed_masters(admin, &facts).await;
+        add_clusters(admin, &mut facts, examiner).await;
+        // Last, so that it includes a broker that was stopped during the examination.
+        add_absences(admin, &mut facts, seen).await;
+        let mut gaps = admin.take_gaps().gaps;
+        gaps.extend(survey.gaps);
+        gaps.extend(facts.group_states.values().filter_map(|group| group.gap.clone()));
+        facts.gaps = gaps_to_report(&facts, gaps);
+        Ok(facts)
+    })
 }
 
 /// Asks the name servers again for the topics that they lacked. A consumer that starts during the
@@ -92,8 +94,7 @@ async fn add_new_routes(admin: &Admin, facts: &mut ClusterFacts) {
         tokio::time::sleep(LOOK_AGAIN).await;
         let of_brokers = facts.masters().flat_map(|(_, told)| told.topics.keys());
         let of_name_servers = facts.known().flat_map(|(_, known)| &known.topics);
-        let examined: BTreeSet<TopicName> =
-            of_brokers.chain(of_name_servers).cloned().collect_sorted();
+        let examined: BTreeSet<TopicName> = of_brokers.chain(of_name_servers).cloned().collect();
         for NameServer { address, known } in &mut facts.name_servers {
             let Ok(known) = known else { continue };
             let topics = admin.or_gap(admin.topics_at(address).await).into_iter().flatten();
@@ -132,7 +133,7 @@ async fn add_absences(admin: &Admin, facts: &mut ClusterFacts, seen: &[AbsentBro
                 || (at.name == absent.name && group_place(&told.figures.0).is_some())
         })
     });
-    vanished.order_by_key(AbsentBroker::label);
+    vanished.sort_by_key(AbsentBroker::label);
     vanished.dedup_by_key(|absent| absent.label());
     facts.vanished = vanished;
 }
@@ -176,7 +177,7 @@ async fn closed_masters(
         if told.config.get("autoCreateSubscriptionGroup").is_some_and(|value| value == "false")
             && let Some(table) = admin.or_gap(admin.user_groups(&at.address).await)
         {
-            closed.push((at.clone(), table.subscription_group_table.into_keys().collect_sorted()));
+            closed.push((at.clone(), table.subscription_group_table.into_keys().collect()));
         }
     }
     closed
@@ -201,31 +202,33 @@ pub(super) fn gaps_to_report(facts: &ClusterFacts, gaps: Vec<Gap>) -> BTreeSet<S
     }
     causes
 }
-pub(super) async fn name_servers(admin: &Admin) -> Result<Vec<NameServer>> {
-    let answers = for_all(admin.name_servers().await?, |address| {
-        let admin = admin.clone();
-        async move {
-            let is_here = async { Ok(is_loopback(&address).await) };
-            let brokers = admin.brokers_at(&address);
-            let topics = admin.topics_at(&address);
-            let known = tokio::try_join!(is_here, brokers, topics);
-            (address, known)
-        }
-    });
-    let answers = answers.await;
-    if answers.iter().all(|(_, known)| known.is_err()) {
-        return Err(no_name_server(answers.into_iter().map(|(at, known)| (at, known.err()))));
-    }
-    let servers = answers.into_iter().map(|(address, known)| {
-        let known = known.map(|(is_here, brokers, topics)| Known {
-            is_here,
-            brokers: brokers.into_iter().collect(),
-            topics: topics.into_iter().collect(),
-            unwritable: BTreeSet::new(),
+pub(super) fn name_servers(admin: &Admin) -> BoxFuture<'_, Result<Vec<NameServer>>> {
+    Box::pin(async move {
+        let answers = for_all(admin.name_servers().await?, |address| {
+            let admin = admin.clone();
+            async move {
+                let is_here = async { Ok(is_loopback(&address).await) };
+                let brokers = admin.brokers_at(&address);
+                let topics = admin.topics_at(&address);
+                let known = tokio::try_join!(is_here, brokers, topics);
+                (address, known)
+            }
         });
-        NameServer { address, known: known.map_err(|error| Failure::from(&error)) }
-    });
-    Ok(servers.collect())
+        let answers = answers.await;
+        if answers.iter().all(|(_, known)| known.is_err()) {
+            return Err(no_name_server(answers.into_iter().map(|(at, known)| (at, known.err()))));
+        }
+        let servers = answers.into_iter().map(|(address, known)| {
+            let known = known.map(|(is_here, brokers, topics)| Known {
+                is_here,
+                brokers: brokers.into_iter().collect(),
+                topics: topics.into_iter().collect(),
+                unwritable: BTreeSet::new(),
+            });
+            NameServer { address, known: known.map_err(|error| Failure::from(&error)) }
+        });
+        Ok(servers.collect())
+    })
 }
 
 /// Whether `address` (`host:port`) resolves to a loopback address.
@@ -302,12 +305,8 @@ async fn tables(admin: &Admin, at: &BrokerAt) -> Told {
         if at.is_master() { admin.or_gap(admin.user_topics(&at.address, true).await) } else { None }
     };
     let (settings, topics) = tokio::join!(admin.settings_at(&at.address), topics);
-    let config = admin
-        .or_gap(settings)
-        .into_iter()
-        .flatten()
-        .map(|own| (own.key, own.value))
-        .collect_sorted();
+    let config =
+        admin.or_gap(settings).into_iter().flatten().map(|own| (own.key, own.value)).collect();
     Told { config, topics: topics.unwrap_or_default().topic_config_table, ..Told::default() }
 }
 
@@ -340,7 +339,7 @@ async fn stranded(
             (topic, count)
         }
     });
-    counts.await.into_iter().filter(|(_, messages)| *messages > 0).collect_sorted()
+    counts.await.into_iter().filter(|(_, messages)| *messages > 0).collect()
 }
 
 /// Returns the log ends of slaves that differ from their masters. Differences that disappear after

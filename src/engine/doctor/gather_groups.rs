@@ -5,23 +5,22 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::facts::Group;
-use crate::engine::admin::groups::survey::{GroupState, Survey};
-use crate::engine::admin::groups::trouble::standstills::Standstills;
-use crate::engine::admin::servers::BrokerAt;
-use crate::engine::admin::topics::tables::is_user_group;
-use crate::engine::admin::{Admin, for_all};
-use crate::engine::client::RequestBudget;
-use crate::engine::protocol::bodies::stats::OffsetWrapper;
-use crate::engine::protocol::bodies::survey::StallCause;
-use crate::engine::protocol::names::GroupName;
-use crate::engine::util::generics::CollectSorted;
+use rmq_admin::groups::survey::{GroupState, Survey};
+use rmq_admin::groups::trouble::standstills::Standstills;
+use rmq_admin::servers::BrokerAt;
+use rmq_admin::topics::tables::is_user_group;
+use rmq_admin::{Admin, for_all};
+use rmq_protocol::bodies::stats::OffsetWrapper;
+use rmq_protocol::bodies::survey::StallCause;
+use rmq_protocol::names::GroupName;
+use rmq_remoting::budget::RequestBudget;
 
 /// Time in which members take the queues that another member has given up.
 const REBALANCE: Duration = Duration::from_secs(3);
 
 /// Who examines a cluster.
 #[derive(Clone, Copy)]
-pub(crate) enum Examiner<'s> {
+pub enum Examiner<'s> {
     /// A command, which may ask the members of consumer groups.
     Command,
     /// The console, which sends no request to applications. It compares its examinations instead.
@@ -95,6 +94,6 @@ fn group(name: &GroupName, state: &GroupState) -> Group {
         group: name.clone(),
         online: state.online().map(|(online, _)| online.clone()),
         members: state.answers.clone(),
-        queues: queues.collect_sorted(),
+        queues: queues.collect(),
     }
 }

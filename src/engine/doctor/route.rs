@@ -1,20 +1,20 @@
 //! Finds out why clients get no route of a topic, by checking five possible causes in order.
 
+use futures_util::future::BoxFuture;
 use serde::Serialize;
 
 use super::facts::NameServer;
 use super::gather::name_servers;
-use crate::engine::admin::servers::BrokerAt;
-use crate::engine::admin::{Admin, for_all};
-use crate::engine::client::error::ClientError;
-use crate::engine::protocol::bodies::route::{MASTER_ID, TopicRouteData};
-use crate::engine::protocol::bodies::topic_config::{PERM_READ, PERM_WRITE};
-use crate::engine::protocol::name_rules::AUTO_CREATE_TOPIC;
-use crate::engine::protocol::names::TopicName;
-use crate::engine::util::addresses::advertised::Advertised;
-use crate::engine::util::config_keys::ConfigValue;
-use crate::engine::util::generics::{CollectSorted, SortIndirect};
-use crate::engine::util::text::escaping::quoted;
+use rmq_admin::servers::BrokerAt;
+use rmq_admin::{Admin, for_all};
+use rmq_client::error::ClientError;
+use rmq_protocol::bodies::route::{MASTER_ID, TopicRouteData};
+use rmq_protocol::bodies::topic_config::{PERM_READ, PERM_WRITE};
+use rmq_protocol::name_rules::AUTO_CREATE_TOPIC;
+use rmq_protocol::names::TopicName;
+use rmq_util::addresses::advertised::Advertised;
+use rmq_util::config_keys::ConfigValue;
+use rmq_util::text::escaping::quoted;
 
 /// Result of a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, schemars::JsonSchema)]
@@ -109,21 +109,23 @@ fn steps(looks: Vec<Look>) -> Vec<Step> {
 
 /// Returns the route of the topic from each name server that answers. Fails if one of them does
 /// not say whether it has a route.
-async fn routes(
-    admin: &Admin,
-    servers: &[NameServer],
-    topic: &TopicName,
-) -> Result<Vec<(String, Option<TopicRouteData>)>, ClientError> {
-    let answering = servers.iter().filter(|server| server.known.is_ok());
-    let addresses: Vec<String> = answering.map(|server| server.address.clone()).collect();
-    let routes = for_all(addresses, |address| {
-        let (admin, topic) = (admin.clone(), topic.clone());
-        async move {
-            let route = admin.route_at(&address, &topic).await?;
-            Ok((address, route))
-        }
-    });
-    routes.await.into_iter().collect()
+fn routes<'a>(
+    admin: &'a Admin,
+    servers: &'a [NameServer],
+    topic: &'a TopicName,
+) -> BoxFuture<'a, Result<Vec<(String, Option<TopicRouteData>)>, ClientError>> {
+    Box::pin(async move {
+        let answering = servers.iter().filter(|server| server.known.is_ok());
+        let addresses: Vec<String> = answering.map(|server| server.address.clone()).collect();
+        let routes = for_all(addresses, |address| {
+            let (admin, topic) = (admin.clone(), topic.clone());
+            async move {
+                let route = admin.route_at(&address, &topic).await?;
+                Ok((address, route))
+            }
+        });
+        routes.await.into_iter().collect()
+    })
 }
 
 fn answering(servers: &[NameServer]) -> Look {
@@ -159,68 +161,76 @@ fn registered(servers: &[NameServer]) -> Look {
     Err((format!("no broker is registered at {}", empty.join(", ")), fix))
 }
 
-async fn routed(
-    admin: &Admin,
-    servers: &[NameServer],
-    routes: &[(String, Option<TopicRouteData>)],
-    topic: &TopicName,
-) -> Look {
-    let without: Vec<&str> =
-        routes.iter().filter(|(_, r)| r.is_none()).map(|(at, _)| at.as_str()).collect();
-    if without.is_empty() {
-        return Ok("known at all name servers that answer".to_owned());
-    }
-    if without.len() < routes.len() {
-        let found = format!("unknown at {}, known at the other name servers", without.join(", "));
-        let fix =
-            "add all name servers to namesrvAddr of the brokers; `rmq doctor` shows which broker";
-        return Err((found, fix.to_owned()));
-    }
-    let side = admin.for_side_question();
-    if side.route(topic).await.is_err()
-        && let Some(master) = side.take_gaps().absent.pop()
-    {
-        return Err((
-            format!("{master}, and may have the topic"),
-            format!("start {}", master.name),
-        ));
-    }
-    let holders = holders(admin, servers, topic).await;
-    if !holders.is_empty() {
-        let found = format!("{} has the topic, but has not registered it", holders.join(", "));
-        let fix = "check `rmq broker config get namesrvAddr` and the log of the broker";
-        return Err((found, fix.to_owned()));
-    }
-    let create = format!("`rmq topic create {}`", quoted(topic));
-    match admin.route_at(without[0], &TopicName::from(AUTO_CREATE_TOPIC)).await {
-        Ok(Some(_)) => Err((
-            "the topic does not exist; the first message creates it, but a consumer does not"
-                .to_owned(),
-            create,
-        )),
-        Err(_) => Err(("the topic does not exist".to_owned(), create)),
-        Ok(None) => Err((
-            "the topic does not exist, and brokers do not create topics automatically \
+fn routed<'a>(
+    admin: &'a Admin,
+    servers: &'a [NameServer],
+    routes: &'a [(String, Option<TopicRouteData>)],
+    topic: &'a TopicName,
+) -> BoxFuture<'a, Look> {
+    Box::pin(async move {
+        let without: Vec<&str> =
+            routes.iter().filter(|(_, r)| r.is_none()).map(|(at, _)| at.as_str()).collect();
+        if without.is_empty() {
+            return Ok("known at all name servers that answer".to_owned());
+        }
+        if without.len() < routes.len() {
+            let found =
+                format!("unknown at {}, known at the other name servers", without.join(", "));
+            let fix = "add all name servers to namesrvAddr of the brokers; `rmq doctor` shows which broker";
+            return Err((found, fix.to_owned()));
+        }
+        let side = admin.for_side_question();
+        if side.route(topic).await.is_err()
+            && let Some(master) = side.take_gaps().absent.pop()
+        {
+            return Err((
+                format!("{master}, and may have the topic"),
+                format!("start {}", master.name),
+            ));
+        }
+        let holders = holders(admin, servers, topic).await;
+        if !holders.is_empty() {
+            let found = format!("{} has the topic, but has not registered it", holders.join(", "));
+            let fix = "check `rmq broker config get namesrvAddr` and the log of the broker";
+            return Err((found, fix.to_owned()));
+        }
+        let create = format!("`rmq topic create {}`", quoted(topic));
+        match admin.route_at(without[0], &TopicName::from(AUTO_CREATE_TOPIC)).await {
+            Ok(Some(_)) => Err((
+                "the topic does not exist; the first message creates it, but a consumer does not"
+                    .to_owned(),
+                create,
+            )),
+            Err(_) => Err(("the topic does not exist".to_owned(), create)),
+            Ok(None) => Err((
+                "the topic does not exist, and brokers do not create topics automatically \
              (autoCreateTopicEnable=false)"
-                .to_owned(),
-            create,
-        )),
-    }
+                    .to_owned(),
+                create,
+            )),
+        }
+    })
 }
 
 /// Returns the masters that have the topic, even if no name server knows this.
-async fn holders(admin: &Admin, servers: &[NameServer], topic: &TopicName) -> Vec<String> {
-    let known = servers.iter().filter_map(|server| server.known.as_ref().ok());
-    let masters: std::collections::BTreeSet<BrokerAt> =
-        known.flat_map(|k| k.brokers.iter().filter(|b| b.is_master()).cloned()).collect_sorted();
-    let asked = for_all(masters, |master| {
-        let (admin, topic) = (admin.clone(), topic.clone());
-        async move {
-            let ends = admin.topic_ends_at(&master.address, &topic).await;
-            matches!(ends, Ok(Some(_))).then(|| master.name.to_string())
-        }
-    });
-    asked.await.into_iter().flatten().collect()
+fn holders<'a>(
+    admin: &'a Admin,
+    servers: &'a [NameServer],
+    topic: &'a TopicName,
+) -> BoxFuture<'a, Vec<String>> {
+    Box::pin(async move {
+        let known = servers.iter().filter_map(|server| server.known.as_ref().ok());
+        let masters: std::collections::BTreeSet<BrokerAt> =
+            known.flat_map(|k| k.brokers.iter().filter(|b| b.is_master()).cloned()).collect();
+        let asked = for_all(masters, |master| {
+            let (admin, topic) = (admin.clone(), topic.clone());
+            async move {
+                let ends = admin.topic_ends_at(&master.address, &topic).await;
+                matches!(ends, Ok(Some(_))).then(|| master.name.to_string())
+            }
+        });
+        asked.await.into_iter().flatten().collect()
+    })
 }
 
 fn permitted(route: &TopicRouteData, topic: &TopicName) -> Look {
@@ -260,29 +270,31 @@ fn permitted(route: &TopicRouteData, topic: &TopicName) -> Look {
 }
 
 /// Checks whether this machine reaches the brokers in the routes, including slaves.
-async fn reachable(admin: &Admin, routes: &[&TopicRouteData]) -> Look {
-    let mut addresses: Vec<String> = routes
-        .iter()
-        .flat_map(|route| &route.broker_datas)
-        .flat_map(|broker| broker.broker_addrs.values().cloned())
-        .collect();
-    addresses.order();
-    addresses.dedup();
-    let asked = for_all(addresses.clone(), |address| {
-        let admin = admin.clone();
-        async move {
-            let failed = admin.broker_runtime(&address, None).await.err();
-            failed.filter(ClientError::is_unreachable)
+fn reachable<'a>(admin: &'a Admin, routes: &'a [&'a TopicRouteData]) -> BoxFuture<'a, Look> {
+    Box::pin(async move {
+        let mut addresses: Vec<String> = routes
+            .iter()
+            .flat_map(|route| &route.broker_datas)
+            .flat_map(|broker| broker.broker_addrs.values().cloned())
+            .collect();
+        addresses.sort();
+        addresses.dedup();
+        let asked = for_all(addresses.clone(), |address| {
+            let admin = admin.clone();
+            async move {
+                let failed = admin.broker_runtime(&address, None).await.err();
+                failed.filter(ClientError::is_unreachable)
+            }
+        });
+        let failed: Vec<String> =
+            asked.await.into_iter().flatten().map(|error| error.to_string()).collect();
+        if failed.is_empty() {
+            return Ok(explained(admin, addresses).await.join(", "));
         }
-    });
-    let failed: Vec<String> =
-        asked.await.into_iter().flatten().map(|error| error.to_string()).collect();
-    if failed.is_empty() {
-        return Ok(explained(admin, addresses).await.join(", "));
-    }
-    let fix = "start the broker, or set its address to one that can be reached from here \
+        let fix = "start the broker, or set its address to one that can be reached from here \
                (brokerIP1, --advertise, or a rule in the key advertise)";
-    Err((failed.join("; "), fix.to_owned()))
+        Err((failed.join("; "), fix.to_owned()))
+    })
 }
 
 /// Adds to each address the rule of the broker that selected it for this machine.

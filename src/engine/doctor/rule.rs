@@ -6,10 +6,8 @@ use serde::Serialize;
 
 use super::facts::ClusterFacts;
 
-pub use super::released::Rule;
-
 /// A rule finds one kind of problem.
-pub(crate) struct ClusterRule {
+pub struct ClusterRule {
     /// Name of the rule for users and scripts.
     pub code: &'static str,
     /// Short description of the problem.

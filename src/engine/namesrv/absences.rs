@@ -7,18 +7,18 @@ use std::io;
 use std::path::PathBuf;
 
 use super::routes::Routes;
-use crate::engine::namesrv::config::keys::NamesrvConfig;
-use crate::engine::protocol::bodies::absence::{Absence, AbsentMaster};
-use crate::engine::protocol::name_rules::hides_messages;
+use crate::config::keys::NamesrvConfig;
 use parking_lot::Mutex;
+use rmq_protocol::bodies::absence::{Absence, AbsentMaster};
+use rmq_protocol::name_rules::hides_messages;
 use serde::{Deserialize, Serialize};
 
-use crate::engine::namesrv::routes::Registration;
-use crate::engine::protocol::bodies::route::{ClusterInfo, MASTER_ID};
-use crate::engine::protocol::bodies::survey::AbsentBroker;
-use crate::engine::protocol::names::{BrokerName, TopicName};
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::text::versioned;
+use crate::routes::Registration;
+use rmq_protocol::bodies::route::{ClusterInfo, MASTER_ID};
+use rmq_protocol::bodies::survey::AbsentBroker;
+use rmq_protocol::names::{BrokerName, TopicName};
+use rmq_util::clock::TimestampMs;
+use rmq_util::text::versioned;
 
 /// Most brokers in each list.
 const MOST: usize = 1000;

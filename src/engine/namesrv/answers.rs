@@ -8,8 +8,8 @@ use std::collections::HashMap;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use crate::engine::protocol::bodies::json::fastjson::Form;
-use crate::engine::protocol::names::TopicName;
+use rmq_protocol::bodies::json::fastjson::Form;
+use rmq_protocol::names::TopicName;
 
 #[derive(Debug, Default)]
 struct Kept {

@@ -5,9 +5,8 @@
 
 use std::time::Instant;
 
-use crate::engine::protocol::bodies::survey::SharedName;
-use crate::engine::protocol::names::BrokerName;
-use crate::engine::util::generics::SortIndirect;
+use rmq_protocol::bodies::survey::SharedName;
+use rmq_protocol::names::BrokerName;
 
 /// The name and id with which an address registers.
 #[derive(Clone, Debug)]
@@ -32,7 +31,7 @@ impl Claim {
 
 /// The names with rivals among `claims`, each of which has its address.
 pub(super) fn shared_names(mut claims: Vec<(&str, &Claim)>) -> Vec<SharedName> {
-    claims.order_by(|(_, a), (_, b)| (&a.name, a.id, a.since).cmp(&(&b.name, b.id, b.since)));
+    claims.sort_by(|(_, a), (_, b)| (&a.name, a.id, a.since).cmp(&(&b.name, b.id, b.since)));
     let mut shared = Vec::new();
     for same in claims.chunk_by(|(_, a), (_, b)| a.is_for(&b.name, b.id)) {
         let [earlier @ .., (address, latest)] = same else { continue };

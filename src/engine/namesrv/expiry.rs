@@ -6,8 +6,8 @@ use std::time::Duration;
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 
 use super::NameServer;
-use crate::engine::namesrv::absences::Leaving;
-use crate::engine::util::generics::spawn_blocking;
+use crate::absences::Leaving;
+use rmq_util::tasks::spawn_blocking;
 
 /// Time between the start and the first check.
 const FIRST_LOOK: Duration = Duration::from_secs(5);

@@ -7,39 +7,37 @@ use std::time::Instant;
 
 use serde::{Deserialize, Serialize};
 
-use crate::engine::namesrv::NameServer;
-use crate::engine::namesrv::absences::Leaving;
-use crate::engine::namesrv::kv::ORDER_NAMESPACE;
-use crate::engine::namesrv::routes::{
-    ConnectionId, Master, Registration, UnitTopics, WritePermission,
-};
-use crate::engine::protocol::bodies::absence::ABSENT_MASTERS;
-use crate::engine::protocol::bodies::data_version::DataVersion;
-use crate::engine::protocol::bodies::json::fastjson::Form;
-use crate::engine::protocol::bodies::pair::{self, REGISTERED_GROUP_FIELD, WaitingBroker};
-use crate::engine::protocol::bodies::register_broker::{RegisterBrokerBody, RegisterBrokerHead};
-use crate::engine::protocol::bodies::route::{BrokerData, TopicRouteData};
-use crate::engine::protocol::bodies::survey::NamesrvSurvey;
-use crate::engine::protocol::bodies::topic_config::TopicConfigTable;
-use crate::engine::protocol::bodies::{Body, BodyError};
-use crate::engine::protocol::headers::own::{IS_DRAINED, IS_RETIRED};
-use crate::engine::protocol::headers::register::{
+use crate::NameServer;
+use crate::absences::Leaving;
+use crate::kv::ORDER_NAMESPACE;
+use crate::routes::{ConnectionId, Master, Registration, UnitTopics, WritePermission};
+use rmq_protocol::bodies::absence::ABSENT_MASTERS;
+use rmq_protocol::bodies::data_version::DataVersion;
+use rmq_protocol::bodies::json::fastjson::Form;
+use rmq_protocol::bodies::pair::{self, REGISTERED_GROUP_FIELD, WaitingBroker};
+use rmq_protocol::bodies::register_broker::{RegisterBrokerBody, RegisterBrokerHead};
+use rmq_protocol::bodies::route::{BrokerData, TopicRouteData};
+use rmq_protocol::bodies::survey::NamesrvSurvey;
+use rmq_protocol::bodies::topic_config::TopicConfigTable;
+use rmq_protocol::bodies::{Body, BodyError};
+use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::headers::own::{IS_DRAINED, IS_RETIRED};
+use rmq_protocol::headers::register::{
     AddWritePermReply, BrokerIdentityHeader, BrokerNameHeader, IS_GROUP_ADDRESS,
     QueryDataVersionReply, RegisterBrokerHeader, RegisterBrokerReply, WipeWritePermReply,
 };
-use crate::engine::protocol::headers::route::{
+use rmq_protocol::headers::route::{
     DeleteTopicInNamesrvHeader, FOR_CLIENT, GetRouteInfoHeader, GetTopicsByClusterHeader,
 };
-use crate::engine::protocol::headers::topics::TopicHeader;
-use crate::engine::protocol::message::record::body_crc;
-use crate::engine::protocol::names::{BrokerName, check_len};
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::connection::Connection;
-use crate::engine::remoting::frame::{Frame, Reply};
-use crate::engine::util::addresses::Ends;
-use crate::engine::util::addresses::advertised::Advertised;
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::config_keys::ConfigValue;
+use rmq_protocol::headers::topics::TopicHeader;
+use rmq_protocol::message::record::body_crc;
+use rmq_protocol::names::{BrokerName, check_len};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_remoting::connection::Connection;
+use rmq_util::addresses::Ends;
+use rmq_util::addresses::advertised::Advertised;
+use rmq_util::clock::TimestampMs;
+use rmq_util::config_keys::ConfigValue;
 
 /// First broker version that registers with a [`RegisterBrokerBody`]: V3_0_11.
 const REGISTER_BODY_SINCE: i32 = 37;

@@ -8,9 +8,9 @@ use hyper::body::Incoming;
 use hyper::{Request, Response, StatusCode};
 
 use super::NameServer;
-use crate::engine::remoting::http::{Answering, HttpService, boxed, is_grpc, misdirected_grpc};
-use crate::engine::util::addresses::Ends;
-use crate::engine::util::monitor::{Labels, Metrics, Monitor, Monitored};
+use rmq_remoting::http::{Answering, HttpService, boxed, is_grpc, misdirected_grpc};
+use rmq_util::addresses::Ends;
+use rmq_util::monitor::{Labels, Metrics, Monitor, Monitored};
 
 /// What the name server serves over HTTP.
 pub(super) struct NamesrvHttp(Arc<Monitor<NameServer>>);

@@ -12,19 +12,19 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use parking_lot::{Mutex, RwLock};
 
 use super::NameServer;
-use crate::engine::protocol::bodies::json::fastjson;
-use crate::engine::protocol::bodies::json::fastjson::Form;
-use crate::engine::protocol::bodies::lists::{KvConfigFile, KvTable};
-use crate::engine::protocol::bodies::{Body, DecodedFile};
-use crate::engine::protocol::headers::kv::{
+use rmq_protocol::bodies::json::fastjson;
+use rmq_protocol::bodies::json::fastjson::Form;
+use rmq_protocol::bodies::lists::{KvConfigFile, KvTable};
+use rmq_protocol::bodies::{Body, DecodedFile};
+use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::headers::kv::{
     GetKvConfigReply, KvConfigKeyHeader, KvNamespaceHeader, PutKvConfigHeader,
 };
-use crate::engine::protocol::request::ext::FieldList;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::connection::Connection;
-use crate::engine::remoting::frame::{Frame, Reply};
-use crate::engine::util::text::unknown_keys::UnknownKeys;
-use crate::engine::util::text_file;
+use rmq_protocol::request::ext::FieldList;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_remoting::connection::Connection;
+use rmq_util::text::unknown_keys::UnknownKeys;
+use rmq_util::text_file;
 
 /// Namespace for ordered topics. The key is the topic, the value its number of queues on each
 /// broker, for example `brokerA:4;brokerB:4`.

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-use crate::engine::protocol::bodies::pair::{WaitingBroker, is_recovery_of};
-use crate::engine::protocol::names::BrokerName;
+use rmq_protocol::bodies::pair::{WaitingBroker, is_recovery_of};
+use rmq_protocol::names::BrokerName;
 
 /// Most broker names whose groups are remembered, and most waiting brokers.
 const MOST_ENTRIES: usize = 1024;

@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use super::routes::ConnectionId;
 use super::{NameServer, config, handlers, kv};
-use crate::engine::protocol::request::kinds::{Execution, RequestKind, for_each_kind};
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::connection::{Connection, Router};
-use crate::engine::remoting::frame::{Frame, Reply};
-use crate::engine::remoting::http::HttpService;
-use crate::engine::util::generics::spawn_blocking;
+use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::request::kinds::{Execution, RequestKind, for_each_kind};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_remoting::connection::{Connection, Router};
+use rmq_remoting::http::HttpService;
+use rmq_util::tasks::spawn_blocking;
 
 /// Maximum size in bytes of a request that accesses files: a key with its value, or some settings.
 const MAX_ADMIN_LEN: usize = 1024 * 1024;

@@ -13,20 +13,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use super::claims::{Claim, shared_names};
-use crate::engine::protocol::bodies::data_version::DataVersion;
-use crate::engine::protocol::bodies::lists::TopicList;
-use crate::engine::protocol::bodies::route::{
-    BrokerData, ClusterInfo, MASTER_ID, QueueData, TopicRouteData,
-};
-use crate::engine::protocol::bodies::survey::SharedName;
-use crate::engine::protocol::bodies::topic_config::{
+use rmq_protocol::bodies::data_version::DataVersion;
+use rmq_protocol::bodies::lists::TopicList;
+use rmq_protocol::bodies::route::{BrokerData, ClusterInfo, MASTER_ID, QueueData, TopicRouteData};
+use rmq_protocol::bodies::survey::SharedName;
+use rmq_protocol::bodies::topic_config::{
     MAX_QUEUES, PERM_READ, PERM_WRITE, TopicConfig, TopicConfigTable,
 };
-use crate::engine::protocol::name_rules::{HALF_TOPIC, SCHEDULE_TOPIC, TIMER_TOPIC};
-use crate::engine::protocol::names::{BrokerName, ClusterName, TopicName, check_len};
-use crate::engine::util::addresses::Ends;
-use crate::engine::util::addresses::advertised::Advertised;
-use crate::engine::util::generics::CollectSorted;
+use rmq_protocol::name_rules::{HALF_TOPIC, SCHEDULE_TOPIC, TIMER_TOPIC};
+use rmq_protocol::names::{BrokerName, ClusterName, TopicName, check_len};
+use rmq_util::addresses::Ends;
+use rmq_util::addresses::advertised::Advertised;
 
 /// A broker counts as dead if it has not registered for longer than this (`remoting.md` 4.3).
 pub const BROKER_LIFETIME: Duration = Duration::from_secs(120);
@@ -364,7 +361,7 @@ impl Routes {
 
     fn addresses_of(&self, wanted: impl Fn(&Live) -> bool) -> BTreeSet<String> {
         let of_those = self.live.iter().filter(|(_, live)| wanted(live));
-        of_those.map(|(address, _)| address.clone()).collect_sorted()
+        of_those.map(|(address, _)| address.clone()).collect()
     }
 
     /// Removes brokers in a single pass, because one connection may have registered thousands.
@@ -430,7 +427,7 @@ impl Routes {
         let filter_server_table = addresses
             .filter_map(|address| self.filter_servers.get_key_value(address))
             .map(|(address, servers)| (address.clone(), servers.clone()))
-            .collect_sorted();
+            .collect();
         Some(TopicRouteData {
             broker_datas,
             filter_server_table,
@@ -469,7 +466,7 @@ impl Routes {
                 .clusters
                 .iter()
                 .map(|(cluster, brokers)| (cluster.clone(), names(brokers)))
-                .collect_sorted(),
+                .collect(),
         }
     }
 

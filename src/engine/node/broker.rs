@@ -12,10 +12,10 @@ use super::proxy::{Proxy, process};
 use super::run_dir::{self, Registration, StartedNode};
 use super::settings::Warning;
 use super::{BrokerOptions, NodeKind, StartError, introduction, joining};
-use crate::engine::broker::config::keys::BrokerConfig;
-use crate::engine::broker::{self, Broker};
-use crate::engine::store::{OsDisk, StoreError};
-use crate::engine::util::holder::{self, Holder};
+use rmq_broker::Broker;
+use rmq_broker::config::keys::BrokerConfig;
+use rmq_store::{OsDisk, StoreError};
+use rmq_util::holder::{self, Holder};
 
 /// A running broker.
 pub struct BrokerNode {
@@ -36,7 +36,8 @@ impl BrokerNode {
 
     /// Like [`BrokerNode::start`]. If the broker has to wait for its group, `on_wait` gets the banner:
     /// a script may start the second broker of a pair only after this line.
-    pub(crate) async fn start_reporting(
+    #[doc(hidden)]
+    pub async fn start_reporting(
         options: &BrokerOptions,
         on_wait: impl FnOnce(&str),
     ) -> Result<Self, StartError> {
@@ -109,7 +110,8 @@ impl BrokerNode {
 
     /// Like [`BrokerNode::run`], but also stops if the broker has dropped out of its group, so that a
     /// supervisor restarts it. The error is the reason.
-    pub(crate) async fn run_unless_failed(mut self) -> Result<&'static str, String> {
+    #[doc(hidden)]
+    pub async fn run_unless_failed(mut self) -> Result<&'static str, String> {
         let Some(member) = self.broker.group_member() else { return Ok(self.run().await) };
         let end = tokio::select! {
             signal = self.signals.next() => Ok(signal),
@@ -180,8 +182,8 @@ pub(super) fn refuse_used_store(root: &Path) -> Result<(), StartError> {
     }
 }
 
-pub(super) fn explain(error: broker::start::error::StartError) -> StartError {
-    use crate::engine::broker::config::start_error::StartError as Broker;
+pub(super) fn explain(error: rmq_broker::config::start_error::StartError) -> StartError {
+    use rmq_broker::config::start_error::StartError as Broker;
     match error {
         Broker::Bind { what, address, source, .. } => StartError::listen(what, address, source),
         Broker::Store { source: StoreError::InUse { path, pid }, .. } => {

@@ -8,12 +8,12 @@ use super::host::signals::StopSignals;
 use super::run_dir::{self, Registration, StartedNode};
 use super::settings::Warning;
 use super::{NodeKind, StartError};
-use crate::engine::controller::{self, Controller, ControllerSettings};
-use crate::engine::namesrv::config::controllers::Controllers;
-use crate::engine::namesrv::config::keys::NamesrvConfig;
-use crate::engine::namesrv::config::user_home;
-use crate::engine::remoting::tls::ServerTls;
-use crate::engine::util::addresses::listening::bindable;
+use rmq_consensus::controller::{self, Controller, ControllerSettings};
+use rmq_namesrv::config::controllers::Controllers;
+use rmq_namesrv::config::keys::NamesrvConfig;
+use rmq_namesrv::config::user_home;
+use rmq_remoting::tls::ServerTls;
+use rmq_util::addresses::listening::bindable;
 
 /// `port` overrides the configuration. The error says what is wrong with the keys.
 pub(super) fn settings(
@@ -54,14 +54,14 @@ pub(super) async fn start(
 }
 
 /// A controller without a name server.
-pub(crate) struct ControllerNode {
+pub struct ControllerNode {
     controller: Controller,
     signals: StopSignals,
     _record: Option<Registration>,
 }
 
 /// The configuration of a controller, with the file that it comes from.
-pub(crate) struct ControllerConfig {
+pub struct ControllerConfig {
     pub config: NamesrvConfig,
     pub file: Option<PathBuf>,
     pub port: Option<u16>,
@@ -70,7 +70,7 @@ pub(crate) struct ControllerConfig {
 
 impl ControllerNode {
     /// Starts the controller and registers it in the run directory.
-    pub(crate) async fn start(loaded: &ControllerConfig) -> Result<Self, StartError> {
+    pub async fn start(loaded: &ControllerConfig) -> Result<Self, StartError> {
         let signals = StopSignals::new().map_err(|error| StartError::Role(error.into()))?;
         let controller = start(&loaded.config, loaded.port).await?;
         let record = run_dir::register(StartedNode {
@@ -87,7 +87,7 @@ impl ControllerNode {
     }
 
     /// Serves until SIGTERM or SIGINT. Returns the name of the signal.
-    pub(crate) async fn run(mut self) -> &'static str {
+    pub async fn run(mut self) -> &'static str {
         let signal = self.signals.next().await;
         self.controller.stop().await;
         signal
@@ -97,8 +97,8 @@ impl ControllerNode {
 #[cfg(test)]
 mod tests {
     use super::{NamesrvConfig, settings};
-    use crate::engine::node::NamesrvOptions;
-    use crate::engine::util::properties::parse;
+    use crate::NamesrvOptions;
+    use rmq_util::properties::parse;
 
     fn port_and_folder(text: &str) -> Result<(u16, String), String> {
         let mut config = NamesrvConfig::default();

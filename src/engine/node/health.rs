@@ -6,15 +6,15 @@ use std::time::Duration;
 use hyper::StatusCode;
 use tokio::net::TcpStream;
 
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::route::{ClusterInfo, MASTER_ID, TopicRouteData};
-use crate::engine::protocol::bodies::topic_config::PERM_WRITE;
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::address_server::get;
-use crate::engine::remoting::client::Client;
-use crate::engine::remoting::frame::Request;
-use crate::engine::remoting::passing::routes::route_request;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::route::{ClusterInfo, MASTER_ID, TopicRouteData};
+use rmq_protocol::bodies::topic_config::PERM_WRITE;
+use rmq_protocol::frame::Request;
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_remoting::address_server::get;
+use rmq_remoting::client::Client;
+use rmq_remoting::passing::routes::route_request;
 
 /// A topic that every broker registers at its start (`remoting.md` 4.4).
 const TOPIC_OF_EVERY_BROKER: &str = "SELF_TEST_TOPIC";

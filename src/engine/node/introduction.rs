@@ -4,10 +4,10 @@
 use super::proxy::process::port_lines;
 use super::settings::Warning;
 use super::settings::provenance::{Setting, Source};
-use crate::engine::broker::config;
-use crate::engine::broker::config::keys::BrokerConfig;
-use crate::engine::util::addresses::odd_address::OddAddress;
-use crate::engine::util::platform;
+use rmq_broker::config;
+use rmq_broker::config::keys::BrokerConfig;
+use rmq_util::addresses::odd_address::OddAddress;
+use rmq_util::platform;
 
 /// Memory of an idle connection, in bytes (`benches/README.md`).
 const BYTES_A_CONNECTION: u64 = 6 << 10;
@@ -110,7 +110,7 @@ fn mib(bytes: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::warnings;
-    use crate::engine::broker::config::keys::BrokerConfig;
+    use rmq_broker::config::keys::BrokerConfig;
 
     #[test]
     fn addresses_that_others_cannot_use_are_warned_of() {

@@ -6,18 +6,18 @@
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-use crate::engine::admin::servers::BrokerAt;
-use crate::engine::admin::servers::outcome::Failure;
-use crate::engine::admin::toolkit::masters::opening::{AwaitedGroup, ConsumerWait, DEFAULT_WAIT};
-use crate::engine::admin::toolkit::masters::plan::listed;
-use crate::engine::admin::toolkit::masters::{Detail, Masters};
-use crate::engine::admin::toolkit::transfer::site::is_temporary;
-use crate::engine::admin::{Admin, cluster};
-use crate::engine::broker::Broker;
-use crate::engine::client::error::ClientError;
-use crate::engine::client::session::config::{ClientConfig, NamesrvAddrs};
-use crate::engine::protocol::bodies::route::MASTER_ID;
-use crate::engine::util::generics::spawn;
+use rmq_admin::servers::BrokerAt;
+use rmq_admin::servers::outcome::Failure;
+use rmq_admin::toolkit::masters::opening::{AwaitedGroup, ConsumerWait, DEFAULT_WAIT};
+use rmq_admin::toolkit::masters::plan::listed;
+use rmq_admin::toolkit::masters::{Detail, Masters};
+use rmq_admin::toolkit::transfer::site::is_temporary;
+use rmq_admin::{Admin, cluster};
+use rmq_broker::Broker;
+use rmq_client::error::ClientError;
+use rmq_client::session::config::{ClientConfig, NamesrvAddrs};
+use rmq_protocol::bodies::route::MASTER_ID;
+use rmq_util::tasks::spawn;
 
 /// Limits of the pause between two attempts. It is a tenth of the time since the start.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(2);

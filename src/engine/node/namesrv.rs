@@ -14,14 +14,14 @@ use super::run_dir::{self, Registration, StartedNode};
 use super::settings::java_properties::Pairs;
 use super::settings::{self, Warning};
 use super::{NodeKind, StartError};
-use crate::engine::controller::Controller;
-use crate::engine::namesrv::config::keys::NamesrvConfig;
-use crate::engine::namesrv::{self, NameServer, Running};
-use crate::engine::remoting::tls::Mode;
-use crate::engine::store::release_free_memory;
-use crate::engine::util::config_keys::apache;
-use crate::engine::util::generics::spawn_blocking;
-use crate::engine::util::properties;
+use rmq_consensus::controller::Controller;
+use rmq_namesrv::config::keys::NamesrvConfig;
+use rmq_namesrv::{NameServer, Running};
+use rmq_remoting::tls::Mode;
+use rmq_store::release_free_memory;
+use rmq_util::config_keys::apache;
+use rmq_util::properties;
+use rmq_util::tasks::spawn_blocking;
 
 /// Default port of the web console.
 pub const CONSOLE_PORT: u16 = 8080;
@@ -45,9 +45,10 @@ pub struct NamesrvOptions {
     pub strict: bool,
 }
 
+#[doc(hidden)]
 impl NamesrvOptions {
     /// Returns the configuration, which `-p` prints with `to_text`, and its warnings.
-    pub(crate) fn checked(&self) -> Result<(NamesrvConfig, Vec<Warning>), StartError> {
+    pub fn checked(&self) -> Result<(NamesrvConfig, Vec<Warning>), StartError> {
         let mut config = NamesrvConfig::default();
         if let Some(path) = &self.config {
             config.config_store_path.clone_from(path);
@@ -81,7 +82,7 @@ impl NamesrvOptions {
     }
 
     /// The configuration of a controller that runs without a name server. `port` is then its own.
-    pub(crate) fn load_controller(&self) -> Result<ControllerConfig, StartError> {
+    pub fn load_controller(&self) -> Result<ControllerConfig, StartError> {
         let (config, mut warnings) = self.checked()?;
         let own = controller::settings(&config, self.port).map_err(StartError::UnknownKeys)?;
         let port = own.listen.port();
@@ -212,12 +213,12 @@ impl NamesrvNode {
     }
 }
 
-fn explain(error: namesrv::StartError, kv_path: PathBuf) -> StartError {
+fn explain(error: rmq_namesrv::StartError, kv_path: PathBuf) -> StartError {
     match error {
-        namesrv::StartError::Listen { address, source } => {
+        rmq_namesrv::StartError::Listen { address, source } => {
             StartError::listen("listen", address, source)
         }
-        namesrv::StartError::KvConfig(source) => StartError::File { path: kv_path, source },
+        rmq_namesrv::StartError::KvConfig(source) => StartError::File { path: kv_path, source },
         other => StartError::Role(other.into()),
     }
 }

@@ -5,17 +5,17 @@
 
 use std::path::PathBuf;
 
-pub use crate::engine::store::inspect::{
+pub use rmq_store::inspect::{
     ConvertReport, DumpFilter, DumpedEntry, DumpedMessage, DumpedRecord, DumpedTime, DumpedUnit,
     Finding, Inspector, MessagePlace, OnProgress, RebuildReport, Repair, RepairReport, Severity,
     StoreSizes, Summary, VerifyReport, convert, dledger_log, unconverted_log,
 };
-pub(crate) use crate::engine::store::inspect::{HandOverReport, MessageCount};
+pub use rmq_store::inspect::{HandOverReport, MessageCount};
 
 use super::{BrokerOptions, StartError};
-use crate::engine::broker::hand_over_light_queues;
-use crate::engine::store::{OsDisk, StoreConfig, StoreError};
-use crate::engine::util::holder::{Holder, held_by, lock_on};
+use rmq_broker::hand_over_light_queues;
+use rmq_store::{OsDisk, StoreConfig, StoreError};
+use rmq_util::holder::{Holder, held_by, lock_on};
 
 /// A store directory and its settings.
 #[derive(Clone, Debug, Default)]
@@ -81,7 +81,8 @@ impl StoreOptions {
     }
 
     /// Opens the store like [`StoreOptions::open`], with the settings for new queues and a new index.
-    pub(crate) fn open_to_rebuild(&self) -> Result<Inspector, OfflineError> {
+    #[doc(hidden)]
+    pub fn open_to_rebuild(&self) -> Result<Inspector, OfflineError> {
         Ok(Inspector::open(self.rebuild_config()?)?)
     }
 
@@ -104,7 +105,8 @@ impl StoreOptions {
     }
 
     /// Prepares the light queues for Apache. `begin` is as for [`StoreOptions::convert`].
-    pub(crate) fn hand_over<P: FnMut(u64)>(
+    #[doc(hidden)]
+    pub fn hand_over<P: FnMut(u64)>(
         &self,
         begin: impl FnOnce(u64) -> P,
     ) -> Result<HandOverReport, OfflineError> {

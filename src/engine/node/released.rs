@@ -2,16 +2,14 @@
 //! [`NodeKind`] and the complete configurations.
 
 use std::fmt;
-use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
-use super::run_dir::{self, Registration, StartedNode};
 use super::settings::provenance::{Provenance, Setting};
 use super::settings::{Given, Warning};
 use super::{BrokerOptions, NamesrvOptions, NodeKind, StartError};
-use crate::engine::broker::config::BrokerConfig;
-use crate::engine::namesrv::config::NamesrvConfig;
+use rmq_broker::config::BrokerConfig;
+use rmq_namesrv::config::NamesrvConfig;
 
 /// What a node is.
 #[derive(
@@ -49,7 +47,8 @@ impl fmt::Display for Role {
 
 impl Role {
     /// Run records and JSON output have a controller as a name server with the name `controller`.
-    pub(crate) fn kind_of(self, name: &str) -> NodeKind {
+    #[doc(hidden)]
+    pub fn kind_of(self, name: &str) -> NodeKind {
         match self {
             Self::Namesrv if name == NodeKind::Controller.name() => NodeKind::Controller,
             Self::Namesrv => NodeKind::Namesrv,
@@ -61,50 +60,13 @@ impl Role {
 
 impl NodeKind {
     /// The value for a public field.
-    pub(crate) fn role(self) -> Role {
+    pub fn role(self) -> Role {
         match self {
             Self::Namesrv | Self::Controller => Role::Namesrv,
             Self::Broker => Role::Broker,
             Self::Proxy => Role::Proxy,
         }
     }
-}
-
-/// What a node registers after its start.
-#[derive(Clone, Debug)]
-pub struct Announcement<'a> {
-    /// Whether the node is a name server or a broker.
-    pub role: Role,
-    /// `brokerName`; `namesrv` for a name server.
-    pub name: String,
-    /// `brokerId`; `None` for a name server.
-    pub broker_id: Option<i64>,
-    /// The address that clients connect to.
-    pub address: String,
-    /// All addresses that the node listens on.
-    pub listens: Vec<String>,
-    /// Store directory; `None` for a name server.
-    pub store: Option<&'a Path>,
-    /// The `-c` file, if there was one.
-    pub config: Option<&'a Path>,
-    /// Address of the web console, if the node serves it.
-    pub console: Option<String>,
-}
-
-/// Registers this process in the run directory that the environment selects. Logs a failure.
-pub fn announce(node: Announcement<'_>) -> Option<Registration> {
-    let Announcement { role, name, broker_id, address, listens, store, config, console } = node;
-    let kind = role.kind_of(&name);
-    run_dir::register(StartedNode {
-        kind,
-        name,
-        broker_id,
-        address,
-        listens,
-        store,
-        config,
-        console,
-    })
 }
 
 /// The configuration from the options and the file.

@@ -13,16 +13,13 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 
 use super::NodeKind;
-use crate::engine::node::host::process::ProcessId;
-use crate::engine::node::{Role, state_dir};
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::file_lock::FileLock;
-use crate::engine::util::generics::SortIndirect;
-use crate::engine::util::text::INPUT_LOG;
-use crate::engine::util::text::versioned;
-use crate::engine::util::text_file;
-
-pub use super::released::{Announcement, announce};
+use crate::host::process::ProcessId;
+use crate::{Role, state_dir};
+use rmq_util::clock::TimestampMs;
+use rmq_util::file_lock::FileLock;
+use rmq_util::text::INPUT_LOG;
+use rmq_util::text::versioned;
+use rmq_util::text_file;
 
 /// The run record of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -53,7 +50,8 @@ pub struct NodeRecord {
 }
 
 impl NodeRecord {
-    pub(crate) fn kind(&self) -> NodeKind {
+    #[doc(hidden)]
+    pub fn kind(&self) -> NodeKind {
         self.role.kind_of(&self.name)
     }
 }
@@ -91,7 +89,7 @@ impl Drop for Registration {
 
 /// What a node registers after its start.
 #[derive(Clone, Debug)]
-pub(crate) struct StartedNode<'a> {
+pub struct StartedNode<'a> {
     pub kind: NodeKind,
     /// `brokerName`; `namesrv` for a name server.
     pub name: String,
@@ -111,7 +109,7 @@ pub(crate) struct StartedNode<'a> {
 
 /// Registers this process in the run directory that the environment selects. If this fails, logs a
 /// warning: the node works, but `rmq shutdown` does not find it.
-pub(crate) fn register(node: StartedNode<'_>) -> Option<Registration> {
+pub fn register(node: StartedNode<'_>) -> Option<Registration> {
     let run = RunDir::default();
     let absolute = |path: &Path| std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
     let record = NodeRecord {
@@ -144,7 +142,8 @@ pub fn reachable(local: SocketAddr) -> SocketAddr {
 
 impl RunDir {
     /// The run directory for the cluster of `rmq run` in the directory `cluster`.
-    pub(crate) fn of_throwaway(cluster: &Path) -> Self {
+    #[doc(hidden)]
+    pub fn of_throwaway(cluster: &Path) -> Self {
         Self::at(cluster.join(".nodes"))
     }
 
@@ -193,7 +192,7 @@ impl RunDir {
                 _ => remove_unlocked(&file),
             }
         }
-        running.order_by_key(|record| (record.started_at, record.process.pid));
+        running.sort_by_key(|record| (record.started_at, record.process.pid));
         Ok(running)
     }
 
@@ -220,7 +219,7 @@ fn remove_unlocked(file: &Path) {
 #[cfg(test)]
 mod tests {
     use super::{NodeRecord, ProcessId, Role, RunDir};
-    use crate::engine::util::clock::TimestampMs;
+    use rmq_util::clock::TimestampMs;
 
     fn record(process: ProcessId, name: &str) -> NodeRecord {
         NodeRecord {

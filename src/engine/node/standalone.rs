@@ -9,6 +9,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use hyper::Request;
 use hyper::body::Incoming;
 use tokio::task::JoinHandle;
@@ -20,18 +21,18 @@ use super::proxy::{Proxy, process};
 use super::run_dir::{self, Registration, StartedNode};
 use super::settings::Warning;
 use super::{BrokerOptions, NamesrvOptions, NodeKind, StartError};
-use crate::engine::broker::Broker;
-use crate::engine::broker::config::keys::BrokerConfig;
-use crate::engine::broker::config::start_error::listen_address;
-use crate::engine::namesrv::NameServer;
-use crate::engine::namesrv::config::keys::NamesrvConfig;
-use crate::engine::remoting::connection::{Connection, Router};
-use crate::engine::remoting::frame::Frame;
-use crate::engine::remoting::http::{Answering, HttpService, is_grpc};
-use crate::engine::remoting::tls::Mode;
-use crate::engine::store::OsDisk;
-use crate::engine::util::addresses::Ends;
-use crate::engine::util::monitor;
+use rmq_broker::Broker;
+use rmq_broker::config::keys::BrokerConfig;
+use rmq_broker::config::start_error::listen_address;
+use rmq_namesrv::NameServer;
+use rmq_namesrv::config::keys::NamesrvConfig;
+use rmq_protocol::frame::Frame;
+use rmq_remoting::connection::{Connection, Router};
+use rmq_remoting::http::{Answering, HttpService, is_grpc};
+use rmq_remoting::tls::Mode;
+use rmq_store::OsDisk;
+use rmq_util::addresses::Ends;
+use rmq_util::monitor;
 
 /// Name of the broker. The name of the machine would change with each new container.
 const BROKER: &str = "broker-a";
@@ -173,34 +174,36 @@ impl Prepared {
     }
 
     /// Starts both servers. Returns the broker, and what runs beside it.
-    pub(super) async fn serve(
+    pub(super) fn serve(
         &self,
         console: Option<Arc<dyn HttpService>>,
-    ) -> Result<(Arc<Broker>, Beside), StartError> {
-        refuse_used_store(self.broker.root())?;
-        let kv_path = self.namesrv.kv_config_path.clone();
-        let name_server = NameServer::of(self.namesrv.clone())
-            .map_err(|source| StartError::File { path: kv_path, source })?;
-        let share = |broker: Arc<dyn Router>| -> Arc<dyn Router> {
-            let http = broker.http().map(|broker| -> Arc<dyn HttpService> {
-                Arc::new(SharedHttp { broker, console: console.clone() })
-            });
-            Arc::new(SharedPort { name_server: name_server.router(), broker, http })
-        };
-        let broker = Broker::launch(
-            Arc::new(OsDisk),
-            self.broker.clone(),
-            self.file.clone(),
-            Some(&share),
-            None,
-        );
-        let broker = broker.await.map_err(explain)?;
-        if let Some(console) = &console {
-            broker.console.get_or_init(|| console.clone());
-        }
-        let proxy = process::beside(&broker).await?;
-        super::joining::begin(&broker);
-        Ok((broker, Beside { expiry: name_server.expire(), proxy }))
+    ) -> BoxFuture<'_, Result<(Arc<Broker>, Beside), StartError>> {
+        Box::pin(async move {
+            refuse_used_store(self.broker.root())?;
+            let kv_path = self.namesrv.kv_config_path.clone();
+            let name_server = NameServer::of(self.namesrv.clone())
+                .map_err(|source| StartError::File { path: kv_path, source })?;
+            let share = |broker: Arc<dyn Router>| -> Arc<dyn Router> {
+                let http = broker.http().map(|broker| -> Arc<dyn HttpService> {
+                    Arc::new(SharedHttp { broker, console: console.clone() })
+                });
+                Arc::new(SharedPort { name_server: name_server.router(), broker, http })
+            };
+            let broker = Broker::launch(
+                Arc::new(OsDisk),
+                self.broker.clone(),
+                self.file.clone(),
+                Some(&share),
+                None,
+            );
+            let broker = broker.await.map_err(explain)?;
+            if let Some(console) = &console {
+                broker.console.get_or_init(|| console.clone());
+            }
+            let proxy = process::beside(&broker).await?;
+            super::joining::begin(&broker);
+            Ok((broker, Beside { expiry: name_server.expire(), proxy }))
+        })
     }
 }
 

@@ -3,12 +3,12 @@
 use std::env;
 use std::path::PathBuf;
 
-use crate::engine::util::platform::{self, UserFolder};
+use rmq_util::platform::{self, UserFolder};
 
 /// Environment variable that names the run directory.
 pub const RUN_DIR_VARIABLE: &str = "RMQ_RUN_DIR";
 /// Environment variable in which `rmq run` passes the directory of its cluster to its command.
-pub(crate) const THROWAWAY_VARIABLE: &str = "RMQ_RUN_CLUSTER";
+pub const THROWAWAY_VARIABLE: &str = "RMQ_RUN_CLUSTER";
 
 /// The state directory: `$XDG_STATE_HOME/rmq`, by default `~/.local/state/rmq`; on Windows
 /// `%LOCALAPPDATA%\rmq`. Without a home directory, it is in the system's temporary directory.

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use super::standalone::{Beside, is_registered_within};
 use super::{StandaloneOptions, StartError};
-use crate::engine::broker::Broker;
-use crate::engine::client::session::config::{ClientConfig, NamesrvAddrs};
-use crate::engine::util::generics::spawn_blocking;
-use crate::engine::util::platform;
+use rmq_broker::Broker;
+use rmq_client::session::config::{ClientConfig, NamesrvAddrs};
+use rmq_util::platform;
+use rmq_util::tasks::spawn_blocking;
 
 /// Small files, and no refusals because the machine of the test is slow or its disk nearly full.
 const SETTINGS: [(&str, &str); 7] = [

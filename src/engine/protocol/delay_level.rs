@@ -91,19 +91,19 @@ fn parse_delay(word: &str) -> Option<Duration> {
 }
 
 /// Whether `messageDelayLevel` can give a level this delay.
-pub(crate) fn is_possible_delay(delay_ms: i64) -> bool {
+pub fn is_possible_delay(delay_ms: i64) -> bool {
     delay_ms % 1000 == 0 && (0..DELAY_LIMIT_SECONDS).contains(&(delay_ms / 1000))
 }
 
 /// The transaction offset of a record that waits for `delay_ms`. It is negative, unlike every real
 /// offset, and no broker passes it on to consumers.
-pub(crate) fn delay_field(delay_ms: i64) -> PhysicalOffset {
+pub fn delay_field(delay_ms: i64) -> PhysicalOffset {
     PhysicalOffset(!delay_ms)
 }
 
 /// The delay with which a message was stored in the queue of its level. `None` for other records, and
 /// for those that Apache or a release before 0.1.4 has stored.
-pub(crate) fn stored_delay_ms(record: &Record<'_>) -> Option<i64> {
+pub fn stored_delay_ms(record: &Record<'_>) -> Option<i64> {
     let delay_ms = !record.prepared_transaction_offset.0;
     (record.topic == SCHEDULE_TOPIC && is_possible_delay(delay_ms)).then_some(delay_ms)
 }

@@ -14,7 +14,7 @@ use super::message::properties::{
 };
 use super::message::record::Record;
 use super::message::sys_flag;
-pub(crate) use super::name_rules::LIGHT_QUEUE_PREFIX;
+use super::name_rules::LIGHT_QUEUE_PREFIX;
 use super::name_rules::is_system_topic;
 use super::names::{QueueOffset, is_group_topic};
 

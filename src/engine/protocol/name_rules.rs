@@ -21,14 +21,14 @@ pub const SCHEDULE_TOPIC: &str = "SCHEDULE_TOPIC_XXXX";
 /// Topic that holds messages until the time that their producer has set.
 pub const TIMER_TOPIC: &str = "rmq_sys_wheel_timer";
 /// Topic with the progress of timer messages.
-pub(crate) const TIMER_PROGRESS_TOPIC: &str = "rmq_sys_timer_progress";
+pub const TIMER_PROGRESS_TOPIC: &str = "rmq_sys_timer_progress";
 /// Topic with the progress of groups that acknowledge messages one by one.
-pub(crate) const POP_PROGRESS_TOPIC: &str = "rmq_sys_pop_progress";
+pub const POP_PROGRESS_TOPIC: &str = "rmq_sys_pop_progress";
 /// Topic with the notes about purged messages.
-pub(crate) const PURGE_TOPIC: &str = "rmq_sys_purges";
+pub const PURGE_TOPIC: &str = "rmq_sys_purges";
 /// Prefix of the topic in which Apache 5 notes deliveries and acknowledgements of POP consumers. The
 /// name of the cluster follows.
-pub(crate) const REVIVE_TOPIC_PREFIX: &str = "rmq_sys_REVIVE_LOG_";
+pub const REVIVE_TOPIC_PREFIX: &str = "rmq_sys_REVIVE_LOG_";
 /// Prefix of the topics that Apache 5 creates for transactions in RocksDB.
 const ROCKSDB_TOPIC_PREFIX: &str = "RMQ_SYS_ROCKSDB_";
 /// Topic for benchmarks.
@@ -102,7 +102,7 @@ fn purpose(topic: &str) -> Purpose {
 
 /// Whether `topic` holds state of the broker. Its queues are never removed, so that their offsets
 /// continue, and default permissions do not allow reading it.
-pub(crate) fn holds_state(topic: &str) -> bool {
+pub fn holds_state(topic: &str) -> bool {
     matches!(purpose(topic), Purpose::Notes | Purpose::Hiding)
 }
 
@@ -122,7 +122,7 @@ pub const BUILT_IN_GROUPS: [&str; 7] = [
 ];
 
 /// Prefix of the names of light queues. They have no route of their own.
-pub(crate) const LIGHT_QUEUE_PREFIX: &str = "%LMQ%";
+pub const LIGHT_QUEUE_PREFIX: &str = "%LMQ%";
 
 /// Error returned for a name that is not allowed. The texts are Apache's.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

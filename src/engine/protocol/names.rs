@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::engine::util::java_hash::string_hash;
+use rmq_util::java_hash::string_hash;
 
 /// Longest name that a request may carry, in bytes.
 ///
@@ -193,7 +193,8 @@ pub struct MessageQueue {
 
 impl MessageQueue {
     /// The queue for logs: `TOPIC:BROKER:ID`.
-    pub(crate) fn short(&self) -> String {
+    #[doc(hidden)]
+    pub fn short(&self) -> String {
         format!("{}:{}:{}", self.topic, self.broker_name, self.queue_id)
     }
 }
@@ -248,24 +249,24 @@ pub fn dead_letter_topic(group: &str) -> TopicName {
 }
 
 /// The topics in which Apache 5 keeps the retries of a POP group for one topic, in both of its forms.
-pub(crate) fn pop_retry_topics(group: &str, topic: &str) -> [String; 2] {
+pub fn pop_retry_topics(group: &str, topic: &str) -> [String; 2] {
     ['_', '+'].map(|separator| format!("{RETRY_TOPIC_PREFIX}{group}{separator}{topic}"))
 }
 
 /// The topic whose retries are in `retries`, if that is one of the [`pop_retry_topics`] of `group`.
-pub(crate) fn topic_of_pop_retries<'t>(group: &str, retries: &'t str) -> Option<&'t str> {
+pub fn topic_of_pop_retries<'t>(group: &str, retries: &'t str) -> Option<&'t str> {
     retries.strip_prefix(RETRY_TOPIC_PREFIX)?.strip_prefix(group)?.strip_prefix(['_', '+'])
 }
 
 /// Whether `topic` holds the retries or the dead letters of a group.
-pub(crate) fn is_group_topic(topic: &str) -> bool {
+pub fn is_group_topic(topic: &str) -> bool {
     topic.starts_with(RETRY_TOPIC_PREFIX) || topic.starts_with(DEAD_LETTER_TOPIC_PREFIX)
 }
 
 /// The group whose retries or dead letters are in `topic`, and the rest of the name: for one of the
 /// [`pop_retry_topics`], the separator and the consumed topic. The groups and topics that exist decide
 /// whether `%RETRY%A_B` belongs to `A` or to `A_B`.
-pub(crate) fn owner_of(
+pub fn owner_of(
     topic: &str,
     is_group: impl Fn(&str) -> bool,
     is_topic: impl Fn(&str) -> bool,

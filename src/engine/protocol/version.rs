@@ -5,7 +5,7 @@ pub const CURRENT_VERSION: i32 = 407;
 /// Name of [`CURRENT_VERSION`] in `brokerVersionDesc`.
 pub const CURRENT_VERSION_NAME: &str = "V4_9_7";
 /// First version of RocketMQ 5. Answers have the fields of RocketMQ 5 only for such clients.
-pub(crate) const VERSION_5: i32 = 412;
+pub const VERSION_5: i32 = 412;
 
 /// Names of the versions 0 to 15, before the first row of [`SERIES`].
 const EARLY: [&str; 16] = [

@@ -17,7 +17,7 @@ use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use crate::engine::util::generics::boxed;
+use rmq_util::tasks::boxed;
 
 /// Default domain of the address server (`rocketmq.namesrv.domain`).
 pub const DEFAULT_DOMAIN: &str = "jmenv.tbsite.net";

@@ -9,9 +9,9 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::frame::Frame;
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::protocol::version::VERSION_5;
+use rmq_protocol::frame::Frame;
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::version::VERSION_5;
 
 /// Cost of a request: 25 requests a second.
 const INTERVAL: Duration = Duration::from_millis(40);
@@ -25,7 +25,7 @@ const HIGHEST_COST_OF_BROKER_FIGURES: Duration = CREDIT;
 
 /// For each address, the time until which its requests are paid.
 #[derive(Default)]
-pub(crate) struct RequestBudget(Mutex<HashMap<String, Instant>>);
+pub struct RequestBudget(Mutex<HashMap<String, Instant>>);
 
 impl RequestBudget {
     /// Waits until the server at `address` may get another request.
@@ -71,7 +71,7 @@ mod tests {
     use bytes::BytesMut;
 
     use super::*;
-    use crate::engine::remoting::frame::Request;
+    use rmq_protocol::frame::Request;
 
     #[tokio::test(start_paused = true)]
     async fn a_server_gets_a_burst_and_then_a_fixed_rate() {

@@ -21,14 +21,14 @@ use tokio::time::Instant;
 
 use super::budget::RequestBudget;
 use super::connection::{CallError, Connection, NoRequests, Router};
-use super::frame::{Frame, Request};
 use super::tls::ClientTls;
-use crate::engine::protocol::request::ext::{Header, Spelling};
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::protocol::request::signature::{ACCESS_KEY, BROWSER, Credentials, SIGNATURE};
-use crate::engine::protocol::version::Language;
-use crate::engine::remoting::frame::{Head, HeaderForm};
-use crate::engine::util::generics::spawn;
+use rmq_protocol::frame::{Frame, Request};
+use rmq_protocol::frame::{Head, HeaderForm};
+use rmq_protocol::request::ext::{Header, Spelling};
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::signature::{ACCESS_KEY, BROWSER, Credentials, SIGNATURE};
+use rmq_protocol::version::Language;
+use rmq_util::tasks::spawn;
 
 /// Time limit for connecting (`connectTimeoutMillis`).
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -203,7 +203,8 @@ impl Client {
 
     /// A client that drops a silent connection. The next request resolves the name again, and does not
     /// wait for the growing pauses of TCP. Consumers keep their connections, on which their membership rests.
-    pub(crate) fn between_nodes(
+    #[doc(hidden)]
+    pub fn between_nodes(
         credentials: Option<Credentials>,
         tls: Option<Arc<ClientTls>>,
     ) -> Arc<Self> {
@@ -227,11 +228,8 @@ impl Client {
 
     /// `request` with account and signature, if this client signs its requests. The signature covers the
     /// whole body, so `slices` are then moved into it.
-    pub(crate) fn signed<'r>(
-        &self,
-        request: &'r Request,
-        slices: &mut Vec<Bytes>,
-    ) -> Cow<'r, Request> {
+    #[doc(hidden)]
+    pub fn signed<'r>(&self, request: &'r Request, slices: &mut Vec<Bytes>) -> Cow<'r, Request> {
         let Some(credentials) = &self.credentials else { return Cow::Borrowed(request) };
         let mut request = request.clone();
         if !slices.is_empty() {
@@ -275,13 +273,15 @@ impl Client {
     }
 
     /// From now on, each [`Client::call`] waits until `budget` allows it.
-    pub(crate) fn limit_to(&self, budget: Arc<RequestBudget>) {
+    #[doc(hidden)]
+    pub fn limit_to(&self, budget: Arc<RequestBudget>) {
         drop(self.budget.set(budget));
     }
 
     /// From now on, a server that has let a call time out gets no further ones, and the first call to a
     /// server waits no longer than `usual`.
-    pub(crate) fn ask_silent_ones_once(&self, usual: Duration) {
+    #[doc(hidden)]
+    pub fn ask_silent_ones_once(&self, usual: Duration) {
         drop(self.heard.set(Hearing::new(usual)));
     }
 
@@ -298,7 +298,8 @@ impl Client {
 
     /// Sends `request` after those of earlier calls of this method, in whichever order their futures run.
     /// Returns the answer, unless the request `is_oneway`.
-    pub(crate) fn in_order(
+    #[doc(hidden)]
+    pub fn in_order(
         self: Arc<Self>,
         address: String,
         (request, is_oneway): (Request, bool),
@@ -346,7 +347,8 @@ impl Client {
 
     /// Like [`Client::call`] with [`Request::with_short_header`]. Unless the request is signed, its header is encoded in place, in
     /// the binary form.
-    pub(crate) async fn call_short<'h>(
+    #[doc(hidden)]
+    pub async fn call_short<'h>(
         &self,
         address: &str,
         (code, header, body): (RequestKind, &(impl Header<'h> + Sync), &Bytes),
@@ -534,7 +536,7 @@ mod tests {
     use tokio::net::TcpListener;
 
     use super::{Client, Duration, Request, SILENCE};
-    use crate::engine::protocol::request::kinds::RequestKind;
+    use rmq_protocol::request::kinds::RequestKind;
 
     #[tokio::test]
     async fn a_node_replaces_a_connection_whose_calls_keep_timing_out() {

@@ -12,9 +12,9 @@ use hyper::{Request, Response, StatusCode};
 use super::http::{Answering, HttpService, boxed};
 use super::server::{Admission, Ending, OnlyHttp, Server};
 use super::tls::ServerTls;
-use crate::engine::util::addresses::Ends;
-use crate::engine::util::config_keys::values::named_value;
-use crate::engine::util::monitor::{Monitor, Monitored};
+use rmq_util::addresses::Ends;
+use rmq_util::config_keys::values::named_value;
+use rmq_util::monitor::{Monitor, Monitored};
 
 /// A connection without traffic for this long is closed.
 const IDLE: Duration = Duration::from_secs(120);
@@ -45,7 +45,7 @@ impl<S: Monitored> HttpService for Pages<S> {
 }
 
 /// Serves the pages for monitoring `server` at `address`, without TLS. Call it on a runtime.
-pub(crate) fn listen(server: &Arc<impl Monitored>, address: SocketAddr) -> io::Result<Server> {
+pub fn listen(server: &Arc<impl Monitored>, address: SocketAddr) -> io::Result<Server> {
     let router = OnlyHttp(Arc::new(Pages(Arc::new(Monitor::of_exporter(server)))));
     let admission = Admission {
         idle_limit: IDLE,

@@ -15,16 +15,16 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use super::connection::{CloseReason, Connection, NoRequests, Router};
-use super::frame::Frame;
 use super::http::{self, ACCEPT_PAUSE, HttpService, HttpStream, Limits};
 use super::passing::balancer::announced_client;
 use super::socket::set_resetting;
 use super::stalled::Waiting;
 use super::tls::{Accepted, Refusal, ServerTls};
 use super::unread::Unread;
-use crate::engine::util::addresses::AddressList;
-use crate::engine::util::addresses::listening::listen;
-use crate::engine::util::generics::spawn;
+use rmq_protocol::frame::Frame;
+use rmq_util::addresses::AddressList;
+use rmq_util::addresses::listening::listen;
+use rmq_util::tasks::spawn;
 
 /// Connections the kernel may queue before they are accepted (`serverSocketBacklog`).
 const BACKLOG: u32 = 1024;
@@ -37,7 +37,7 @@ type Open = Arc<Mutex<HashMap<u64, Arc<Connection>>>>;
 
 /// How connections end when the server stops or its process is killed. Does not apply to HTTP.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Ending {
+pub enum Ending {
     Orderly,
     /// See [`Connection::reset`].
     Reset,
@@ -45,7 +45,7 @@ pub(crate) enum Ending {
 
 /// How a port admits connections.
 #[derive(Clone)]
-pub(crate) struct Admission {
+pub struct Admission {
     /// A connection without traffic for this long is closed.
     pub idle_limit: Duration,
     pub tls: Arc<ServerTls>,
@@ -56,7 +56,7 @@ pub(crate) struct Admission {
 }
 
 /// The router of a port that serves only HTTP and gRPC.
-pub(crate) struct OnlyHttp(pub Arc<dyn http::HttpService>);
+pub struct OnlyHttp(pub Arc<dyn http::HttpService>);
 
 impl Router for OnlyHttp {
     fn handle(&self, connection: &Arc<Connection>, frames: &mut Vec<Frame>) {
@@ -105,7 +105,8 @@ impl Server {
     }
 
     /// Like [`Server::bind_with`], with the given `ending`. Call it on a runtime.
-    pub(crate) fn bind_ending(
+    #[doc(hidden)]
+    pub fn bind_ending(
         address: SocketAddr,
         router: Arc<dyn Router>,
         Admission { idle_limit, tls, balancers, sends_away }: Admission,
@@ -155,7 +156,8 @@ impl Server {
     }
 
     /// Like [`Server::stop`], and awaits `leaving` before it closes the open connections.
-    pub(crate) async fn stop_after(self, leaving: BoxFuture<'_, ()>) {
+    #[doc(hidden)]
+    pub async fn stop_after(self, leaving: BoxFuture<'_, ()>) {
         self.stop.send_replace(true);
         // The accept task stops by itself. If it panicked, this was already reported.
         let Self { open, accepting, ending, .. } = self;

@@ -16,7 +16,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
 
-use crate::engine::util::platform;
+use rmq_util::platform;
 
 /// A write of at least this many bytes shows that the client reads an answer. The acknowledgements of
 /// HTTP/2 pings are shorter.

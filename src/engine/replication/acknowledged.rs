@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::slave_list::{Link, SlaveList};
-use crate::engine::protocol::names::PhysicalOffset;
+use rmq_protocol::names::PhysicalOffset;
 
 /// Interval at which waiters are checked for timeouts.
 const LOOK: Duration = Duration::from_millis(50);
@@ -25,9 +25,11 @@ pub type Told = Box<dyn FnOnce(bool) + Send>;
 #[derive(Default)]
 pub struct Acknowledged {
     connected: AtomicUsize,
-    pub(crate) slaves: SlaveList,
+    #[doc(hidden)]
+    pub slaves: SlaveList,
     /// On a slave: the connection on which it acknowledges.
-    pub(crate) master: Mutex<Link>,
+    #[doc(hidden)]
+    pub master: Mutex<Link>,
     /// The highest offset that any slave has acknowledged (`push2SlaveMaxOffset`).
     furthest: AtomicI64,
     /// The highest offset from which any slave has requested the log. It shows how far behind the
@@ -166,7 +168,7 @@ mod tests {
     use parking_lot::Mutex;
 
     use super::Acknowledged;
-    use crate::engine::protocol::names::PhysicalOffset;
+    use rmq_protocol::names::PhysicalOffset;
 
     type Heard = Arc<Mutex<Vec<(i64, bool)>>>;
 

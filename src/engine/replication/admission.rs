@@ -14,8 +14,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use super::wire::{self, TransferHead};
-use crate::engine::protocol::names::PhysicalOffset;
-use crate::engine::protocol::request::signature::Credentials;
+use rmq_protocol::names::PhysicalOffset;
+use rmq_protocol::request::signature::Credentials;
 
 /// Maximum size of the account name with the signature, in bytes.
 const MAX_SIGNATURE: usize = 1024;

@@ -18,15 +18,15 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::slave_list::Row;
-use crate::engine::protocol::names::PhysicalOffset;
-use crate::engine::replication::acknowledged::Acknowledged;
-use crate::engine::replication::admission::{Admission, NotAdmitted};
-use crate::engine::replication::wire::TransferHead;
-use crate::engine::replication::{admission, wire};
-use crate::engine::store::Store;
-use crate::engine::util::addresses::listening::listen;
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::{boxed, spawn_blocking};
+use crate::acknowledged::Acknowledged;
+use crate::admission::{Admission, NotAdmitted};
+use crate::wire::TransferHead;
+use crate::{admission, wire};
+use rmq_protocol::names::PhysicalOffset;
+use rmq_store::Store;
+use rmq_util::addresses::listening::listen;
+use rmq_util::clock::TimestampMs;
+use rmq_util::tasks::{boxed, spawn_blocking};
 
 /// Maximum number of connections that wait to be accepted.
 const BACKLOG: u32 = 64;
@@ -296,7 +296,7 @@ async fn warm(store: &Arc<Store>, at: PhysicalOffset) -> PhysicalOffset {
 #[cfg(test)]
 mod tests {
     use super::first_offset;
-    use crate::engine::protocol::names::PhysicalOffset;
+    use rmq_protocol::names::PhysicalOffset;
 
     #[test]
     fn an_empty_slave_gets_the_last_file() {

@@ -24,10 +24,10 @@ use tokio::time::{Instant, sleep_until, timeout};
 use super::admission;
 use super::slave_list::{Comparison, Link};
 use super::wire::{self, TransferHead};
-use crate::engine::protocol::names::PhysicalOffset;
-use crate::engine::protocol::request::signature::Credentials;
-use crate::engine::store::{Replica, ReplicaError, Store};
-use crate::engine::util::clock::TimestampMs;
+use rmq_protocol::names::PhysicalOffset;
+use rmq_protocol::request::signature::Credentials;
+use rmq_store::{Replica, ReplicaError, Store};
+use rmq_util::clock::TimestampMs;
 
 /// Timeout for connecting to the master.
 const CONNECT_PATIENCE: Duration = Duration::from_secs(3);
@@ -94,7 +94,7 @@ pub fn follow(
 }
 
 /// Like [`follow`], and records the state of the connection in `link`.
-pub(crate) fn follow_recorded(
+pub fn follow_recorded(
     store: &Store,
     master: watch::Receiver<Option<String>>,
     settings: SlaveSettings,

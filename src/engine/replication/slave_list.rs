@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use crate::engine::protocol::names::PhysicalOffset;
-use crate::engine::util::clock::TimestampMs;
+use rmq_protocol::names::PhysicalOffset;
+use rmq_util::clock::TimestampMs;
 
 /// The state of one connection between a master and a slave.
 #[derive(Clone, Copy, Debug, Default)]

@@ -1,8 +1,8 @@
 //! Encodes and decodes the data on a replication connection. The slave sends reports of its log
 //! offset, and the master sends transfers, which contain a part of the log.
 
-use crate::engine::protocol::names::PhysicalOffset;
-use crate::engine::util::cursor::{Cursor, OutOfBytes};
+use rmq_protocol::names::PhysicalOffset;
+use rmq_util::cursor::{Cursor, OutOfBytes};
 
 /// Size of a report in bytes. A report is an offset: the slave has the log up to it, or requests
 /// the log from it.

@@ -9,7 +9,7 @@ use arc_swap::ArcSwap;
 use super::cleaning::rules::CleaningRules;
 use super::error::StoreError;
 use super::layout::UNIT_LEN;
-use crate::engine::util::platform;
+use rmq_util::platform;
 
 /// When a message is acknowledged as stored.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -4,8 +4,10 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::engine::protocol::names::PhysicalOffset;
-use crate::engine::util::platform;
+use rmq_protocol::frame::Reply;
+use rmq_protocol::names::PhysicalOffset;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_util::platform;
 
 /// An error of the storage engine.
 #[derive(Debug, thiserror::Error)]
@@ -101,7 +103,7 @@ pub enum StoreError {
 
 /// What has gone wrong. Code that decides about a [`StoreError`] matches this.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum StoreErrorKind<'e> {
+pub enum StoreErrorKind<'e> {
     /// The operating system has reported an error for the operation `what`.
     Io {
         what: &'static str,
@@ -119,7 +121,7 @@ pub(crate) enum StoreErrorKind<'e> {
 
 /// A state of the store in which it cannot answer a read.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
-pub(crate) enum Unavailable {
+pub enum Unavailable {
     #[error("the commit log is damaged at offset {0}, and waits for a repair (see `rmq doctor`)")]
     AwaitsRepair(PhysicalOffset),
     #[error("the consume queue is being rebuilt from the commit log")]
@@ -145,7 +147,8 @@ impl Unavailable {
 }
 
 impl StoreError {
-    pub(crate) fn kind(&self) -> StoreErrorKind<'_> {
+    #[doc(hidden)]
+    pub fn kind(&self) -> StoreErrorKind<'_> {
         match self {
             Self::Io { what, source, .. } => {
                 match source.get_ref().and_then(|inner| inner.downcast_ref()) {
@@ -227,5 +230,11 @@ pub(super) trait IoContext<T> {
 impl<T> IoContext<T> for io::Result<T> {
     fn or_io(self, what: &'static str, path: &Path) -> Result<T, StoreError> {
         self.map_err(|source| StoreError::Io { what, path: path.to_owned(), source })
+    }
+}
+
+impl From<StoreError> for Reply {
+    fn from(error: StoreError) -> Self {
+        Self::refuse(ResponseCode::SystemError, error.without_paths())
     }
 }

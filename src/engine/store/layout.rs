@@ -3,12 +3,12 @@
 //! This module only encodes and decodes, and performs no I/O. `protocol::message::record` defines
 //! the layout of a commit log record.
 
-use crate::engine::protocol::message::properties;
-use crate::engine::protocol::message::properties::property;
-use crate::engine::protocol::message::sys_flag;
-use crate::engine::protocol::names::PhysicalOffset;
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::java_hash::{continued_hash, string_hash};
+use rmq_protocol::message::properties;
+use rmq_protocol::message::properties::property;
+use rmq_protocol::message::sys_flag;
+use rmq_protocol::names::PhysicalOffset;
+use rmq_util::clock::TimestampMs;
+use rmq_util::java_hash::{continued_hash, string_hash};
 
 /// Folder of the consume queues, below the store root.
 pub const CONSUME_QUEUE_DIR: &str = "consumequeue";
@@ -612,7 +612,7 @@ impl KeyHashes {
 pub const RECALL_NOTE: i64 = 1 << 62;
 
 /// The due time of a record in the timer topic, with [`RECALL_NOTE`] if the record is such a note.
-pub(crate) fn timer_code(properties: &str) -> Option<i64> {
+pub fn timer_code(properties: &str) -> Option<i64> {
     let names = [property::TIMER_OUT_MS, property::TIMER_DELETED_KEY];
     let [due, recalled] = properties::property_values(properties, names);
     Some(due?.parse::<i64>().ok()? | if recalled.is_some() { RECALL_NOTE } else { 0 })

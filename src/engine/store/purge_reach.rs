@@ -3,7 +3,7 @@
 //! Notes are applied again after each start, and on every copy of the log. By then, the queue can
 //! belong to a new topic with the same name, whose messages must stay.
 
-use crate::engine::protocol::names::QueueOffset;
+use rmq_protocol::names::QueueOffset;
 
 /// A queue, and what a note says about it.
 #[derive(Clone, Copy, Debug)]

@@ -15,12 +15,10 @@ use super::error::Unavailable;
 use super::purge_reach::{NotedQueue, Reach, reach};
 use super::queues::fit::{Target, UnitReader};
 use super::{Queue, Store, StoreError};
-use crate::engine::protocol::message::properties::{property, property_values};
-use crate::engine::protocol::message::record::Record;
-use crate::engine::protocol::name_rules::{PURGE_TOPIC, hides_messages};
-use crate::engine::protocol::names::{
-    PhysicalOffset, QueueId, QueueOffset, RETRY_TOPIC_PREFIX, TopicName,
-};
+use rmq_protocol::message::properties::{property, property_values};
+use rmq_protocol::message::record::Record;
+use rmq_protocol::name_rules::{PURGE_TOPIC, hides_messages};
+use rmq_protocol::names::{PhysicalOffset, QueueId, QueueOffset, RETRY_TOPIC_PREFIX, TopicName};
 
 const FORMAT: u32 = 1;
 /// Of the notes of retention, only this many count. Their writer repeats what older ones say.
@@ -84,8 +82,9 @@ pub fn topics_behind<'r>(record: &Record<'r>) -> [Option<&'r str>; 2] {
     [real, retried.filter(|_| is_retry)]
 }
 
+#[doc(hidden)]
 impl Store {
-    pub(crate) fn is_purged(&self, record: &Record<'_>) -> bool {
+    pub fn is_purged(&self, record: &Record<'_>) -> bool {
         let at = record.physical_offset;
         if at.0 >= self.queues.purged.end.load(Ordering::Acquire) {
             return false;
@@ -97,12 +96,12 @@ impl Store {
     }
 
     /// Whether a purge has taken the hidden messages and retries of `topic` up to the log offset `at`.
-    pub(crate) fn has_purged_waiting(&self, topic: &str, at: PhysicalOffset) -> bool {
+    pub fn has_purged_waiting(&self, topic: &str, at: PhysicalOffset) -> bool {
         self.queues.purged.waiting.read().get(topic).is_some_and(|end| at < *end)
     }
 
     /// Like [`Store::record_at`], but `None` for a purged message.
-    pub(crate) fn message_at(&self, offset: PhysicalOffset) -> Result<Option<Bytes>, StoreError> {
+    pub fn message_at(&self, offset: PhysicalOffset) -> Result<Option<Bytes>, StoreError> {
         Ok(self.record_at(offset, None)?.filter(|bytes| !self.holds_purged(bytes)))
     }
 
@@ -112,19 +111,19 @@ impl Store {
     }
 
     /// The offset before which a queue is purged.
-    pub(crate) fn purged_to(&self, topic: &str, id: QueueId) -> QueueOffset {
+    pub fn purged_to(&self, topic: &str, id: QueueId) -> QueueOffset {
         self.find_queue(topic, id).map(|queue| queue.purged_to()).unwrap_or_default()
     }
 
     /// Whether the log has a note that could not be applied, so that purged messages may be readable.
-    pub(crate) fn misses_purges(&self) -> bool {
+    pub fn misses_purges(&self) -> bool {
         let purged = &self.queues.purged;
         let oldest = self.min_physical_offset();
         let has_failed = purged.has_failed.load(Ordering::Acquire) && self.has_new_purges();
         has_failed || purged.unreadable.lock().is_some_and(|at| at >= oldest)
     }
 
-    pub(crate) fn has_new_purges(&self) -> bool {
+    pub fn has_new_purges(&self) -> bool {
         Purger::ALL.into_iter().any(|purger| !self.new_notes(purger).is_empty())
     }
 
@@ -138,10 +137,7 @@ impl Store {
 
     /// Applies the new notes. Calls `before` with the part of each that is about to take effect. A note
     /// that fails does not hold up later ones, and is tried again by the next call. Blocks.
-    pub(crate) fn follow_purges(
-        &self,
-        before: &dyn Fn(Purger, &[Purge]),
-    ) -> Result<(), StoreError> {
+    pub fn follow_purges(&self, before: &dyn Fn(Purger, &[Purge])) -> Result<(), StoreError> {
         let _following = self.queues.purged.following.lock();
         let mut result = Ok(());
         for purger in Purger::ALL {

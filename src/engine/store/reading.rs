@@ -16,9 +16,9 @@ use super::read::{self, query};
 use super::{
     IndexQuery, Queue, ReadLimits, ReadResult, ReadStatus, Store, StoreError, Unit, Wanted,
 };
-use crate::engine::protocol::message::record::Record;
-use crate::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset};
-use crate::engine::util::clock::TimestampMs;
+use rmq_protocol::message::record::Record;
+use rmq_protocol::names::{PhysicalOffset, QueueId, QueueOffset};
+use rmq_util::clock::TimestampMs;
 
 /// Most obstacles that one read removes. The next read continues.
 const MOST_OBSTACLES: usize = 16;
@@ -45,7 +45,8 @@ impl Store {
     }
 
     /// Like [`Store::read`], with the cause of a failure.
-    pub(crate) fn try_read(
+    #[doc(hidden)]
+    pub fn try_read(
         &self,
         (topic, id, offset): (&str, QueueId, QueueOffset),
         limits: &ReadLimits,
@@ -64,7 +65,8 @@ impl Store {
     }
 
     /// Like [`Store::read`] for a thread that must not block. `None` if the read needs the disk.
-    pub(crate) fn read_in_memory(
+    #[doc(hidden)]
+    pub fn read_in_memory(
         &self,
         (topic, id, offset): (&str, QueueId, QueueOffset),
         limits: &ReadLimits,
@@ -163,7 +165,8 @@ impl Store {
     }
 
     /// Like [`Store::record_at`] for a thread that must not block. `None` unless an intact record is in memory.
-    pub(crate) fn record_in_memory(&self, offset: PhysicalOffset) -> Option<Bytes> {
+    #[doc(hidden)]
+    pub fn record_in_memory(&self, offset: PhysicalOffset) -> Option<Bytes> {
         match (!self.is_maybe_cold(offset)).then(|| Records::new(&self.log).get(offset))? {
             Stored::Record(bytes) if !is_lost_record(&bytes) => Some(bytes),
             _ => None,
@@ -191,7 +194,8 @@ impl Store {
     }
 
     /// Like [`Store::query_index`]. Also returns why the result is incomplete, if it is.
-    pub(crate) fn search_index(
+    #[doc(hidden)]
+    pub fn search_index(
         &self,
         key: (&str, &str),
         max: usize,
@@ -224,7 +228,8 @@ impl Store {
     }
 
     /// Like [`Store::offset_by_time`], but fails if the queue cannot be searched.
-    pub(crate) fn search_time(
+    #[doc(hidden)]
+    pub fn search_time(
         &self,
         topic: &str,
         id: QueueId,
@@ -238,7 +243,8 @@ impl Store {
     }
 
     /// The offset of the first message that was stored at `time` or later, or the end of the queue. Blocks.
-    pub(crate) fn first_stored_since(
+    #[doc(hidden)]
+    pub fn first_stored_since(
         &self,
         (topic, id): (&str, QueueId),
         time: TimestampMs,
@@ -249,7 +255,8 @@ impl Store {
     }
 
     /// Store time of the message at an offset of a queue; `None` if there is no such message.
-    pub(crate) fn time_at(
+    #[doc(hidden)]
+    pub fn time_at(
         &self,
         topic: &str,
         id: QueueId,

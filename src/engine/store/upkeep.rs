@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::error::{IoContext, Unavailable};
 use super::mending::Mender;
 use super::{Rescued, Store, StoreError, UNIT_LEN, Unit};
-use crate::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset, TopicName};
+use rmq_protocol::names::{PhysicalOffset, QueueId, QueueOffset, TopicName};
 
 /// Largest end of a queue that another broker may report. Its position in the files must not overflow.
 const LARGEST_END: i64 = 1 << 56;
@@ -13,19 +13,16 @@ const LARGEST_END: i64 = 1 << 56;
 /// A queue, and the offset of its next message.
 type QueueEnd = (TopicName, QueueId, QueueOffset);
 
+#[doc(hidden)]
 impl Store {
     /// Finds and mends damage.
-    pub(crate) fn mender(&self) -> &Mender {
+    pub fn mender(&self) -> &Mender {
         &self.mender
     }
 
     /// At most `max` bytes of the log from `at` on, for the repair of another copy, which checks them. Empty
     /// if the log does not contain `at`. Blocks.
-    pub(crate) fn unchecked_bytes(
-        &self,
-        at: PhysicalOffset,
-        max: usize,
-    ) -> Result<Vec<u8>, StoreError> {
+    pub fn unchecked_bytes(&self, at: PhysicalOffset, max: usize) -> Result<Vec<u8>, StoreError> {
         let Some(file) = self.log.segments.find(at) else { return Ok(Vec::new()) };
         let there = self.log.written().min(file.end()).since(at);
         let mut bytes = vec![0; max.min(usize::try_from(there).unwrap_or(0))];
@@ -34,23 +31,23 @@ impl Store {
     }
 
     /// Whether the log waits for a repair at `at`.
-    pub(crate) fn is_damaged(&self, at: PhysicalOffset) -> bool {
+    pub fn is_damaged(&self, at: PhysicalOffset) -> bool {
         self.log.damaged.contains(at)
     }
 
     /// The records that outlive their log files.
-    pub(crate) fn rescued(&self) -> &Rescued {
+    pub fn rescued(&self) -> &Rescued {
         &self.rescued
     }
 
     /// Flushes the commit log on the calling thread. Returns whether all of it is on disk.
-    pub(crate) fn flush_log(&self) -> bool {
+    pub fn flush_log(&self) -> bool {
         self.flusher.flush_whole_log()
     }
 
     /// Blocks until everything now in the log is dispatched, also what a group has yet to commit, or
     /// until `patience` has passed.
-    pub(crate) fn wait_for_whole_log(&self, patience: Duration) -> bool {
+    pub fn wait_for_whole_log(&self, patience: Duration) -> bool {
         self.dispatched.wait_for(self.log.written(), patience)
     }
 
@@ -60,18 +57,18 @@ impl Store {
     }
 
     /// Whether cleaning has taken nothing from the queue, and its first message counts as in memory.
-    pub(crate) fn is_young(&self, topic: &str, id: QueueId) -> bool {
+    pub fn is_young(&self, topic: &str, id: QueueId) -> bool {
         self.find_queue(topic, id)
             .is_none_or(|queue| queue.min().0 <= 0 && !self.is_on_disk(topic, id, queue.start()))
     }
 
     /// Whether the disk is so full that files are deleted before they expire, or that sends are refused.
-    pub(crate) fn is_short_of_room(&self) -> bool {
+    pub fn is_short_of_room(&self) -> bool {
         self.space.is_full() || self.config.load().cleaning.is_short_of_room(self.space.most_used())
     }
 
     /// Number of readable messages in all queues of `topic`.
-    pub(crate) fn messages_in(&self, topic: &str) -> i64 {
+    pub fn messages_in(&self, topic: &str) -> i64 {
         self.queue_ids(topic)
             .into_iter()
             .map(|id| self.max_offset(topic, id).since(self.min_offset(topic, id)))
@@ -79,7 +76,7 @@ impl Store {
     }
 
     /// Bytes of the readable records of a queue. Those of a long queue are estimated from samples. Blocks.
-    pub(crate) fn bytes_in(&self, topic: &str, id: QueueId) -> Result<i64, StoreError> {
+    pub fn bytes_in(&self, topic: &str, id: QueueId) -> Result<i64, StoreError> {
         const SAMPLES: i64 = 4;
         const SAMPLE_UNITS: i64 = 64;
         let Some(queue) = self.find_queue(topic, id) else { return Ok(0) };
@@ -96,12 +93,12 @@ impl Store {
     }
 
     /// The queues that `topic` has in the store, whatever its settings say.
-    pub(crate) fn queue_ids(&self, topic: &str) -> Vec<QueueId> {
+    pub fn queue_ids(&self, topic: &str) -> Vec<QueueId> {
         self.queues.ids_of(topic)
     }
 
     /// The first offset that a queue will have when the log begins at `log_min`. Blocks.
-    pub(crate) fn min_offset_after(
+    pub fn min_offset_after(
         &self,
         topic: &str,
         id: QueueId,
@@ -124,14 +121,14 @@ impl Store {
     }
 
     /// The end of each queue that has ever had a message.
-    pub(crate) fn queue_ends(&self) -> Vec<QueueEnd> {
+    pub fn queue_ends(&self) -> Vec<QueueEnd> {
         let queues = self.queues.all().into_iter().filter(|queue| queue.max() > QueueOffset(0));
         queues.map(|queue| (queue.topic().clone(), queue.id(), queue.max())).collect()
     }
 
     /// Lets the queues whose messages this copy of the log has never had continue at their `ends`. The
     /// log must reach the point at which the ends were read. Blocks.
-    pub(crate) fn continue_queues(&self, ends: &[QueueEnd]) -> Result<(), StoreError> {
+    pub fn continue_queues(&self, ends: &[QueueEnd]) -> Result<(), StoreError> {
         let is_behind = |(topic, id, end): &&QueueEnd| {
             self.max_offset(topic, *id) < *end && end.0 <= LARGEST_END && id.0 >= 0
         };
@@ -151,7 +148,7 @@ impl Store {
     }
 
     /// Whether `topic` was deleted after the record at `offset` was stored.
-    pub(crate) fn is_deleted(&self, topic: &str, offset: PhysicalOffset) -> bool {
+    pub fn is_deleted(&self, topic: &str, offset: PhysicalOffset) -> bool {
         self.queues.deleted_topics.covers(topic, offset)
     }
 }

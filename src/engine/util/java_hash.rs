@@ -1,15 +1,13 @@
 //! Computes Java's `String.hashCode` and the iteration order of Java's `HashMap`. Apache RocketMQ
 //! 4.9 stores these hash codes in files and compares them between nodes.
 
-use crate::engine::util::generics::SortIndirect;
-
 /// Java's `String.hashCode`: a hash over UTF-16 code units in 32-bit arithmetic with overflow.
 pub fn string_hash(text: &str) -> i32 {
     continued_hash(0, text)
 }
 
 /// The [`string_hash`] of a text that has the `hash`, with `text` appended.
-pub(crate) fn continued_hash(hash: i32, text: &str) -> i32 {
+pub fn continued_hash(hash: i32, text: &str) -> i32 {
     let step = |hash: i32, unit: u16| hash.wrapping_mul(31).wrapping_add(i32::from(unit));
     if !text.is_ascii() {
         return text.encode_utf16().fold(hash, step);
@@ -25,7 +23,7 @@ pub(crate) fn continued_hash(hash: i32, text: &str) -> i32 {
 
 /// The bucket of `text` among `buckets`, by the jump consistent hash of Lamping and Veach with the random
 /// numbers of Guava. Apache's proxy places message groups with it.
-pub(crate) fn jump_hash(text: &str, buckets: i32) -> i32 {
+pub fn jump_hash(text: &str, buckets: i32) -> i32 {
     let (mut state, mut bucket) = (i64::from(string_hash(text)) as u64, 0);
     loop {
         state = state.wrapping_mul(2_862_933_555_777_941_757).wrapping_add(1);
@@ -45,7 +43,7 @@ pub fn hash_map_order<T>(items: Vec<T>, key: impl Fn(&T) -> &str) -> Vec<T> {
 }
 
 /// Like [`hash_map_order`], for a map that begins with so many `buckets`, a power of two.
-pub(crate) fn sized_hash_map_order<T>(
+pub fn sized_hash_map_order<T>(
     mut buckets: usize,
     mut items: Vec<T>,
     key: impl Fn(&T) -> &str,
@@ -54,7 +52,7 @@ pub(crate) fn sized_hash_map_order<T>(
     while items.len() > buckets / 4 * 3 {
         buckets *= 2;
     }
-    items.order_by_key(|item| {
+    items.sort_by_key(|item| {
         let hash = string_hash(key(item)) as u32;
         ((hash ^ (hash >> 16)) as usize) & (buckets - 1)
     });

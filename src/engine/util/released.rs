@@ -3,7 +3,7 @@
 use super::config_keys::Key;
 
 /// Compares two names in a constant.
-pub(crate) const fn is_same_name(one: &str, other: &str) -> bool {
+pub const fn is_same_name(one: &str, other: &str) -> bool {
     if one.len() != other.len() {
         return false;
     }
@@ -15,7 +15,7 @@ pub(crate) const fn is_same_name(one: &str, other: &str) -> bool {
 }
 
 /// The build fails if a table has lost a key of its view.
-pub(crate) const fn key_in(table: &[Key], name: &str) -> Key {
+pub const fn key_in(table: &[Key], name: &str) -> Key {
     let mut index = 0;
     while !is_same_name(table[index].name, name) {
         index += 1;
@@ -25,6 +25,7 @@ pub(crate) const fn key_in(table: &[Key], name: &str) -> Key {
 
 /// Makes a struct with some keys of the configuration `$whole`, which provides their defaults and
 /// descriptions.
+#[macro_export]
 macro_rules! config_view {
     (
         $(#[$attribute:meta])*
@@ -49,10 +50,11 @@ macro_rules! config_view {
 
         impl $view {
             /// The keys of this struct, in its order.
-            pub const KEYS: &'static [$crate::engine::util::config_keys::Key] =
-                &[$( const { $crate::engine::util::released::key_in($whole::KEYS, $key) }, )*];
+            pub const KEYS: &'static [$crate::config_keys::Key] =
+                &[$( const { $crate::released::key_in($whole::KEYS, $key) }, )*];
 
-            pub(crate) fn of(whole: &$whole) -> Self {
+            #[doc(hidden)]
+            pub fn of(whole: &$whole) -> Self {
                 Self { $( $field: whole.$field.clone(), )* $( $other: whole.$other.clone(), )? }
             }
 
@@ -63,9 +65,9 @@ macro_rules! config_view {
             }
         }
 
-        $crate::engine::util::config_keys::key_functions! {
+        $crate::config_keys::key_functions! {
             $view $(with $other: $other_type)?; $($key $field)*
         }
     };
 }
-pub(crate) use config_view;
+pub use config_view;

@@ -15,7 +15,7 @@ use super::file_lock::FileLock;
 use super::platform;
 
 /// Appends `suffix` to the file name in `path`.
-pub(crate) fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
+pub fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(suffix);
     PathBuf::from(name)
@@ -27,12 +27,12 @@ pub fn backup_path(path: &Path) -> PathBuf {
 }
 
 /// Path at which a file that is no longer used is kept for an operator.
-pub(crate) fn damaged_path(path: &Path) -> PathBuf {
+pub fn damaged_path(path: &Path) -> PathBuf {
     with_suffix(path, ".damaged")
 }
 
 /// Appends to a log. A file of `max_len` bytes gets the suffix `.1`, and older ones the next number, up to 4.
-pub(crate) fn append_rotating(path: &Path, lines: &[u8], max_len: u64) -> io::Result<()> {
+pub fn append_rotating(path: &Path, lines: &[u8], max_len: u64) -> io::Result<()> {
     const OLD_FILES: u32 = 4;
     let open = || File::options().create(true).read(true).append(true).open(path);
     let mut file = open()?;
@@ -97,7 +97,8 @@ impl Replacement {
     }
 
     /// Like [`Replacement::begin`], with the temporary file at `temporary`. The directory must exist.
-    pub(crate) fn begin_with(path: &Path, temporary: PathBuf) -> io::Result<Self> {
+    #[doc(hidden)]
+    pub fn begin_with(path: &Path, temporary: PathBuf) -> io::Result<Self> {
         let lock = FileLock::lock(&temporary)?;
         let replacement = Self { path: path.to_owned(), temporary, lock, is_done: false };
         if let Ok(old) = fs::metadata(path) {
@@ -121,13 +122,15 @@ impl Replacement {
     }
 
     /// Like [`Replacement::finish`], for text in any encoding.
-    pub(crate) fn finish_encoded(self, text: &[u8]) -> io::Result<()> {
+    #[doc(hidden)]
+    pub fn finish_encoded(self, text: &[u8]) -> io::Result<()> {
         let has_old = self.path.try_exists()?;
         self.write(text, has_old)
     }
 
     /// Like [`Replacement::finish_encoded`], but leaves the backup as it is.
-    pub(crate) fn finish_without_backup(self, text: &[u8]) -> io::Result<()> {
+    #[doc(hidden)]
+    pub fn finish_without_backup(self, text: &[u8]) -> io::Result<()> {
         self.write(text, false)
     }
 
@@ -157,7 +160,7 @@ impl Drop for Replacement {
 }
 
 /// Renames `X` to `X.damaged`, if it exists.
-pub(crate) fn set_aside(path: &Path) -> io::Result<()> {
+pub fn set_aside(path: &Path) -> io::Result<()> {
     match fs::rename(path, damaged_path(path)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         renamed => renamed,

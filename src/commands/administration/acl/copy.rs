@@ -3,19 +3,18 @@
 use std::path::PathBuf;
 
 use super::users::{before_and_after, summary};
-use crate::commands::administration::change::ChangeRun;
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::target::TargetArgs;
-use crate::commands::output::changes::ChangeRow;
-use crate::engine::admin::Admin;
-use crate::engine::admin::access::users::UserChange;
-use crate::engine::admin::toolkit::masters::missed::Missed;
-use crate::engine::admin::toolkit::masters::object::Kind as ObjectKind;
-use crate::engine::protocol::bodies::users::{UserRecord, UserTable};
-use crate::engine::util::generics::SortIndirect;
-use crate::engine::util::text::versioned;
+use rmq_admin::Admin;
+use rmq_admin::access::users::UserChange;
+use rmq_admin::toolkit::masters::missed::Missed;
+use rmq_admin::toolkit::masters::object::Kind as ObjectKind;
+use rmq_cli::change::ChangeRun;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::changes::ChangeRow;
+use rmq_cli::target::TargetArgs;
+use rmq_protocol::bodies::users::{UserRecord, UserTable};
+use rmq_util::text::versioned;
 
 /// Copy the users of ACL 2.0 from a running broker, with their passwords and policies
 ///
@@ -65,7 +64,7 @@ impl Command for AclCopy {
         }
         // A new password of this command's own user would lock it out of the remaining changes.
         let own = cli.client_config()?.credentials.map(|own| own.access_key);
-        source.users.order_by_key(|user| Some(&user.user.username) == own.as_ref());
+        source.users.sort_by_key(|user| Some(&user.user.username) == own.as_ref());
         let users = source.users.iter().map(|own| ObjectKind::User.named(&own.user.username));
         let changes = Vec::from_iter(users.map(Missed::created));
         cli.change(self.dry_run, async |run| {
@@ -144,7 +143,7 @@ impl AclCopy {
             plan.push(row);
             wanted.push((broker, changes));
         }
-        replaces.order();
+        replaces.sort();
         replaces.dedup();
         let question = format!("Replace the passwords and policies of {}?", replaces.join(", "));
         let question = Some(question.as_str()).filter(|_| !replaces.is_empty());

@@ -2,14 +2,14 @@
 
 use super::{UNKNOWN, conclude_for_change, of_both_kinds};
 use super::{account, summary, users};
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::target::TargetArgs;
-use crate::commands::output::changes::ChangeRow;
-use crate::engine::admin::access::account_deletion;
-use crate::engine::admin::access::users::{Access, UserChange};
-use crate::engine::admin::toolkit::masters::missed::Missed;
+use rmq_admin::access::account_deletion;
+use rmq_admin::access::users::{Access, UserChange};
+use rmq_admin::toolkit::masters::missed::Missed;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::changes::ChangeRow;
+use rmq_cli::target::TargetArgs;
 
 /// Delete an account, or a user of ACL 2.0
 ///

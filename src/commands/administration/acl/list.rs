@@ -3,18 +3,18 @@
 use serde::Serialize;
 
 use super::{accounts, conclude_asked, or_deny, users};
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::target::TargetArgs;
-use crate::commands::cli::values::or_dash;
-use crate::commands::output::report::{Report, Rows};
-use crate::commands::output::view::{Column, View};
-use crate::engine::admin::access::users::Access;
-use crate::engine::admin::servers::BrokerAt;
-use crate::engine::protocol::bodies::acl::PlainAccessConfig;
-use crate::engine::protocol::bodies::users::UserRecord;
-use crate::engine::protocol::names::BrokerName;
+use rmq_admin::access::users::Access;
+use rmq_admin::servers::BrokerAt;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::report::{Report, Rows};
+use rmq_cli::output::view::{Column, View};
+use rmq_cli::target::TargetArgs;
+use rmq_cli::values::or_dash;
+use rmq_protocol::bodies::acl::PlainAccessConfig;
+use rmq_protocol::bodies::users::UserRecord;
+use rmq_protocol::names::BrokerName;
 
 /// List accounts and their default permissions
 ///
@@ -43,7 +43,7 @@ impl Command for AclList {
     }
 }
 
-pub(crate) fn fetch(cli: &Cli, target: &TargetArgs) -> Rows<AccountRow> {
+pub fn fetch(cli: &Cli, target: &TargetArgs) -> Rows<AccountRow> {
     let brokers =
         cli.with_admin(async |admin| Ok(admin.access_of(target.brokers(&admin).await?).await))?;
     let mut rows = Vec::new();
@@ -60,25 +60,25 @@ pub(crate) fn fetch(cli: &Cli, target: &TargetArgs) -> Rows<AccountRow> {
 /// An account on one broker, without its secret.
 #[derive(Serialize, schemars::JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct AccountRow {
+pub struct AccountRow {
     /// Access key of the account.
-    pub(crate) account: String,
+    pub account: String,
     /// Name of the broker.
-    pub(crate) broker_name: BrokerName,
+    pub broker_name: BrokerName,
     /// Id of the broker; 0 is the master.
     pub(crate) broker_id: i64,
     /// Address of the broker, `ip:port`.
     pub(crate) address: String,
     /// Whether the account may run administrative commands.
-    pub(crate) admin: bool,
+    pub admin: bool,
     /// Permission for topics that are not in `topicPerms`; null is DENY.
-    pub(crate) default_topic_perm: Option<String>,
+    pub default_topic_perm: Option<String>,
     /// Permission for consumer groups that are not in `groupPerms`; null is DENY.
-    pub(crate) default_group_perm: Option<String>,
+    pub default_group_perm: Option<String>,
     /// Permissions for single topics, each as `TOPIC=PERMISSION`.
-    pub(crate) topic_perms: Vec<String>,
+    pub topic_perms: Vec<String>,
     /// Permissions for single consumer groups, each as `GROUP=PERMISSION`.
-    pub(crate) group_perms: Vec<String>,
+    pub group_perms: Vec<String>,
     /// Addresses from which the account needs no signature.
     pub(crate) white_remote_address: Option<String>,
     /// 1 for an account of RocketMQ 4, 2 for a user of ACL 2.0.

@@ -1,7 +1,7 @@
 //! `rmq acl`: show and change the accounts of RocketMQ 4, the users of ACL 2.0, and the addresses that
 //! need no account. Secrets are never printed.
 
-pub(crate) mod copy;
+pub mod copy;
 pub mod delete;
 pub mod list;
 pub mod set;
@@ -10,12 +10,13 @@ mod users;
 pub mod versions;
 pub mod white_list;
 
-use crate::commands::cli::error::CommandResult;
-use crate::engine::admin::access::users::Access;
-use crate::engine::admin::toolkit::masters::object::{Kind, Subject};
-use crate::engine::admin::view::AclConfigRow;
-use crate::engine::admin::{Answer, Answers};
-use crate::engine::protocol::bodies::acl::PlainAccessConfig;
+use rmq_admin::access::users::Access;
+use rmq_admin::toolkit::masters::object::{Kind, Subject};
+use rmq_admin::view::AclConfigRow;
+use rmq_admin::{Answer, Answers};
+use rmq_cli::error::CommandResult;
+use rmq_cli::output::changes::Conclude;
+use rmq_protocol::bodies::acl::PlainAccessConfig;
 
 /// Valid rights, as in Apache's `Permission.parsePermFromString`.
 const RIGHTS: [&str; 6] = ["DENY", "PUB", "SUB", "PUB|SUB", "SUB|PUB", "ANY"];
@@ -96,7 +97,7 @@ fn conclude_for_change(brokers: &[Access]) -> CommandResult {
 #[cfg(test)]
 mod tests {
     use super::{named_right, right, summary};
-    use crate::engine::protocol::bodies::acl::PlainAccessConfig;
+    use rmq_protocol::bodies::acl::PlainAccessConfig;
 
     #[test]
     fn rights_are_checked_before_they_are_sent() {

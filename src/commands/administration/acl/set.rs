@@ -2,17 +2,17 @@
 
 use super::{UNKNOWN, conclude_for_change, of_both_kinds};
 use super::{account, named_right, right, summary, users};
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::target::TargetArgs;
-use crate::commands::messages::lines::first_line_of;
-use crate::commands::output::changes::ChangeRow;
-use crate::engine::admin::access::users::{Access, UserChange};
-use crate::engine::admin::access::{AccessChange, account_change};
-use crate::engine::admin::toolkit::masters::missed::Missed;
-use crate::engine::protocol::bodies::acl::PlainAccessConfig;
-use crate::engine::protocol::bodies::users::{
+use rmq_admin::access::users::{Access, UserChange};
+use rmq_admin::access::{AccessChange, account_change};
+use rmq_admin::toolkit::masters::missed::Missed;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::lines::first_line_of;
+use rmq_cli::output::changes::ChangeRow;
+use rmq_cli::target::TargetArgs;
+use rmq_protocol::bodies::acl::PlainAccessConfig;
+use rmq_protocol::bodies::users::{
     CUSTOM, DEFAULT, DENY, DISABLED, ENABLED, EntryInfo, NORMAL, SUPER, UserInfo, UserRecord,
 };
 

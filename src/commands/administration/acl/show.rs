@@ -3,17 +3,17 @@
 use serde::Serialize;
 
 use super::{account, conclude_asked, or_deny, users};
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::target::TargetArgs;
-use crate::commands::cli::values::or_dash;
-use crate::commands::output::report::{Report, Rows};
-use crate::commands::output::view::{Column, View};
-use crate::engine::admin::servers::BrokerAt;
-use crate::engine::protocol::bodies::acl::PlainAccessConfig;
-use crate::engine::protocol::bodies::users::{DEFAULT, UserRecord};
-use crate::engine::protocol::names::BrokerName;
+use rmq_admin::servers::BrokerAt;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::report::{Report, Rows};
+use rmq_cli::output::view::{Column, View};
+use rmq_cli::target::TargetArgs;
+use rmq_cli::values::or_dash;
+use rmq_protocol::bodies::acl::PlainAccessConfig;
+use rmq_protocol::bodies::users::{DEFAULT, UserRecord};
+use rmq_protocol::names::BrokerName;
 
 /// Show the permissions of an account
 ///
@@ -54,7 +54,7 @@ impl Command for AclShow {
     }
 }
 
-pub(crate) fn fetch(
+pub fn fetch(
     cli: &Cli,
     target: &TargetArgs,
     name: &str,
@@ -92,7 +92,7 @@ pub(crate) fn fetch(
 /// What a permission applies to.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, schemars::JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub(crate) enum Resource {
+pub enum Resource {
     /// Topics.
     Topic,
     /// Consumer groups.
@@ -112,23 +112,23 @@ pub(crate) enum Resource {
 /// One permission of an account on one broker.
 #[derive(Serialize, schemars::JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct RightRow {
+pub struct RightRow {
     /// Access key of the account.
     pub(crate) account: String,
     /// Name of the broker.
-    pub(crate) broker_name: BrokerName,
+    pub broker_name: BrokerName,
     /// Id of the broker; 0 is the master.
     pub(crate) broker_id: i64,
     /// Address of the broker, `ip:port`.
     pub(crate) address: String,
     /// What the permission applies to.
-    pub(crate) resource: Resource,
+    pub resource: Resource,
     /// The topic, consumer group or addresses; null for all topics or groups without a permission
     /// of their own.
-    pub(crate) name: Option<String>,
+    pub name: Option<String>,
     /// DENY, PUB, SUB or PUB|SUB; `yes` or `no` for administration, `unsigned` for addresses. For a
     /// user of ACL 2.0 also other actions, DENY before some of them, and `disabled` for administration.
-    pub(crate) right: String,
+    pub right: String,
     /// Whether it is an entry of ACL 2.0 that counts only if no other one matches.
     pub(crate) default_policy: bool,
     /// The addresses of the clients to which an entry of ACL 2.0 is limited.

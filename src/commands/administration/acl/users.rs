@@ -1,6 +1,6 @@
 //! What the `acl` commands share for the users of ACL 2.0.
 
-use crate::engine::protocol::bodies::users::{
+use rmq_protocol::bodies::users::{
     ALLOW, CUSTOM, DEFAULT, DISABLED, EntryInfo, PolicyInfo, SUPER, UserRecord,
 };
 

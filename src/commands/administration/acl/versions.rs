@@ -2,16 +2,17 @@
 
 use serde::Serialize;
 
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::target::TargetArgs;
-use crate::commands::cli::values::local_time;
-use crate::commands::output::report::{Report, Rows};
-use crate::commands::output::view::{Column, View};
-use crate::engine::admin::Answers;
-use crate::engine::protocol::names::{BrokerName, ClusterName};
-use crate::engine::util::clock::TimestampMs;
+use rmq_admin::Answers;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::changes::Conclude;
+use rmq_cli::output::report::{Report, Rows};
+use rmq_cli::output::view::{Column, View};
+use rmq_cli::target::TargetArgs;
+use rmq_cli::values::local_time;
+use rmq_protocol::names::{BrokerName, ClusterName};
+use rmq_util::clock::TimestampMs;
 
 /// Compare the versions of account files across brokers
 ///
@@ -35,7 +36,7 @@ impl Command for AclVersions {
     }
 }
 
-pub(crate) fn fetch(cli: &Cli, target: &TargetArgs) -> Rows<VersionRow> {
+pub fn fetch(cli: &Cli, target: &TargetArgs) -> Rows<VersionRow> {
     let brokers = cli
         .with_admin(async |admin| Ok(admin.acl_versions_of(target.brokers(&admin).await?).await))?;
     let mut rows = Vec::new();
@@ -58,19 +59,19 @@ pub(crate) fn fetch(cli: &Cli, target: &TargetArgs) -> Rows<VersionRow> {
 /// Version of an account file on one broker.
 #[derive(Serialize, schemars::JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct VersionRow {
+pub struct VersionRow {
     /// Cluster of the broker.
     pub(crate) cluster: ClusterName,
     /// Name of the broker.
-    pub(crate) broker_name: BrokerName,
+    pub broker_name: BrokerName,
     /// Address of the broker, `ip:port`.
     pub(crate) address: String,
     /// Path of the file on the broker.
-    pub(crate) file: String,
+    pub file: String,
     /// How often the file has changed.
-    pub(crate) version: i64,
+    pub version: i64,
     /// Time of the last change.
-    pub(crate) changed: TimestampMs,
+    pub changed: TimestampMs,
 }
 
 impl View for VersionRow {

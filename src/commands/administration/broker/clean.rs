@@ -1,11 +1,11 @@
 //! `rmq broker clean`: make brokers delete expired files or unused queues now.
 
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::target::TargetArgs;
-use crate::commands::output::changes::ChangeRow;
-use crate::engine::admin::broker::Cleaning;
+use rmq_admin::broker::Cleaning;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::changes::ChangeRow;
+use rmq_cli::target::TargetArgs;
 
 /// Delete expired files or unused queues of brokers now
 ///
@@ -50,7 +50,7 @@ impl Command for BrokerClean {
         cli.change(self.dry_run, async |run| {
             let admin = &run.admin;
             let masters = run.select(self.target.view_of_masters(admin).await?);
-            let row = |broker: &crate::engine::admin::servers::BrokerAt| {
+            let row = |broker: &rmq_admin::servers::BrokerAt| {
                 let before = Some(words.to_owned());
                 ChangeRow::planned(&broker.name, broker.address.as_str(), before, None)
             };

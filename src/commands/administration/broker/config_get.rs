@@ -1,13 +1,14 @@
 //! `rmq broker config get`: show the settings of running brokers.
 
 use super::entries::{EntryRow, keep};
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::target::TargetArgs;
-use crate::commands::output::report::{Report, Rows};
-use crate::engine::admin::Answers;
-use crate::engine::node::settings;
+use rmq_admin::Answers;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::changes::Conclude;
+use rmq_cli::output::report::{Report, Rows};
+use rmq_cli::target::TargetArgs;
+use rmq_node::settings;
 
 /// Show the configuration of running brokers
 ///
@@ -39,7 +40,7 @@ impl Command for BrokerConfigGet {
     }
 }
 
-pub(crate) fn fetch(
+pub fn fetch(
     cli: &Cli,
     target: &TargetArgs,
     keys: &[String],

@@ -1,19 +1,19 @@
 //! `rmq broker config set`: change a setting of running brokers.
 
-use crate::commands::administration::change::{ChangeRun, servers_of};
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::target::TargetArgs;
-use crate::commands::cli::values::pair;
-use crate::commands::output::changes::{ChangeRow, Way, conclude_outcomes, with_outcomes};
-use crate::engine::admin::Admin;
-use crate::engine::admin::servers::BrokerAt;
-use crate::engine::admin::toolkit::masters::missed::Missed;
-use crate::engine::client::session::abilities::ServerKind;
-use crate::engine::node::settings;
-use crate::engine::util::config_keys::SetError;
-use crate::engine::util::config_keys::apache;
+use rmq_admin::Admin;
+use rmq_admin::servers::BrokerAt;
+use rmq_admin::toolkit::masters::missed::Missed;
+use rmq_cli::change::{ChangeRun, servers_of};
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::changes::{ChangeRow, Way, conclude_outcomes, with_outcomes};
+use rmq_cli::target::TargetArgs;
+use rmq_cli::values::pair;
+use rmq_client::session::abilities::ServerKind;
+use rmq_node::settings;
+use rmq_util::config_keys::SetError;
+use rmq_util::config_keys::apache;
 
 /// Change the configuration of running brokers
 ///

@@ -4,20 +4,20 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::target::TargetArgs;
-use crate::commands::cli::values::{local_time, or_dash};
-use crate::commands::output::view::{Column, View};
-use crate::engine::admin::Answers;
-use crate::engine::admin::groups::counting::Corrections;
-use crate::engine::admin::groups::lag::MissingQueues;
-use crate::engine::admin::topics::reports::total;
-use crate::engine::protocol::bodies::five::reports::GroupStats;
-use crate::engine::protocol::names::{BrokerName, GroupName, QueueId, QueueOffset, TopicName};
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::SortIndirect;
+use rmq_admin::Answers;
+use rmq_admin::groups::counting::Corrections;
+use rmq_admin::groups::lag::MissingQueues;
+use rmq_admin::topics::reports::total;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::changes::Conclude;
+use rmq_cli::output::view::{Column, View};
+use rmq_cli::target::TargetArgs;
+use rmq_cli::values::{local_time, or_dash};
+use rmq_protocol::bodies::five::reports::GroupStats;
+use rmq_protocol::names::{BrokerName, GroupName, QueueId, QueueOffset, TopicName};
+use rmq_util::clock::TimestampMs;
 
 /// Show all lags on a broker; for groups, use `rmq group lag`
 ///
@@ -83,7 +83,7 @@ impl Command for BrokerConsumeStats {
         })?;
         let mut rows = rows;
         rows.retain(|row| row.lag >= self.behind);
-        rows.order_by(|a, b| {
+        rows.sort_by(|a, b| {
             let key = |row: &LagRow| {
                 let names = (row.group.clone(), row.topic.clone(), row.broker_name.clone());
                 (names, row.queue_id)

@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::engine::admin::Admin;
-use crate::engine::admin::toolkit::masters::Masters;
-use crate::engine::admin::toolkit::masters::opening::{AwaitedGroup, ConsumerWait, PlanResult};
-use crate::engine::admin::toolkit::masters::plan::{Plan, listed};
-use crate::engine::protocol::names::GroupName;
-use crate::engine::util::text::escaping::quoted;
+use rmq_admin::Admin;
+use rmq_admin::toolkit::masters::Masters;
+use rmq_admin::toolkit::masters::opening::{AwaitedGroup, ConsumerWait, PlanResult};
+use rmq_admin::toolkit::masters::plan::{Plan, listed};
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_protocol::names::GroupName;
+use rmq_util::text::escaping::quoted;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct SkipWait {

@@ -6,17 +6,17 @@ use std::time::Duration;
 use indicatif::HumanBytes;
 use serde::Serialize;
 
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::target::TargetArgs;
-use crate::commands::cli::values::duration;
-use crate::commands::output::changes::{ChangeRow, conclude_outcomes};
-use crate::commands::output::progress::Status;
-use crate::commands::output::view::{Column, View};
-use crate::engine::admin::Admin;
-use crate::engine::admin::servers::BrokerAt;
-use crate::engine::protocol::names::BrokerName;
+use rmq_admin::Admin;
+use rmq_admin::servers::BrokerAt;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::changes::{ChangeRow, conclude_outcomes};
+use rmq_cli::output::progress::Status;
+use rmq_cli::output::view::{Column, View};
+use rmq_cli::target::TargetArgs;
+use rmq_cli::values::duration;
+use rmq_protocol::names::BrokerName;
 
 const POLL: Duration = Duration::from_millis(250);
 

@@ -6,17 +6,17 @@ use serde::Serialize;
 
 use super::give_up::GivenUp;
 use super::leaving::Leaving;
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::values::{duration, or_dash};
-use crate::commands::output::changes::conclude_outcomes;
-use crate::commands::output::view::{AnyRow, Column, View};
-use crate::engine::admin::toolkit::masters::{Detail, Masters};
-use crate::engine::admin::toolkit::transfer::holdings::Holding;
-use crate::engine::client::error::Result;
-use crate::engine::protocol::names::TopicName;
-use crate::engine::util::text::escaping::quoted;
+use rmq_admin::toolkit::masters::{Detail, Masters};
+use rmq_admin::toolkit::transfer::holdings::Holding;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::changes::conclude_outcomes;
+use rmq_cli::output::view::{AnyRow, Column, View};
+use rmq_cli::values::{duration, or_dash};
+use rmq_client::error::Result;
+use rmq_protocol::names::TopicName;
+use rmq_util::text::escaping::quoted;
 
 /// Take a broker out of service without losing messages
 ///
@@ -26,7 +26,7 @@ use crate::engine::util::text::escaping::quoted;
 /// has read. To undo it: `rmq broker config set brokerPermission=6 --broker NAME`.
 /// `rmq broker retire` moves these messages instead of waiting for them.
 #[derive(Debug, clap::Args)]
-pub(crate) struct BrokerDrain {
+pub struct BrokerDrain {
     /// Name of the broker
     broker: String,
     /// Wait until the broker holds nothing and can be removed

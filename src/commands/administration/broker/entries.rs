@@ -2,9 +2,9 @@
 
 use serde::Serialize;
 
-use crate::commands::cli::error::{CommandError, CommandResult};
-use crate::commands::output::view::{Column, View};
-use crate::engine::protocol::names::BrokerName;
+use rmq_cli::error::{CommandError, CommandResult};
+use rmq_cli::output::view::{Column, View};
+use rmq_protocol::names::BrokerName;
 
 /// A key and its value on one broker.
 #[derive(Clone, Debug, Serialize, schemars::JsonSchema)]

@@ -1,20 +1,20 @@
 //! `rmq broker forget`: remove an absent broker from the brokers that commands expect.
 
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::diagnosis::doctor::seen::SeenBrokers;
-use crate::commands::output::changes::{ChangeRow, Way, carry_out};
-use crate::engine::admin::servers::outcome::Outcome;
-use crate::engine::protocol::bodies::survey::AbsentBroker;
-use crate::engine::util::generics::join_all;
+use rmq_admin::servers::outcome::Outcome;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::changes::{ChangeRow, Way, carry_out};
+use rmq_cli::seen_brokers::SeenBrokers;
+use rmq_protocol::bodies::survey::AbsentBroker;
+use rmq_util::tasks::join_all;
 
 /// Stop expecting a broker that will not return
 ///
 /// Name servers remember a broker that has vanished, and a master that has stopped without being retired.
 /// For a cluster of Apache, the console remembers vanished brokers: run the command on its machine and with its name servers, or use its button.
 #[derive(Debug, clap::Args)]
-pub(crate) struct BrokerForget {
+pub struct BrokerForget {
     /// Name of the broker; NAME:ID for a slave
     broker: String,
     /// Show what would change, and change nothing

@@ -1,7 +1,7 @@
 //! `--give-up`: the messages that an operator leaves on a broker, by name and count.
 
-use crate::engine::admin::toolkit::transfer::holdings::{Holding, Reason};
-use crate::engine::util::text::escaping::quoted;
+use rmq_admin::toolkit::transfer::holdings::{Holding, Reason};
+use rmq_util::text::escaping::quoted;
 
 #[derive(Clone, Debug)]
 pub(super) struct GivenUp {

@@ -3,16 +3,16 @@
 use std::time::Duration;
 
 use super::consumer_wait::{SkipWait, require_readers};
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::values::{counted, duration};
-use crate::commands::toolkit::apply::{ApplyRow, report_plan};
-use crate::engine::admin::Admin;
-use crate::engine::admin::toolkit::masters::{Detail, Masters};
-use crate::engine::admin::toolkit::transfer::site::Site;
-use crate::engine::admin::toolkit::transfer::tables::queues_of;
-use crate::engine::protocol::names::{BrokerName, QueueOffset, TopicName};
+use crate::apply::{ApplyRow, report_plan};
+use rmq_admin::Admin;
+use rmq_admin::toolkit::masters::{Detail, Masters};
+use rmq_admin::toolkit::transfer::site::Site;
+use rmq_admin::toolkit::transfer::tables::queues_of;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::values::{counted, duration};
+use rmq_protocol::names::{BrokerName, QueueOffset, TopicName};
 
 /// Time for which an ordered topic must get no message before it spreads.
 const QUIET: Duration = Duration::from_secs(1);
@@ -25,7 +25,7 @@ const QUIET: Duration = Duration::from_secs(1);
 /// have, stays where it is unless --topic names it. After an interruption, run the command again. A new
 /// broker with autoJoinCluster=true does all this by itself.
 #[derive(Debug, clap::Args)]
-pub(crate) struct BrokerJoin {
+pub struct BrokerJoin {
     /// Names of the new brokers
     #[arg(required = true, value_name = "BROKER")]
     brokers: Vec<String>,

@@ -2,13 +2,13 @@
 
 use serde::Serialize;
 
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::target::TargetArgs;
-use crate::commands::output::view::{Column, View};
-use crate::engine::admin::servers::BrokerAt;
-use crate::engine::protocol::names::{BrokerName, ClusterName};
+use rmq_admin::servers::BrokerAt;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::view::{Column, View};
+use rmq_cli::target::TargetArgs;
+use rmq_protocol::names::{BrokerName, ClusterName};
 
 /// List addresses only; `rmq cluster-list` also asks the brokers
 ///

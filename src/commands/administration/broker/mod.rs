@@ -4,31 +4,30 @@ pub mod clean;
 pub mod config_get;
 pub mod config_set;
 pub mod consume_stats;
-pub(crate) mod damage;
-pub(crate) mod drain;
-pub(crate) mod forget;
-pub(crate) mod join;
+pub mod damage;
+pub mod drain;
+pub mod forget;
+pub mod join;
 pub mod list;
 pub mod producers;
-pub(crate) mod retire;
+pub mod retire;
 pub mod status;
 pub mod write_perm;
 
 mod consumer_wait;
-pub(crate) mod entries;
+pub mod entries;
 mod give_up;
 mod leaving;
-mod setting_view;
 
 use std::path::PathBuf;
 
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::logging::warn;
-use crate::commands::cli::values::pair;
-use crate::engine::node::settings::provenance::Setting;
-use crate::engine::node::{BrokerNode, BrokerOptions};
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::logging::warn;
+use rmq_cli::values::pair;
+use rmq_node::settings::provenance::Setting;
+use rmq_node::{BrokerNode, BrokerOptions};
 
 /// Run a broker; subcommands manage running brokers
 ///
@@ -114,7 +113,7 @@ pub fn serve(cli: &Cli, options: &BrokerOptions) -> CommandResult {
 }
 
 /// Like [`serve`], with a further line after the banner.
-pub(crate) fn serve_with(cli: &Cli, options: &BrokerOptions, line: Option<&str>) -> CommandResult {
+pub fn serve_with(cli: &Cli, options: &BrokerOptions, line: Option<&str>) -> CommandResult {
     cli.serve(async {
         let print_banner = |banner: &str| {
             cli.out.text(banner)?;

@@ -2,17 +2,18 @@
 
 use serde::Serialize;
 
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::target::TargetArgs;
-use crate::commands::cli::values::{local_time, or_dash};
-use crate::commands::output::view::{Column, View};
-use crate::engine::admin::Answers;
-use crate::engine::client::error::ClientError;
-use crate::engine::protocol::names::{BrokerName, ClientId, GroupName};
-use crate::engine::protocol::version::version_name;
-use crate::engine::util::clock::TimestampMs;
+use rmq_admin::Answers;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::changes::Conclude;
+use rmq_cli::output::view::{Column, View};
+use rmq_cli::target::TargetArgs;
+use rmq_cli::values::{local_time, or_dash};
+use rmq_client::error::ClientError;
+use rmq_protocol::names::{BrokerName, ClientId, GroupName};
+use rmq_protocol::version::version_name;
+use rmq_util::clock::TimestampMs;
 
 /// List producers by broker; `rmq client list` has all clients
 ///

@@ -8,27 +8,28 @@ use serde::Serialize;
 use super::consumer_wait::{SkipWait, require_readers};
 use super::give_up::GivenUp;
 use super::leaving::{Leaving, subject};
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::values::{duration, or_dash};
-use crate::commands::output::changes::conclude_outcomes;
-use crate::commands::output::report::abridged;
-use crate::commands::output::view::{Column, View};
-use crate::engine::admin::namesrv::ORDER_TOPIC_CONFIG;
-use crate::engine::admin::toolkit::apply::plan::{Action, Difference};
-use crate::engine::admin::toolkit::masters::join::order_without;
-use crate::engine::admin::toolkit::masters::missed::Missed;
-use crate::engine::admin::toolkit::masters::opening::DEFAULT_WAIT;
-use crate::engine::admin::toolkit::masters::plan::{Plan, listed};
-use crate::engine::admin::toolkit::masters::{Master, Masters};
-use crate::engine::admin::toolkit::retire::obstacle::Obstacle;
-use crate::engine::admin::toolkit::retire::{Retirement, Terms};
-use crate::engine::admin::toolkit::transfer::holdings::{Holding, Reason};
-use crate::engine::admin::toolkit::transfer::site::is_temporary;
-use crate::engine::admin::{Admin, Answers};
-use crate::engine::protocol::names::{GroupName, TopicName};
-use crate::engine::util::text::escaping::quoted;
+use rmq_admin::namesrv::ORDER_TOPIC_CONFIG;
+use rmq_admin::toolkit::apply::plan::{Action, Difference};
+use rmq_admin::toolkit::masters::join::order_without;
+use rmq_admin::toolkit::masters::missed::Missed;
+use rmq_admin::toolkit::masters::opening::DEFAULT_WAIT;
+use rmq_admin::toolkit::masters::plan::{Plan, listed};
+use rmq_admin::toolkit::masters::{Master, Masters};
+use rmq_admin::toolkit::retire::obstacle::Obstacle;
+use rmq_admin::toolkit::retire::{Retirement, Terms};
+use rmq_admin::toolkit::transfer::holdings::{Holding, Reason};
+use rmq_admin::toolkit::transfer::site::is_temporary;
+use rmq_admin::{Admin, Answers};
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::changes::Conclude;
+use rmq_cli::output::changes::conclude_outcomes;
+use rmq_cli::output::report::abridged;
+use rmq_cli::output::view::{Column, View};
+use rmq_cli::values::{duration, or_dash};
+use rmq_protocol::names::{GroupName, TopicName};
+use rmq_util::text::escaping::quoted;
 
 /// Empty a broker by moving its waiting messages to the other masters
 ///
@@ -38,7 +39,7 @@ use crate::engine::util::text::escaping::quoted;
 /// has read stay behind only with --give-up. Consumed messages are not moved, so they
 /// cannot be replayed afterwards. After an interruption, run the command again.
 #[derive(Debug, clap::Args)]
-pub(crate) struct BrokerRetire {
+pub struct BrokerRetire {
     /// Name of the broker
     broker: String,
     /// Also move the messages of this group, which the preview waits for in doubt; can be repeated

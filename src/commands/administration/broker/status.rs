@@ -1,13 +1,14 @@
 //! `rmq broker status`: show the runtime figures of brokers.
 
 use super::entries::{EntryRow, keep};
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::target::TargetArgs;
-use crate::commands::output::report::{Report, Rows};
-use crate::engine::admin::Answers;
-use crate::engine::protocol::headers::own::RMQ_VERSION;
+use rmq_admin::Answers;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::changes::Conclude;
+use rmq_cli::output::report::{Report, Rows};
+use rmq_cli::target::TargetArgs;
+use rmq_protocol::headers::own::RMQ_VERSION;
 
 /// Show the runtime statistics of brokers
 ///
@@ -37,7 +38,7 @@ impl Command for BrokerStatus {
     }
 }
 
-pub(crate) fn fetch(cli: &Cli, target: &TargetArgs, keys: &[String]) -> Rows<EntryRow> {
+pub fn fetch(cli: &Cli, target: &TargetArgs, keys: &[String]) -> Rows<EntryRow> {
     let (mut rows, answers) = cli.with_admin(async |admin| {
         let brokers = target.brokers(&admin).await?;
         let mut rows = Vec::new();

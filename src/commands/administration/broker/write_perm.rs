@@ -1,15 +1,16 @@
 //! `rmq broker wipe-write` and `rmq broker add-write`: remove and restore the write permission of a
 //! broker's topics at the name servers.
 
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::output::changes::ChangeRow;
-use crate::engine::admin::Answers;
-use crate::engine::admin::servers::outcome::Outcome;
-use crate::engine::admin::view::WritePermRow;
-use crate::engine::client::error::ClientError;
-use crate::engine::protocol::names::BrokerName;
+use rmq_admin::Answers;
+use rmq_admin::servers::outcome::Outcome;
+use rmq_admin::view::WritePermRow;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::changes::ChangeRow;
+use rmq_cli::output::changes::Conclude;
+use rmq_client::error::ClientError;
+use rmq_protocol::names::BrokerName;
 
 /// Stop producers from sending to a broker
 ///

@@ -1,20 +1,20 @@
 //! `rmq cluster align`: mend the differences between the masters of a cluster.
 
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::target::TargetArgs;
-use crate::commands::cli::values::counted;
-use crate::commands::output::changes::conclude_outcomes;
-use crate::commands::output::report::abridged;
-use crate::commands::toolkit::apply::{ApplyRow, carry_out_plan};
-use crate::engine::admin::Admin;
-use crate::engine::admin::toolkit::apply::plan::Action;
-use crate::engine::admin::toolkit::masters::align::Judge;
-use crate::engine::admin::toolkit::masters::drift::{Drift, Overdue};
-use crate::engine::admin::toolkit::masters::missed::Missed;
-use crate::engine::admin::toolkit::masters::{Detail, Masters};
-use crate::engine::protocol::names::BrokerName;
+use crate::apply::{ApplyRow, carry_out_plan};
+use rmq_admin::Admin;
+use rmq_admin::toolkit::apply::plan::Action;
+use rmq_admin::toolkit::masters::align::Judge;
+use rmq_admin::toolkit::masters::drift::{Drift, Overdue};
+use rmq_admin::toolkit::masters::missed::Missed;
+use rmq_admin::toolkit::masters::{Detail, Masters};
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::changes::conclude_outcomes;
+use rmq_cli::output::report::abridged;
+use rmq_cli::target::TargetArgs;
+use rmq_cli::values::counted;
+use rmq_protocol::names::BrokerName;
 
 /// Give all masters the same topic settings, consumer groups and rights
 ///
@@ -23,7 +23,7 @@ use crate::engine::protocol::names::BrokerName;
 /// queue, a mark or a message, and never shortens a retention: it names such differences, and ends with
 /// exit code 4. A topic that only some masters have stays there.
 #[derive(Debug, clap::Args)]
-pub(crate) struct ClusterAlign {
+pub struct ClusterAlign {
     /// The cluster; only needed when there are several
     #[arg(short, long, value_name = "NAME")]
     cluster: Option<String>,

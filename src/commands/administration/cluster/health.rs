@@ -5,15 +5,15 @@ use std::time::Duration;
 use serde::Serialize;
 use tokio::time::Instant;
 
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::values::{duration, or_dash};
-use crate::commands::output::progress::spinner;
-use crate::commands::output::view::{Column, View};
-use crate::engine::admin::Admin;
-use crate::engine::admin::health::{BrokerHealth, CheckedBroker};
-use crate::engine::protocol::bodies::route::MASTER_ID;
+use rmq_admin::Admin;
+use rmq_admin::health::{BrokerHealth, CheckedBroker};
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::progress::spinner;
+use rmq_cli::output::view::{Column, View};
+use rmq_cli::values::{duration, or_dash};
+use rmq_protocol::bodies::route::MASTER_ID;
 
 /// Pause between two checks with `--wait`.
 const LOOK_AGAIN: Duration = Duration::from_millis(200);

@@ -1,14 +1,13 @@
 //! `rmq cluster list`: list the brokers with their load.
 
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::values::or_dash;
-use crate::commands::output::report::{Report, Rows};
-use crate::commands::output::view::{Column, View};
-use crate::engine::admin::Answers;
-use crate::engine::admin::cluster::Listed;
-use crate::engine::admin::view::{BrokerLoad, BrokerRow, GroupPlace};
+use rmq_admin::Answers;
+use rmq_admin::cluster::Listed;
+use rmq_admin::view::BrokerRow;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::changes::Conclude;
+use rmq_cli::output::report::{Report, Rows};
 
 /// Show the brokers of a cluster and their load
 ///
@@ -40,7 +39,7 @@ impl Command for ClusterList {
     }
 }
 
-pub(crate) fn fetch(cli: &Cli, cluster: Option<&str>) -> Rows<BrokerRow> {
+pub fn fetch(cli: &Cli, cluster: Option<&str>) -> Rows<BrokerRow> {
     let rows = cli.inquire(async |admin| {
         let mut view = admin.view().await?;
         if let Some(cluster) = cluster {
@@ -71,65 +70,4 @@ pub(crate) fn fetch(cli: &Cli, cluster: Option<&str>) -> Rows<BrokerRow> {
 
     let ending = Answers::of(&rows).conclude("brokers did not return their load");
     Ok(Report { found: rows, ending })
-}
-
-fn figure<T>(
-    row: &BrokerRow,
-    get: impl Fn(&BrokerLoad) -> Option<T>,
-    show: impl Fn(T) -> String,
-) -> String {
-    row.load.as_ref().and_then(get).map_or_else(|| "-".to_owned(), show)
-}
-
-fn integer(row: &BrokerRow, get: impl Fn(&BrokerLoad) -> Option<i64>) -> String {
-    figure(row, get, |n| n.to_string())
-}
-
-fn of_group(row: &BrokerRow, show: impl Fn(&GroupPlace) -> String) -> String {
-    or_dash(row.group.as_ref().map(show))
-}
-
-/// Returns the age of the oldest message in hours, or `None` if there are no messages.
-fn hours(load: &BrokerLoad) -> Option<f64> {
-    load.earliest_message_time.filter(|at| at.0 > 0).and(load.retention_hours)
-}
-
-impl View for BrokerRow {
-    const SPARE: &'static [&'static str] =
-        &["DISK", "PCWAIT(ms)", "OLDEST(h)", "VERSION", "CLUSTER"];
-
-    fn columns() -> Vec<Column<Self>> {
-        vec![
-            Column::text("CLUSTER", |r: &Self| r.cluster.to_string()),
-            Column::text("BROKER", |r| r.broker_name.to_string()),
-            Column::number("ID", |r| r.broker_id.to_string()),
-            Column::text("ADDRESS", |r| r.address.clone()),
-            Column::text("VERSION", |r| figure(r, |l| l.version.clone(), |v| v)),
-            Column::number("IN/s", |r| figure(r, |l| l.in_tps, |n| format!("{n:.2}"))),
-            Column::number("OUT/s", |r| figure(r, |l| l.out_tps, |n| format!("{n:.2}"))),
-            Column::number("PCWAIT(ms)", |r| integer(r, |l| l.page_cache_lock_ms)),
-            Column::number("OLDEST(h)", |r| figure(r, hours, |n| format!("{n:.2}"))),
-            Column::number("DISK", |r| figure(r, |l| l.disk_ratio, |n| format!("{n:.4}"))),
-            Column::number("LAG(bytes)", |r: &Self| or_dash(r.behind_bytes)).wide(),
-            Column::text("MEMBER", |r: &Self| of_group(r, |g| g.member.clone())).wide(),
-            Column::number("TERM", |r: &Self| of_group(r, |g| g.term.to_string())).wide(),
-            Column::number("SEND QUEUE", |r: &Self| integer(r, |l| l.send_queue_size)).wide(),
-            Column::number("SEND WAIT(ms)", |r: &Self| integer(r, |l| l.send_queue_wait_ms)).wide(),
-            Column::number("PULL QUEUE", |r: &Self| integer(r, |l| l.pull_queue_size)).wide(),
-            Column::number("PULL WAIT(ms)", |r: &Self| integer(r, |l| l.pull_queue_wait_ms)).wide(),
-            Column::number("IN YESTERDAY", |r: &Self| integer(r, |l| l.in_total_yesterday)).wide(),
-            Column::number("OUT YESTERDAY", |r: &Self| integer(r, |l| l.out_total_yesterday))
-                .wide(),
-            Column::number("IN TODAY", |r: &Self| integer(r, |l| l.in_total_today)).wide(),
-            Column::number("OUT TODAY", |r: &Self| integer(r, |l| l.out_total_today)).wide(),
-            Column::number("DISK%", |r| {
-                figure(r, |l| l.disk_ratio, |n| format!("{:.0}%", n * 100.0))
-            }),
-            Column::text("ROLE", |r| if r.broker_id == 0 { "master" } else { "slave" }.to_owned()),
-        ]
-    }
-
-    fn name(&self) -> String {
-        self.broker_name.to_string()
-    }
 }

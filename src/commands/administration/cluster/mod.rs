@@ -1,7 +1,7 @@
 //! `rmq cluster`: list the brokers of a cluster, check their health, and change groups with automatic
 //! failover.
 
-pub(crate) mod align;
+pub mod align;
 pub mod health;
 pub mod list;
 pub mod node;

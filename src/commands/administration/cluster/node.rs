@@ -3,19 +3,19 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::output::changes::ChangeRow;
-use crate::commands::output::progress::Bar;
-use crate::engine::admin::Admin;
-use crate::engine::admin::Answers;
-use crate::engine::admin::view::BrokerRow;
-use crate::engine::client::error::ClientError;
-use crate::engine::protocol::bodies::route::MASTER_ID;
-use crate::engine::protocol::headers::members::ChangeMembersHeader;
-use crate::engine::protocol::names::BrokerName;
-use crate::engine::util::generics::CollectSorted;
+use rmq_admin::Admin;
+use rmq_admin::Answers;
+use rmq_admin::view::BrokerRow;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::changes::ChangeRow;
+use rmq_cli::output::changes::Conclude;
+use rmq_cli::output::progress::Bar;
+use rmq_client::error::ClientError;
+use rmq_protocol::bodies::route::MASTER_ID;
+use rmq_protocol::headers::members::ChangeMembersHeader;
+use rmq_protocol::names::BrokerName;
 
 /// Pause between two questions whether the change is made.
 const LOOK_AGAIN: Duration = Duration::from_millis(200);
@@ -188,7 +188,7 @@ fn missing_members(
             .hint("`rmq cluster node remove GROUP MEMBER` removes a member without a loss"));
     }
     let running: Vec<_> = brokers.iter().filter_map(|row| row.group.as_ref()).collect();
-    let all: BTreeSet<&String> = running.iter().flat_map(|place| &place.members).collect_sorted();
+    let all: BTreeSet<&String> = running.iter().flat_map(|place| &place.members).collect();
     let is_missing = |name: &&String| running.iter().all(|place| place.member != **name);
     let missing: Vec<String> = all.iter().copied().filter(is_missing).cloned().collect();
     let is_last_copy = is_pair && running.len() == 1 && !missing.is_empty();

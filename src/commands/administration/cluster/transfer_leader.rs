@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::output::changes::ChangeRow;
-use crate::engine::admin::Admin;
-use crate::engine::admin::view::BrokerRow;
-use crate::engine::protocol::names::BrokerName;
+use rmq_admin::Admin;
+use rmq_admin::view::BrokerRow;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::changes::ChangeRow;
+use rmq_protocol::names::BrokerName;
 
 /// Longest time until the new leader is registered.
 const PATIENCE: Duration = Duration::from_secs(3);

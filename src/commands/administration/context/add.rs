@@ -1,13 +1,13 @@
 //! `rmq context add`: save the name servers, account and encryption of a cluster under a name.
 
 use super::list::ContextRow;
-use super::{Context, Contexts};
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::common_args::GlobalArgs;
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::engine::client::session::config::NamesrvAddrs;
-use crate::engine::util::text::escaping::quoted;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::common_args::GlobalArgs;
+use rmq_cli::contexts::{Context, Contexts};
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_client::session::config::NamesrvAddrs;
+use rmq_util::text::escaping::quoted;
 
 /// Save the connection settings of a cluster as a context
 ///

@@ -2,12 +2,12 @@
 
 use serde::Serialize;
 
-use super::{Context, Contexts};
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::values::or_dash;
-use crate::commands::output::view::{Column, View};
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::contexts::{Context, Contexts};
+use rmq_cli::error::{CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::view::{Column, View};
+use rmq_cli::values::or_dash;
 
 /// List all contexts
 ///

@@ -1,9 +1,9 @@
 //! `rmq context remove`: remove a named cluster from the list. The cluster itself does not change.
 
-use super::Contexts;
-use crate::commands::cli::command::Command;
-use crate::commands::cli::error::{CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
+use rmq_cli::command::Command;
+use rmq_cli::contexts::Contexts;
+use rmq_cli::error::{CommandResult, Kind};
+use rmq_cli::invocation::Cli;
 
 /// Delete a context
 ///

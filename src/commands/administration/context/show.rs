@@ -1,10 +1,10 @@
 //! `rmq context show`: show one named cluster, by default the current one.
 
-use super::Contexts;
 use super::list::ContextRow;
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::contexts::Contexts;
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_cli::invocation::Cli;
 
 /// Show the settings of a context
 #[derive(Debug, clap::Args)]

@@ -1,9 +1,9 @@
 //! `rmq context use`: choose the current cluster.
 
-use super::{Contexts, context_of_environment};
-use crate::commands::cli::command::Command;
-use crate::commands::cli::error::{CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
+use rmq_cli::command::Command;
+use rmq_cli::contexts::{Contexts, context_of_environment};
+use rmq_cli::error::{CommandResult, Kind};
+use rmq_cli::invocation::Cli;
 
 /// Select the current context
 ///

@@ -2,12 +2,12 @@
 
 use std::path::PathBuf;
 
-use crate::commands::cli::command::Command;
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::target::TargetArgs;
-use crate::commands::output::Format;
-use crate::engine::admin::toolkit::apply::export::Export;
+use rmq_admin::toolkit::apply::export::Export;
+use rmq_cli::command::Command;
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::Format;
+use rmq_cli::target::TargetArgs;
 
 /// Export topics, consumer groups and rights as YAML for `rmq apply`
 ///
@@ -15,7 +15,7 @@ use crate::engine::admin::toolkit::apply::export::Export;
 /// keys as JSON. Of the key-value configuration, it has the namespace of ordered topics. Name other
 /// namespaces with --kv, because name servers cannot list them.
 #[derive(Debug, clap::Args)]
-pub(crate) struct ExportCluster {
+pub struct ExportCluster {
     /// The cluster; only needed when there are several
     #[arg(short, long, value_name = "NAME")]
     cluster: Option<String>,

@@ -1,12 +1,13 @@
 //! `rmq export configs`: write the important settings of the brokers as one document.
 
 use super::PlaceArgs;
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::target::TargetArgs;
-use crate::engine::admin::Answers;
-use crate::engine::admin::export::configs::Configs;
+use rmq_admin::Answers;
+use rmq_admin::export::configs::Configs;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::changes::Conclude;
+use rmq_cli::target::TargetArgs;
 
 /// Export the configuration of a cluster as JSON
 ///

@@ -1,11 +1,11 @@
 //! `rmq export metadata`: write topics and consumer groups as one document.
 
 use super::PlaceArgs;
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::target::TargetArgs;
-use crate::engine::admin::export::metadata::Metadata;
+use rmq_admin::export::metadata::Metadata;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::target::TargetArgs;
 
 /// Export topics and consumer groups as JSON
 ///

@@ -1,19 +1,16 @@
 //! `rmq export`: write metadata, settings or metrics of a cluster into a file or to standard
 //! output.
 
-pub(crate) mod cluster;
+pub mod cluster;
 pub mod configs;
 pub mod metadata;
 pub mod metrics;
 
 use std::path::PathBuf;
 
-use crate::commands::cli::error::{CommandError, CommandResult};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::output::view::{Column, View};
-use crate::engine::admin::export::configs::Configs;
-use crate::engine::admin::export::metadata::Metadata;
-use crate::engine::admin::export::metrics::Metrics;
+use rmq_cli::error::{CommandError, CommandResult};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::view::View;
 
 /// Where a document goes.
 #[derive(Debug, clap::Args)]
@@ -36,25 +33,4 @@ impl PlaceArgs {
         cli.out.note(&format!("Wrote {}", path.display()));
         Ok(())
     }
-}
-
-/// Implements [`View`] for documents, which have no rows: a table shows their name only.
-macro_rules! document {
-    ($($view:ty => $name:literal,)*) => {$(
-        impl View for $view {
-            fn columns() -> Vec<Column<Self>> {
-                vec![Column::text("DOCUMENT", |_: &Self| $name.to_owned())]
-            }
-
-            fn name(&self) -> String {
-                $name.to_owned()
-            }
-        }
-    )*};
-}
-
-document! {
-    Metadata => "metadata",
-    Configs => "configs",
-    Metrics => "metrics",
 }

@@ -4,19 +4,18 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use super::progress::never_online;
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::output::report::{Report, Rows};
-use crate::commands::output::view::{Column, View};
-use crate::engine::admin::Admin;
-use crate::engine::admin::groups::counting::Counting;
-use crate::engine::protocol::bodies::groups::connections::ConsumerConnection;
-use crate::engine::protocol::names::{ClientId, GroupName, TopicName};
-use crate::engine::protocol::version::version_name;
-use crate::engine::util::generics::{CollectSorted, SortIndirect};
-use crate::engine::util::text::escaping::one_line;
+use rmq_admin::Admin;
+use rmq_admin::groups::counting::Counting;
+use rmq_cli::client_errors::never_online;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::report::{Report, Rows};
+use rmq_cli::output::view::{Column, View};
+use rmq_protocol::bodies::groups::connections::ConsumerConnection;
+use rmq_protocol::names::{ClientId, GroupName, TopicName};
+use rmq_protocol::version::version_name;
+use rmq_util::text::escaping::one_line;
 
 /// List the online members of a consumer group
 ///
@@ -43,7 +42,7 @@ impl Command for GroupClients {
     }
 }
 
-pub(crate) fn fetch(cli: &Cli, group: &str, broker: Option<&str>) -> Rows<MemberRow> {
+pub fn fetch(cli: &Cli, group: &str, broker: Option<&str>) -> Rows<MemberRow> {
     let group = GroupName::from(group);
     let rows = cli.with_admin(async |admin| {
         let online = match broker {
@@ -92,7 +91,7 @@ async fn add_profiles(
         row.message_model = own.message_model.name();
         let subscriptions = own.subscriptions.iter();
         row.subscriptions =
-            subscriptions.map(|own| (own.topic.clone(), own.sub_string.clone())).collect_sorted();
+            subscriptions.map(|own| (own.topic.clone(), own.sub_string.clone())).collect();
     }
     Ok(())
 }
@@ -100,15 +99,15 @@ async fn add_profiles(
 /// A member of a consumer group.
 #[derive(Serialize, schemars::JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct MemberRow {
+pub struct MemberRow {
     /// Client id of the member.
-    pub(crate) client_id: ClientId,
+    pub client_id: ClientId,
     /// Address of the member, `ip:port`.
-    pub(crate) client_addr: String,
+    pub client_addr: String,
     /// Language of the client library.
-    pub(crate) language: &'static str,
+    pub language: &'static str,
     /// Protocol version of the client library, such as `V4_9_7`.
-    pub(crate) version: String,
+    pub version: String,
     /// Whether the member is a push or a pull consumer.
     pub(crate) consume_type: &'static str,
     /// `CLUSTERING` or `BROADCASTING`.
@@ -116,7 +115,7 @@ pub(crate) struct MemberRow {
     /// Where a new consumer group starts.
     pub(crate) consume_from_where: &'static str,
     /// Filter expression for each topic.
-    pub(crate) subscriptions: BTreeMap<TopicName, String>,
+    pub subscriptions: BTreeMap<TopicName, String>,
 }
 
 fn rows(online: ConsumerConnection) -> Vec<MemberRow> {
@@ -124,20 +123,19 @@ fn rows(online: ConsumerConnection) -> Vec<MemberRow> {
         .subscription_table
         .into_iter()
         .map(|(topic, subscription)| (topic, subscription.sub_string))
-        .collect_sorted();
-    let row =
-        |member: crate::engine::protocol::bodies::groups::connections::Connection| MemberRow {
-            client_id: member.client_id,
-            client_addr: member.client_addr,
-            language: member.language.name(),
-            version: version_name(member.version),
-            consume_type: online.consume_type.name(),
-            message_model: online.message_model.name(),
-            consume_from_where: online.consume_from_where.name(),
-            subscriptions: subscriptions.clone(),
-        };
+        .collect();
+    let row = |member: rmq_protocol::bodies::groups::connections::Connection| MemberRow {
+        client_id: member.client_id,
+        client_addr: member.client_addr,
+        language: member.language.name(),
+        version: version_name(member.version),
+        consume_type: online.consume_type.name(),
+        message_model: online.message_model.name(),
+        consume_from_where: online.consume_from_where.name(),
+        subscriptions: subscriptions.clone(),
+    };
     let mut rows: Vec<MemberRow> = online.connection_set.into_iter().map(row).collect();
-    rows.order_by(|a, b| a.client_id.cmp(&b.client_id));
+    rows.sort_by(|a, b| a.client_id.cmp(&b.client_id));
     rows
 }
 

@@ -1,14 +1,14 @@
 //! `rmq group create`: create or change a consumer group.
 
 use super::settings::{GroupChanges, GroupSettings};
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::target::TargetArgs;
-use crate::commands::output::changes::{ChangeRow, UNCHANGED};
-use crate::engine::admin::toolkit::masters::missed::Missed;
-use crate::engine::admin::toolkit::masters::object::Kind as ObjectKind;
-use crate::engine::protocol::names::GroupName;
+use rmq_admin::toolkit::masters::missed::Missed;
+use rmq_admin::toolkit::masters::object::Kind as ObjectKind;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::changes::{ChangeRow, UNCHANGED};
+use rmq_cli::target::TargetArgs;
+use rmq_protocol::names::GroupName;
 
 /// Create a consumer group on all masters of a cluster
 ///
@@ -39,8 +39,8 @@ impl Command for GroupCreate {
     const JSON: &'static [JsonForm] = &[JsonForm::rows::<ChangeRow>("")];
 
     fn run(self, cli: &Cli) -> CommandResult {
-        crate::engine::protocol::name_rules::check_group(&self.group)
-            .map_err(crate::engine::client::error::ClientError::from)?;
+        rmq_protocol::name_rules::check_group(&self.group)
+            .map_err(rmq_client::error::ClientError::from)?;
         let group = GroupName::from(self.group.as_str());
         cli.change(self.dry_run, async |run| {
             let admin = &run.admin;

@@ -2,19 +2,19 @@
 
 use super::describe::unknown;
 use super::state;
-use crate::commands::administration::change::{ChangeRun, servers_of};
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::target::TargetArgs;
-use crate::commands::cli::values::counted;
-use crate::commands::output::changes::{ChangeRow, conclude_outcomes, with_outcomes};
-use crate::engine::admin::groups::change::group_deletion;
-use crate::engine::admin::servers::BrokerAt;
-use crate::engine::admin::toolkit::masters::missed::Missed;
-use crate::engine::admin::toolkit::masters::object::Kind as ObjectKind;
-use crate::engine::protocol::names::{GroupName, dead_letter_topic};
-use crate::engine::util::generics::join_all;
+use rmq_admin::groups::change::group_deletion;
+use rmq_admin::servers::BrokerAt;
+use rmq_admin::toolkit::masters::missed::Missed;
+use rmq_admin::toolkit::masters::object::Kind as ObjectKind;
+use rmq_cli::change::{ChangeRun, servers_of};
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::changes::{ChangeRow, conclude_outcomes, with_outcomes};
+use rmq_cli::target::TargetArgs;
+use rmq_cli::values::counted;
+use rmq_protocol::names::{GroupName, dead_letter_topic};
+use rmq_util::tasks::join_all;
 
 /// Delete a consumer group
 ///

@@ -4,26 +4,26 @@ use std::borrow::Borrow;
 
 use serde::Serialize;
 
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::values::{local_time, or_dash};
-use crate::commands::output::report::{Report, Rows};
-use crate::commands::output::view::{Column, View};
-use crate::engine::admin::Admin;
-use crate::engine::admin::groups::trouble::LossRow;
-use crate::engine::admin::groups::trouble::blockers::Blocker;
-use crate::engine::admin::view::{GroupConfigRow, GroupRow};
-use crate::engine::admin::{Answers, rows_are_answers};
-use crate::engine::protocol::bodies::five::lite::LiteGroup;
-use crate::engine::protocol::bodies::policy::{CONSUMED_TOPICS, KEEP_UNREAD, Limit};
-use crate::engine::protocol::headers::five::LiteHeader;
+use rmq_admin::Admin;
+use rmq_admin::groups::trouble::LossRow;
+use rmq_admin::groups::trouble::blockers::Blocker;
+use rmq_admin::view::{GroupConfigRow, GroupRow};
+use rmq_admin::{Answers, rows_are_answers};
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::changes::Conclude;
+use rmq_cli::output::report::{Report, Rows};
+use rmq_cli::output::view::{Column, View};
+use rmq_cli::values::{local_time, or_dash};
+use rmq_cli::views::groups::settings_columns;
+use rmq_protocol::bodies::five::lite::LiteGroup;
+use rmq_protocol::bodies::policy::{CONSUMED_TOPICS, KEEP_UNREAD, Limit};
+use rmq_protocol::headers::five::LiteHeader;
 
-use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
-use crate::engine::protocol::bodies::survey::StallCause;
-use crate::engine::protocol::names::{BrokerName, ClientId, GroupName, MessageQueue};
-use crate::engine::util::generics::SortIndirect;
-use crate::engine::util::text::escaping::{one_line, quoted};
+use rmq_protocol::bodies::survey::StallCause;
+use rmq_protocol::names::{BrokerName, ClientId, GroupName, MessageQueue};
+use rmq_util::text::escaping::{one_line, quoted};
 
 /// Most lite topics that are shown for each broker.
 const LISTED_LITE_TOPICS: u16 = 10;
@@ -61,7 +61,7 @@ impl Command for GroupDescribe {
     }
 }
 
-pub(crate) fn fetch(cli: &Cli, group: &str) -> Rows<GroupOnOne> {
+pub fn fetch(cli: &Cli, group: &str) -> Rows<GroupOnOne> {
     let group = GroupName::from(group);
     let rows = cli.inquire(async |admin| describe(cli, &admin, &group).await)?;
     if rows.is_empty() {
@@ -76,33 +76,33 @@ pub(crate) fn fetch(cli: &Cli, group: &str) -> Rows<GroupOnOne> {
 /// A consumer group on one broker.
 #[derive(Serialize, schemars::JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct GroupOnOne {
+pub struct GroupOnOne {
     #[serde(flatten)]
-    pub(crate) settings: GroupConfigRow,
+    pub settings: GroupConfigRow,
     /// The figures of the group on all brokers.
     total: GroupRow,
     /// Client ids of the members.
     members: Vec<ClientId>,
     /// What the group has lost on this broker.
-    pub(crate) losses: Vec<LossRow>,
+    pub losses: Vec<LossRow>,
     /// The messages that block queues of this broker.
-    pub(crate) blockers: Vec<Blocker>,
+    pub blockers: Vec<Blocker>,
     /// The limits for receiving of the group and of its topics on this broker.
     limits: Vec<Limit>,
     /// For a lite group that has begun: up to 10 lite topics with the largest lag on this broker.
-    pub(crate) lite_topics: Vec<LiteTopicLag>,
+    pub lite_topics: Vec<LiteTopicLag>,
     /// For the console: the member that pulls each queue of this broker.
     #[serde(skip)]
-    pub(crate) pullers: Vec<(MessageQueue, ClientId)>,
+    pub pullers: Vec<(MessageQueue, ClientId)>,
 }
 
 /// The lag of a consumer group in one lite topic.
 #[derive(Serialize, schemars::JsonSchema)]
-pub(crate) struct LiteTopicLag {
+pub struct LiteTopicLag {
     /// The lite topic.
-    pub(crate) name: String,
+    pub name: String,
     /// Number of unfinished messages.
-    pub(crate) lag: i64,
+    pub lag: i64,
 }
 
 rows_are_answers! { GroupOnOne: settings.address, settings.error; }
@@ -127,7 +127,7 @@ async fn describe(cli: &Cli, admin: &Admin, group: &GroupName) -> CommandResult<
     }
     let online = state.online().into_iter().flat_map(|(online, _)| &online.connection_set);
     let mut members = Vec::from_iter(online.map(|member| member.client_id.clone()));
-    members.order();
+    members.sort();
     members.dedup();
     let mut losses = state.losses();
     let mut blockers = state.blockers();
@@ -261,26 +261,6 @@ pub fn unknown(group: &GroupName) -> CommandError {
         .hint(format!("`rmq group list`, or `rmq group create {}`", quoted(group)))
 }
 
-fn setting(row: &GroupConfigRow, get: impl Fn(&SubscriptionGroupConfig) -> String) -> String {
-    or_dash(row.config.as_ref().map(get))
-}
-
-fn yes_or_no(is_so: bool) -> String {
-    if is_so { "yes" } else { "no" }.to_owned()
-}
-
-impl View for GroupConfigRow {
-    const SPARE: &'static [&'static str] = &["CLUSTER", "ADDRESS", "RETRY QUEUES", "READ FROM"];
-
-    fn columns() -> Vec<Column<Self>> {
-        columns()
-    }
-
-    fn name(&self) -> String {
-        self.broker_name.to_string()
-    }
-}
-
 impl Borrow<GroupConfigRow> for GroupOnOne {
     fn borrow(&self) -> &GroupConfigRow {
         &self.settings
@@ -291,41 +271,10 @@ impl View for GroupOnOne {
     const SPARE: &'static [&'static str] = GroupConfigRow::SPARE;
 
     fn columns() -> Vec<Column<Self>> {
-        columns()
+        settings_columns()
     }
 
     fn name(&self) -> String {
         self.settings.name()
     }
-}
-
-fn columns<R: Borrow<GroupConfigRow>>() -> Vec<Column<R>> {
-    vec![
-        Column::text("CLUSTER", |r: &R| r.borrow().cluster.to_string()),
-        Column::text("BROKER", |r: &R| r.borrow().broker_name.to_string()),
-        Column::text("ADDRESS", |r: &R| r.borrow().address.clone()),
-        Column::text("ENABLED", |r: &R| setting(r.borrow(), |c| yes_or_no(c.consume_enable))),
-        Column::text("BROADCASTING", |r: &R| {
-            setting(r.borrow(), |c| yes_or_no(c.consume_broadcast_enable))
-        }),
-        Column::number("RETRIES", |r: &R| setting(r.borrow(), |c| c.retry_max_times.to_string())),
-        Column::number("RETRY QUEUES", |r: &R| {
-            setting(r.borrow(), |c| c.retry_queue_nums.to_string())
-        }),
-        Column::text("IN ORDER", |r: &R| {
-            setting(r.borrow(), |c| yes_or_no(c.consume_message_orderly))
-        })
-        .wide(),
-        Column::text("READ FROM", |r: &R| {
-            setting(r.borrow(), |c| {
-                format!("{},{}", c.broker_id, c.which_broker_when_consume_slowly)
-            })
-        }),
-        Column::text("NOTIFY MEMBERS", |r: &R| {
-            setting(r.borrow(), |c| yes_or_no(c.notify_consumer_ids_changed_enable))
-        })
-        .wide(),
-        Column::text("LITE PARENT", |r: &R| setting(r.borrow(), |c| or_dash(c.lite_parent())))
-            .wide(),
-    ]
 }

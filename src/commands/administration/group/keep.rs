@@ -1,13 +1,13 @@
 //! `rmq group keep`: mark a group so that its unread messages do not expire.
 
-use crate::commands::administration::policies::change;
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::target::TargetArgs;
-use crate::commands::output::changes::{ChangeRow, Way};
-use crate::engine::client::error::ClientError;
-use crate::engine::protocol::bodies::policy::{KEEP_UNREAD, OwnerKind, mark_for};
+use crate::policies::change;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::changes::{ChangeRow, Way};
+use rmq_cli::target::TargetArgs;
+use rmq_client::error::ClientError;
+use rmq_protocol::bodies::policy::{KEEP_UNREAD, OwnerKind, mark_for};
 
 /// Keep the messages that a consumer group has not read
 ///
@@ -15,7 +15,7 @@ use crate::engine::protocol::bodies::policy::{KEEP_UNREAD, OwnerKind, mark_for};
 /// fills the disk, they refuse sends, unless deleteUnreadWhenDiskFull is true. `rmq doctor` warns before that.
 /// Brokers do not know what members in broadcasting mode have read.
 #[derive(Debug, clap::Args)]
-pub(crate) struct GroupKeep {
+pub struct GroupKeep {
     /// Name of the consumer group
     group: String,
     /// Only in this topic, also before the group first consumes; can be repeated [default: all that it has consumed]

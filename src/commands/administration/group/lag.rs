@@ -2,17 +2,17 @@
 
 use std::time::{Duration, Instant};
 
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::values::{duration, or_dash};
-use crate::commands::output::progress::spinner;
-use crate::commands::output::report::{Report, Rows};
-use crate::commands::output::view::{Column, View};
-use crate::engine::admin::groups::outlook::{GroupOutlook, Pace};
-use crate::engine::admin::view::GroupRow;
-use crate::engine::admin::{Admin, Answers};
-use crate::engine::protocol::names::TopicName;
+use rmq_admin::groups::outlook::{GroupOutlook, Pace};
+use rmq_admin::view::GroupRow;
+use rmq_admin::{Admin, Answers};
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::changes::Conclude;
+use rmq_cli::output::progress::spinner;
+use rmq_cli::output::report::{Report, Rows};
+use rmq_cli::values::duration;
+use rmq_protocol::names::TopicName;
 
 /// Pause between two checks with `--wait`.
 const LOOK_AGAIN: Duration = Duration::from_millis(250);
@@ -26,7 +26,7 @@ const LOOK_AGAIN: Duration = Duration::from_millis(250);
 /// With --max-lag or --max-age, the exit code is 1 if a group exceeds the bound. --wait also waits
 /// for the group to start consuming, and for brokers that are missing.
 #[derive(Debug, clap::Args)]
-pub(crate) struct GroupLag {
+pub struct GroupLag {
     /// Only this consumer group
     group: Option<String>,
     /// Count only this topic and the retries; needed through a proxy; can be repeated
@@ -166,7 +166,7 @@ fn not_started(row: &GroupRow) -> String {
 }
 
 /// All groups.
-pub(crate) fn fetch(cli: &Cli, with_internal: bool) -> Rows<GroupOutlook> {
+pub fn fetch(cli: &Cli, with_internal: bool) -> Rows<GroupOutlook> {
     Ok(report_of(cli, cli.inquire(async |admin| Ok(admin.group_outlook(with_internal).await?))?))
 }
 
@@ -176,29 +176,4 @@ fn report_of(cli: &Cli, rows: Vec<GroupOutlook>) -> Report<Vec<GroupOutlook>> {
     }
     let ending = Answers::of(&rows).conclude("consumer groups have incomplete data");
     Report { found: rows, ending }
-}
-
-impl View for GroupOutlook {
-    fn columns() -> Vec<Column<Self>> {
-        let state = |r: &Self| match r.pace {
-            Pace::UpToDate => "up to date".to_owned(),
-            Pace::CatchingUp => "catching up".to_owned(),
-            Pace::FallingBehind => "falling behind".to_owned(),
-            Pace::Offline => "offline".to_owned(),
-            Pace::NotStarted => "not started".to_owned(),
-            Pace::Unknown => "unknown".to_owned(),
-        };
-        vec![
-            Column::text("GROUP", |r: &Self| r.row.group.to_string()),
-            Column::text("STATE", state),
-            Column::number("LAG", |r| r.row.diff_total.to_string()),
-            Column::number("IN/s", |r| or_dash(r.in_tps.map(|rate| format!("{rate:.2}")))),
-            Column::number("CONSUMED/s", |r| format!("{:.2}", r.row.consume_tps)),
-            Column::number("CATCHES UP(s)", |r| or_dash(r.catch_up_ms.map(|ms| ms / 1000))),
-        ]
-    }
-
-    fn name(&self) -> String {
-        self.row.group.to_string()
-    }
 }

@@ -1,14 +1,12 @@
 //! `rmq group list`: list the consumer groups of a cluster.
 
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::values::or_dash;
-use crate::commands::output::report::{Report, Rows};
-use crate::commands::output::view::{Column, View};
-use crate::engine::admin::Answers;
-use crate::engine::admin::view::GroupRow;
-use crate::engine::protocol::version::version_name;
+use rmq_admin::Answers;
+use rmq_admin::view::GroupRow;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::changes::Conclude;
+use rmq_cli::output::report::{Report, Rows};
 
 /// List consumer groups with their members and kinds of client
 ///
@@ -37,25 +35,4 @@ pub(crate) fn fetch(cli: &Cli) -> Rows<GroupRow> {
 
     let ending = Answers::of(&rows).conclude("consumer groups have incomplete data");
     Ok(Report { found: rows, ending })
-}
-
-impl View for GroupRow {
-    const SPARE: &'static [&'static str] = &["TYPE", "MODEL"];
-
-    fn columns() -> Vec<Column<Self>> {
-        vec![
-            Column::text("GROUP", |r: &Self| r.group.to_string()),
-            Column::number("MEMBERS", |r| r.members.to_string()),
-            Column::text("TYPE", |r| or_dash(r.consume_type)),
-            Column::text("MODEL", |r| or_dash(r.message_model)),
-            Column::number("CONSUMED/s", |r| format!("{:.2}", r.consume_tps)),
-            Column::number("LAG", |r| r.diff_total.to_string()),
-            Column::number("BEHIND(s)", |r| or_dash(r.behind_ms.map(|ms| ms / 1000))),
-            Column::text("VERSION", |r: &Self| or_dash(r.version.map(version_name))).wide(),
-        ]
-    }
-
-    fn name(&self) -> String {
-        self.group.to_string()
-    }
 }

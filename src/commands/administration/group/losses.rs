@@ -1,23 +1,22 @@
 //! `rmq group losses` and `rmq group acknowledge`: the ledger of the messages that groups have not got.
 
-use crate::commands::administration::change::ChangeRun;
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::values::local_time;
-use crate::commands::output::changes::ChangeRow;
-use crate::commands::output::view::{Column, View};
-use crate::engine::admin::Admin;
-use crate::engine::admin::Answers;
-use crate::engine::admin::groups::counting::Counting;
-use crate::engine::admin::groups::survey::GroupState;
-use crate::engine::admin::groups::trouble::LossRow;
-use crate::engine::admin::servers::BrokerAt;
-use crate::engine::admin::topics::tables::is_user_group;
-use crate::engine::protocol::bodies::survey::{GroupOnBroker, Loss};
-use crate::engine::protocol::headers::own::AcknowledgeLossesHeader;
-use crate::engine::protocol::names::GroupName;
-use crate::engine::util::generics::join_all;
+use rmq_admin::Admin;
+use rmq_admin::Answers;
+use rmq_admin::groups::counting::Counting;
+use rmq_admin::groups::survey::GroupState;
+use rmq_admin::groups::trouble::LossRow;
+use rmq_admin::servers::BrokerAt;
+use rmq_admin::topics::tables::is_user_group;
+use rmq_cli::change::ChangeRun;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::changes::ChangeRow;
+use rmq_cli::output::changes::Conclude;
+use rmq_protocol::bodies::survey::{GroupOnBroker, Loss};
+use rmq_protocol::headers::own::AcknowledgeLossesHeader;
+use rmq_protocol::names::GroupName;
+use rmq_util::tasks::join_all;
 
 /// List the messages that consumer groups have not got, and why
 ///
@@ -26,7 +25,7 @@ use crate::engine::util::generics::join_all;
 /// by an operator, skipped, purged, deleted (with their topic) or unblocked (now dead letters). Apache keeps no
 /// ledger: it shows expired messages only until the group moves on.
 #[derive(Debug, clap::Args)]
-pub(crate) struct GroupLosses {
+pub struct GroupLosses {
     /// Only this consumer group
     group: Option<String>,
 }
@@ -69,10 +68,7 @@ fn warn_of_apache(admin: &Admin, state: &GroupState) {
 }
 
 /// Fails if no broker that answers knows `group`.
-pub(in crate::commands::administration) async fn known_state(
-    admin: &Admin,
-    group: &GroupName,
-) -> CommandResult<GroupState> {
+pub(crate) async fn known_state(admin: &Admin, group: &GroupName) -> CommandResult<GroupState> {
     known(group, admin.group_state(group).await?)
 }
 
@@ -100,31 +96,11 @@ fn known(group: &GroupName, state: GroupState) -> CommandResult<GroupState> {
     Ok(state)
 }
 
-impl View for LossRow {
-    const SPARE: &'static [&'static str] = &["LAST", "BROKER"];
-
-    fn columns() -> Vec<Column<Self>> {
-        vec![
-            Column::text("GROUP", |r: &Self| r.group.to_string()),
-            Column::text("TOPIC", |r| r.topic.to_string()),
-            Column::text("BROKER", |r| r.broker_name.to_string()),
-            Column::text("CAUSE", |r| r.cause.name().to_owned()),
-            Column::number("MESSAGES", |r| r.messages.to_string()),
-            Column::text("LAST", |r| local_time(r.last)),
-            Column::text("STATE", |r| if r.acknowledged { "known" } else { "new" }.to_owned()),
-        ]
-    }
-
-    fn name(&self) -> String {
-        self.group.to_string()
-    }
-}
-
 /// Acknowledge the losses of a consumer group
 ///
 /// `rmq doctor` then stops reporting them. `rmq group losses` lists them for 30 days.
 #[derive(Debug, clap::Args)]
-pub(crate) struct GroupAcknowledge {
+pub struct GroupAcknowledge {
     /// Name of the consumer group
     group: String,
     /// Only in this topic

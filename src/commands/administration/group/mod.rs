@@ -4,18 +4,18 @@ pub mod clients;
 pub mod create;
 pub mod delete;
 pub mod describe;
-pub(crate) mod keep;
-pub(crate) mod lag;
+pub mod keep;
+pub mod lag;
 pub mod list;
-pub(crate) mod losses;
+pub mod losses;
 pub mod progress;
 pub mod running_info;
 mod settings;
-pub(crate) mod unblock;
-pub(crate) mod update;
+pub mod unblock;
+pub mod update;
 
-use crate::engine::protocol::bodies::five::lite_settings::Sharing;
-use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use rmq_protocol::bodies::five::lite_settings::Sharing;
+use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
 
 /// Describes the settings of a group on one broker in one line.
 fn state(group: &SubscriptionGroupConfig) -> String {

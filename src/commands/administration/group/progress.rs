@@ -1,19 +1,18 @@
 //! `rmq group progress`: show the progress of a consumer group in each queue.
 
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::values::{local_time, or_dash};
-use crate::commands::output::report::Report;
-use crate::commands::output::view::{Column, View};
-use crate::engine::admin::Admin;
-use crate::engine::admin::Answers;
-use crate::engine::admin::groups::counting::Counting;
-use crate::engine::admin::groups::survey::GroupState;
-use crate::engine::admin::view::{GroupProgress as Progress, ProgressRow};
-use crate::engine::client::error::ClientError;
-use crate::engine::protocol::light::is_light_queue;
-use crate::engine::protocol::names::{GroupName, TopicName};
+use rmq_admin::Admin;
+use rmq_admin::Answers;
+use rmq_admin::groups::counting::Counting;
+use rmq_admin::groups::survey::GroupState;
+use rmq_admin::view::{GroupProgress as Progress, ProgressRow};
+use rmq_cli::client_errors::never_online;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::changes::Conclude;
+use rmq_cli::output::report::Report;
+use rmq_protocol::light::is_light_queue;
+use rmq_protocol::names::{GroupName, TopicName};
 
 /// Show the lag in each queue, to find the one that is stuck
 ///
@@ -49,11 +48,7 @@ impl Command for GroupProgress {
     }
 }
 
-pub(crate) fn fetch(
-    cli: &Cli,
-    group: &str,
-    topic: Option<&str>,
-) -> CommandResult<Report<Progress>> {
+pub fn fetch(cli: &Cli, group: &str, topic: Option<&str>) -> CommandResult<Report<Progress>> {
     let (group, topic) = (GroupName::from(group), topic.map(TopicName::from));
     let progress = cli.inquire(async |admin| {
         let admin = admin.about_topics(topic.as_slice());
@@ -102,37 +97,4 @@ pub async fn progress(
     topic: Option<&TopicName>,
 ) -> CommandResult<Progress> {
     admin.group_progress(group, topic).await.map_err(|error| never_online(group, error))
-}
-
-/// Converts the error for a missing retry topic: such a group has never been online. Other errors
-/// keep their text.
-pub fn never_online(group: &GroupName, error: ClientError) -> CommandError {
-    match error {
-        ClientError::NoRoute { namesrv, .. } => {
-            CommandError::not_found(format!("consumer group `{group}` has never been online"))
-                .because(format!("name server {namesrv} has no route for its retry topic"))
-                .hint("rmq group list")
-        }
-        error => error.into(),
-    }
-}
-
-impl View for ProgressRow {
-    const SPARE: &'static [&'static str] = &["MAX", "LAST CONSUMED"];
-
-    fn columns() -> Vec<Column<Self>> {
-        vec![
-            Column::text("TOPIC", |r: &Self| r.topic.to_string()),
-            Column::text("BROKER", |r| r.broker_name.to_string()),
-            Column::number("QUEUE", |r| r.queue_id.to_string()),
-            Column::number("OFFSET", |r| r.consumer_offset.to_string()),
-            Column::number("MAX", |r| r.broker_offset.to_string()),
-            Column::number("LAG", |r| r.diff.to_string()),
-            Column::text("LAST CONSUMED", |r| or_dash(r.last_consumed.map(local_time))),
-        ]
-    }
-
-    fn name(&self) -> String {
-        format!("{}:{}:{}", self.topic, self.broker_name, self.queue_id)
-    }
 }

@@ -3,21 +3,22 @@
 
 use serde::Serialize;
 
-use super::progress::never_online;
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::values::{local_time, or_dash};
-use crate::commands::output::report::{Report, Rows};
-use crate::commands::output::view::{Column, View};
-use crate::engine::admin::Answers;
-use crate::engine::admin::servers::outcome::Failure;
-use crate::engine::protocol::bodies::groups::running_info::{
+use rmq_admin::Answers;
+use rmq_admin::servers::outcome::Failure;
+use rmq_cli::client_errors::never_online;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::changes::Conclude;
+use rmq_cli::output::report::{Report, Rows};
+use rmq_cli::output::view::{Column, View};
+use rmq_cli::values::{local_time, or_dash};
+use rmq_protocol::bodies::groups::running_info::{
     ConsumeStatus, ConsumerRunningInfo, ProcessQueueInfo,
 };
-use crate::engine::protocol::names::{ClientId, GroupName, MessageQueue, TopicName};
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::text::escaping::quoted;
+use rmq_protocol::names::{ClientId, GroupName, MessageQueue, TopicName};
+use rmq_util::clock::TimestampMs;
+use rmq_util::text::escaping::quoted;
 
 /// Show what the members of a consumer group are consuming
 ///
@@ -73,7 +74,7 @@ impl Command for GroupRunningInfo {
 }
 
 /// The members to ask.
-pub(crate) struct Members<'m> {
+pub struct Members<'m> {
     group: &'m str,
     client: Option<&'m str>,
     /// Whether members are asked although that can stall them.
@@ -81,7 +82,7 @@ pub(crate) struct Members<'m> {
 }
 
 impl<'m> Members<'m> {
-    pub(crate) fn of(group: &'m str, client: Option<&'m str>) -> Self {
+    pub fn of(group: &'m str, client: Option<&'m str>) -> Self {
         Self { group, client, is_forced: false }
     }
 }
@@ -136,7 +137,7 @@ fn fetch(
     Ok(Report { found, ending })
 }
 
-pub(crate) fn queues(cli: &Cli, members: &Members<'_>) -> Rows<HeldRow> {
+pub fn queues(cli: &Cli, members: &Members<'_>) -> Rows<HeldRow> {
     let Report { found, ending } = fetch(cli, members, false)?;
     let rows = found.iter().flat_map(|(client, info)| {
         info.mq_table.iter().map(|(queue, state)| HeldRow {
@@ -160,7 +161,7 @@ fn rates(cli: &Cli, members: &Members<'_>) -> Rows<RateRow> {
     Ok(Report { found: rows.collect(), ending })
 }
 
-pub(crate) fn stacks(cli: &Cli, members: &Members<'_>) -> Rows<StackRow> {
+pub fn stacks(cli: &Cli, members: &Members<'_>) -> Rows<StackRow> {
     let Report { found, ending } = fetch(cli, members, true)?;
     let rows =
         found.into_iter().map(|(client_id, info)| StackRow { client_id, stacks: info.jstack });
@@ -170,7 +171,7 @@ pub(crate) fn stacks(cli: &Cli, members: &Members<'_>) -> Rows<StackRow> {
 /// State of a queue that a member consumes.
 #[derive(Serialize, schemars::JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct HeldRow {
+pub struct HeldRow {
     /// Client id of the member.
     pub(crate) client_id: ClientId,
     #[serde(flatten)]
@@ -240,11 +241,11 @@ impl View for RateRow {
 /// Stack traces of a member.
 #[derive(Serialize, schemars::JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct StackRow {
+pub struct StackRow {
     /// Client id of the member.
     pub(crate) client_id: ClientId,
     /// Stack traces in the format of its language; null if the client does not support them.
-    pub(crate) stacks: Option<String>,
+    pub stacks: Option<String>,
 }
 
 impl StackRow {

@@ -3,13 +3,11 @@
 use std::collections::BTreeMap;
 
 use super::state;
-use crate::commands::output::changes::ChangeRow;
-use crate::engine::admin::servers::BrokerAt;
-use crate::engine::protocol::bodies::five::lite_settings::{
-    BIND_TOPIC, EXCLUSIVE, MODEL, SHARED, WILDCARD,
-};
-use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
-use crate::engine::protocol::names::GroupName;
+use rmq_admin::servers::BrokerAt;
+use rmq_cli::output::changes::ChangeRow;
+use rmq_protocol::bodies::five::lite_settings::{BIND_TOPIC, EXCLUSIVE, MODEL, SHARED, WILDCARD};
+use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use rmq_protocol::names::GroupName;
 
 #[derive(Debug, clap::Args)]
 #[group(id = "settings")]

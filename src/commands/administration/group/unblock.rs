@@ -2,19 +2,19 @@
 
 use std::collections::BTreeSet;
 
-use crate::commands::administration::change::ChangeRun;
-use crate::commands::administration::group::losses::state_to_change;
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::values::counted;
-use crate::commands::output::changes::{ChangeRow, conclude_outcomes};
-use crate::engine::admin::groups::survey::GroupState;
-use crate::engine::admin::groups::trouble::blockers::Blocker;
-use crate::engine::admin::servers::outcome::Outcome;
-use crate::engine::protocol::bodies::survey::StallCause;
-use crate::engine::protocol::names::GroupName;
-use crate::engine::util::text::escaping::{one_line, quoted};
+use crate::group::losses::state_to_change;
+use rmq_admin::groups::survey::GroupState;
+use rmq_admin::groups::trouble::blockers::Blocker;
+use rmq_admin::servers::outcome::Outcome;
+use rmq_cli::change::ChangeRun;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::changes::{ChangeRow, conclude_outcomes};
+use rmq_cli::values::counted;
+use rmq_protocol::bodies::survey::StallCause;
+use rmq_protocol::names::GroupName;
+use rmq_util::text::escaping::{one_line, quoted};
 
 /// Move the messages that block a group to its dead letters
 ///
@@ -24,7 +24,7 @@ use crate::engine::util::text::escaping::{one_line, quoted};
 /// and can receive later messages again. `rmq dlq resend` returns the messages to the group. Brokers of Apache
 /// cannot do this. In a lite group, each lite topic counts as a queue.
 #[derive(Debug, clap::Args)]
-pub(crate) struct GroupUnblock {
+pub struct GroupUnblock {
     /// Name of the consumer group
     group: String,
     /// Only in this topic

@@ -1,15 +1,15 @@
 //! `rmq group update`: change the settings of an existing consumer group.
 
 use super::settings::{GroupChanges, GroupSettings};
-use crate::commands::administration::without_default;
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::target::TargetArgs;
-use crate::commands::output::changes::ChangeRow;
-use crate::engine::admin::toolkit::masters::missed::Missed;
-use crate::engine::admin::toolkit::masters::object::Kind as ObjectKind;
-use crate::engine::protocol::names::GroupName;
+use crate::without_default;
+use rmq_admin::toolkit::masters::missed::Missed;
+use rmq_admin::toolkit::masters::object::Kind as ObjectKind;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::changes::ChangeRow;
+use rmq_cli::target::TargetArgs;
+use rmq_protocol::names::GroupName;
 
 /// Change the retries, order or other settings of a group, or pause it
 ///
@@ -19,7 +19,7 @@ use crate::engine::protocol::names::GroupName;
 #[derive(Debug, clap::Args)]
 #[command(mut_group("settings", |group| group.required(true)), mut_args = without_default)]
 #[command(override_usage = "rmq group update <OPTIONS> <GROUP>")]
-pub(crate) struct GroupUpdate {
+pub struct GroupUpdate {
     /// Name of the consumer group
     group: String,
     #[command(flatten)]

@@ -1,12 +1,12 @@
 //! `rmq kv delete`: delete a key from the key-value configuration of the name servers.
 
-use crate::commands::administration::kv::plan_key;
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::output::changes::ChangeRow;
-use crate::commands::output::changes::{Way, carry_out};
-use crate::engine::util::text::escaping::quoted;
+use crate::kv::plan_key;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::changes::ChangeRow;
+use rmq_cli::output::changes::{Way, carry_out};
+use rmq_util::text::escaping::quoted;
 
 /// Delete a key from all name servers
 #[derive(Debug, clap::Args)]

@@ -1,10 +1,10 @@
 //! `rmq kv get`: print the value of a key in the key-value configuration of the name servers.
 
 use super::KvRow;
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::engine::util::text::escaping::quoted;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_util::text::escaping::quoted;
 
 /// Print the value of a key
 #[derive(Debug, clap::Args)]

@@ -1,9 +1,9 @@
 //! `rmq kv list`: list the keys and values in a namespace of the key-value configuration.
 
 use super::KvRow;
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandResult, Kind};
+use rmq_cli::invocation::Cli;
 
 /// List the keys and values of a namespace
 ///

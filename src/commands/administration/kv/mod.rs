@@ -7,11 +7,11 @@ pub mod put;
 
 use serde::Serialize;
 
-use crate::commands::cli::error::CommandResult;
-use crate::commands::output::changes::ChangeRow;
-use crate::commands::output::view::{Column, View};
-use crate::engine::admin::Admin;
-use crate::engine::util::generics::join_all;
+use rmq_admin::Admin;
+use rmq_cli::error::CommandResult;
+use rmq_cli::output::changes::ChangeRow;
+use rmq_cli::output::view::{Column, View};
+use rmq_util::tasks::join_all;
 
 /// A key and its value.
 #[derive(Serialize, schemars::JsonSchema)]

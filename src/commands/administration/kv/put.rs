@@ -1,11 +1,11 @@
 //! `rmq kv put`: set a key in the key-value configuration of the name servers.
 
-use crate::commands::administration::kv::plan_key;
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::output::changes::ChangeRow;
-use crate::commands::output::changes::{Way, carry_out};
+use crate::kv::plan_key;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::changes::ChangeRow;
+use rmq_cli::output::changes::{Way, carry_out};
 
 /// Set a key on all name servers
 #[derive(Debug, clap::Args)]

@@ -2,11 +2,12 @@
 
 use serde::Serialize;
 
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::output::view::{Column, View};
-use crate::engine::admin::Answers;
+use rmq_admin::Answers;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::changes::Conclude;
+use rmq_cli::output::view::{Column, View};
 
 /// Show the configuration of all name servers
 #[derive(Debug, clap::Args)]

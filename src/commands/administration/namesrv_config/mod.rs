@@ -3,9 +3,9 @@
 pub mod get;
 pub mod set;
 
-use crate::commands::output::changes::ChangeRow;
-use crate::engine::admin::Admin;
-use crate::engine::client::error::ClientError;
+use rmq_admin::Admin;
+use rmq_cli::output::changes::ChangeRow;
+use rmq_client::error::ClientError;
 
 /// Plans the same change on every name server. All of them are shown with the value `before`.
 pub async fn plan(

@@ -1,11 +1,11 @@
 //! `rmq namesrv-config set`: change a setting of running name servers.
 
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::values::pair;
-use crate::commands::output::changes::{ChangeRow, Way, carry_out};
-use crate::engine::node::settings;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::changes::{ChangeRow, Way, carry_out};
+use rmq_cli::values::pair;
+use rmq_node::settings;
 
 /// Change the configuration of all name servers
 #[derive(Debug, clap::Args)]

@@ -3,13 +3,12 @@
 use std::collections::BTreeMap;
 
 use super::moves::{OffsetMove, Plan, planning};
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::target::TargetArgs;
-use crate::engine::admin::servers::outcome::Failure;
-use crate::engine::protocol::names::{GroupName, TopicName};
-use crate::engine::util::generics::CollectSorted;
+use rmq_admin::servers::outcome::Failure;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::target::TargetArgs;
+use rmq_protocol::names::{GroupName, TopicName};
 
 /// Copy the offsets of a consumer group to another one
 ///
@@ -48,7 +47,7 @@ impl Command for OffsetClone {
                 planning(admin, async |admin| Ok(admin.places(&from, &topic).await?)).await?;
             let target =
                 planning(admin, async |admin| Ok(admin.places(&to, &topic).await?)).await?;
-            let mut target: BTreeMap<_, _> = target.into_iter().collect_sorted();
+            let mut target: BTreeMap<_, _> = target.into_iter().collect();
             let mut moves = Vec::new();
             for (queue, from) in source {
                 let to = target

@@ -5,5 +5,5 @@ pub mod reset;
 pub mod show;
 pub mod skip;
 
-pub(crate) mod moves;
+pub mod moves;
 mod saved;

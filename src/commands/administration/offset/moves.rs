@@ -2,27 +2,26 @@
 
 use serde::Serialize;
 
-use crate::commands::administration::change::ChangeRun;
-use crate::commands::cli::error::{CommandError, CommandResult};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::target::TargetArgs;
-use crate::commands::cli::values::{counted, or_dash};
-use crate::commands::output::changes::{UNCHANGED, WOULD_CHANGE};
-use crate::commands::output::view::{AnyRow, Column, View};
-use crate::engine::admin::Admin;
-use crate::engine::admin::groups::moving::OffsetChange;
-use crate::engine::admin::groups::offset::{Goal, Place};
-use crate::engine::admin::servers::BrokerAt;
-use crate::engine::admin::servers::outcome::Failure;
-use crate::engine::admin::toolkit::masters::missed::Missed;
-use crate::engine::admin::{Answers, rows_are_answers};
-use crate::engine::client::error::ClientError;
-use crate::engine::protocol::names::{
-    BrokerName, GroupName, MessageQueue, QueueId, QueueOffset, TopicName,
-};
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::join_all;
-use crate::engine::util::text::escaping::quoted;
+use rmq_admin::Admin;
+use rmq_admin::groups::moving::OffsetChange;
+use rmq_admin::groups::offset::{Goal, Place};
+use rmq_admin::servers::BrokerAt;
+use rmq_admin::servers::outcome::Failure;
+use rmq_admin::toolkit::masters::missed::Missed;
+use rmq_admin::{Answers, rows_are_answers};
+use rmq_cli::change::ChangeRun;
+use rmq_cli::error::{CommandError, CommandResult};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::changes::Conclude;
+use rmq_cli::output::changes::{UNCHANGED, WOULD_CHANGE};
+use rmq_cli::output::view::{AnyRow, Column, View};
+use rmq_cli::target::TargetArgs;
+use rmq_cli::values::{counted, or_dash};
+use rmq_client::error::ClientError;
+use rmq_protocol::names::{BrokerName, GroupName, MessageQueue, QueueId, QueueOffset, TopicName};
+use rmq_util::clock::TimestampMs;
+use rmq_util::tasks::join_all;
+use rmq_util::text::escaping::quoted;
 
 /// Result for a queue whose offset the online members were asked to change.
 const TOLD: &str = "told";
@@ -32,22 +31,22 @@ const TOLD: &str = "told";
 #[serde(rename_all = "camelCase")]
 pub struct OffsetMove {
     /// The topic.
-    pub(crate) topic: TopicName,
+    pub topic: TopicName,
     /// Name of the broker.
-    pub(crate) broker_name: BrokerName,
+    pub broker_name: BrokerName,
     /// Id of the queue.
-    pub(crate) queue_id: QueueId,
+    pub queue_id: QueueId,
     /// Old offset; null if the group had none.
-    pub(crate) before: Option<QueueOffset>,
+    pub before: Option<QueueOffset>,
     /// New offset.
-    pub(crate) after: Option<QueueOffset>,
+    pub after: Option<QueueOffset>,
     /// Number of messages between the two offsets: skipped if positive, consumed again if negative.
-    pub(crate) by: Option<i64>,
+    pub by: Option<i64>,
     /// `done`, `told` (online members were asked to change their offsets), `would change`,
     /// `unchanged` or `failed`.
-    pub(crate) result: &'static str,
+    pub result: &'static str,
     /// Why the offset was not changed.
-    pub(crate) error: Option<String>,
+    pub error: Option<String>,
     #[serde(skip)]
     pub(crate) failure: Option<Failure>,
 }

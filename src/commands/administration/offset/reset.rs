@@ -5,18 +5,18 @@ use std::path::PathBuf;
 
 use super::moves::{OffsetMove, Plan, planning, to_goal};
 use super::saved;
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::target::TargetArgs;
-use crate::commands::cli::values::{Start, start, time};
-use crate::engine::admin::Admin;
-use crate::engine::admin::groups::offset::Goal;
-use crate::engine::protocol::light::is_light_queue;
-use crate::engine::protocol::names::{
+use rmq_admin::Admin;
+use rmq_admin::groups::offset::Goal;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::target::TargetArgs;
+use rmq_cli::values::{Start, start, time};
+use rmq_protocol::light::is_light_queue;
+use rmq_protocol::names::{
     BrokerName, GroupName, MessageQueue, QueueId, QueueOffset, RETRY_TOPIC_PREFIX, TopicName,
 };
-use crate::engine::util::clock::TimestampMs;
+use rmq_util::clock::TimestampMs;
 
 /// Move a consumer group back, or forward to skip messages
 ///

@@ -5,10 +5,10 @@ use std::path::Path;
 
 use serde::Deserialize;
 
-use crate::commands::cli::error::{CommandError, CommandResult};
-use crate::commands::output::spreadsheet::unmarked;
-use crate::engine::protocol::names::{MessageQueue, QueueId, QueueOffset};
-use crate::engine::util::text::reading::read_text;
+use rmq_cli::error::{CommandError, CommandResult};
+use rmq_cli::output::spreadsheet::unmarked;
+use rmq_protocol::names::{MessageQueue, QueueId, QueueOffset};
+use rmq_util::text::reading::read_text;
 
 const MAX_FILE_LEN: u64 = 64 << 20;
 

@@ -3,21 +3,20 @@
 use serde::Serialize;
 
 use super::reset::topics_of;
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::target::TargetArgs;
-use crate::commands::cli::values::or_dash;
-use crate::commands::output::view::{Column, View};
-use crate::engine::admin::groups::counting::Corrections;
-use crate::engine::admin::groups::offset::Place;
-use crate::engine::admin::servers::outcome::Failure;
-use crate::engine::admin::topics::reports::total;
-use crate::engine::admin::{Admin, Answers, rows_are_answers};
-use crate::engine::protocol::bodies::five::reports::{GroupStats, QueueProgress};
-use crate::engine::protocol::names::{
-    BrokerName, GroupName, MessageQueue, QueueId, QueueOffset, TopicName,
-};
+use rmq_admin::groups::counting::Corrections;
+use rmq_admin::groups::offset::Place;
+use rmq_admin::servers::outcome::Failure;
+use rmq_admin::topics::reports::total;
+use rmq_admin::{Admin, Answers, rows_are_answers};
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::changes::Conclude;
+use rmq_cli::output::view::{Column, View};
+use rmq_cli::target::TargetArgs;
+use rmq_cli::values::or_dash;
+use rmq_protocol::bodies::five::reports::{GroupStats, QueueProgress};
+use rmq_protocol::names::{BrokerName, GroupName, MessageQueue, QueueId, QueueOffset, TopicName};
 
 /// Show or save a group's offsets, and the range in which they can move
 ///

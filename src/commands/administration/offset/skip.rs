@@ -1,11 +1,11 @@
 //! `rmq offset skip`: skip all messages that a consumer group has not consumed yet.
 
 use super::moves::{OffsetMove, Plan, to_goal};
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::engine::admin::groups::offset::Goal;
-use crate::engine::protocol::names::{GroupName, TopicName};
+use rmq_admin::groups::offset::Goal;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_protocol::names::{GroupName, TopicName};
 
 /// Skip all messages that a consumer group has not consumed
 ///

@@ -2,16 +2,16 @@
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 
-use crate::commands::administration::policies::{change, masters, rows_of, unless_none};
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::target::TargetArgs;
-use crate::commands::output::changes::{ChangeRow, Way};
-use crate::commands::output::report::Rows;
-use crate::commands::output::view::{Column, View};
-use crate::engine::protocol::bodies::policy::{Limit, OwnerKind, Rate};
-use crate::engine::protocol::names::BrokerName;
+use crate::policies::{change, masters, rows_of, unless_none};
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::changes::{ChangeRow, Way};
+use rmq_cli::output::report::Rows;
+use rmq_cli::output::view::{Column, View};
+use rmq_cli::target::TargetArgs;
+use rmq_protocol::bodies::policy::{Limit, OwnerKind, Rate};
+use rmq_protocol::names::BrokerName;
 
 /// Limit the rate of a topic, a consumer group or an account
 ///
@@ -23,7 +23,7 @@ use crate::engine::protocol::names::BrokerName;
 #[derive(Debug, clap::Args)]
 #[command(group = clap::ArgGroup::new("what").required(true).multiple(true))]
 #[command(override_usage = "rmq limit set [OPTIONS] <KIND> <NAME>")]
-pub(crate) struct LimitSet {
+pub struct LimitSet {
     /// What to limit
     #[arg(value_parser = kinds())]
     kind: OwnerKind,
@@ -81,7 +81,7 @@ impl Command for LimitSet {
 /// REACHED says whether a request was slowed or refused in the last minute. SLOWED, REFUSED and DROPPED count
 /// since the limit was set or the broker has started. Only one-way sends are dropped.
 #[derive(Debug, clap::Args)]
-pub(crate) struct LimitList {
+pub struct LimitList {
     #[command(flatten)]
     target: TargetArgs,
 }
@@ -101,7 +101,7 @@ impl Command for LimitList {
     }
 }
 
-pub(crate) fn fetch(cli: &Cli, target: &TargetArgs) -> Rows<LimitRow> {
+pub fn fetch(cli: &Cli, target: &TargetArgs) -> Rows<LimitRow> {
     cli.inquire(async |admin| {
         let masters = masters(&admin, target, None).await?.present();
         let report = rows_of(&masters, async |master| {
@@ -116,11 +116,11 @@ pub(crate) fn fetch(cli: &Cli, target: &TargetArgs) -> Rows<LimitRow> {
 /// A rate limit on one broker.
 #[derive(serde::Serialize, schemars::JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct LimitRow {
+pub struct LimitRow {
     /// Name of the broker.
-    pub(crate) broker_name: BrokerName,
+    pub broker_name: BrokerName,
     #[serde(flatten)]
-    pub(crate) state: Limit,
+    pub state: Limit,
 }
 
 impl View for LimitRow {

@@ -7,22 +7,22 @@ use std::collections::BTreeSet;
 use futures_util::future::join_all;
 
 use super::group::losses::known_state;
-use crate::commands::cli::error::{CommandError, CommandResult};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::target::TargetArgs;
-use crate::commands::output::changes::{ChangeRow, Way};
-use crate::commands::output::report::Report;
-use crate::engine::admin::Admin;
-use crate::engine::admin::Answers;
-use crate::engine::admin::servers::BrokerAt;
-use crate::engine::admin::servers::cluster_view::ClusterView;
-use crate::engine::admin::servers::policies::{PolicyChanges, with_changes};
-use crate::engine::admin::toolkit::masters::missed::Missed;
-use crate::engine::admin::toolkit::masters::object::Kind as ObjectKind;
-use crate::engine::client::error::ClientError;
-use crate::engine::protocol::bodies::policy::{self, Attributes, Owner, OwnerKind};
-use crate::engine::util::generics::CollectSorted;
-use crate::engine::util::text::escaping::one_line;
+use rmq_admin::Admin;
+use rmq_admin::Answers;
+use rmq_admin::servers::BrokerAt;
+use rmq_admin::servers::cluster_view::ClusterView;
+use rmq_admin::servers::policies::{PolicyChanges, with_changes};
+use rmq_admin::toolkit::masters::missed::Missed;
+use rmq_admin::toolkit::masters::object::Kind as ObjectKind;
+use rmq_cli::error::{CommandError, CommandResult};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::changes::Conclude;
+use rmq_cli::output::changes::{ChangeRow, Way};
+use rmq_cli::output::report::Report;
+use rmq_cli::target::TargetArgs;
+use rmq_client::error::ClientError;
+use rmq_protocol::bodies::policy::{self, Attributes, Owner, OwnerKind};
+use rmq_util::text::escaping::one_line;
 
 /// The value of an option, of which `none` removes the setting.
 pub(super) fn unless_none(text: &str) -> Option<String> {
@@ -140,7 +140,7 @@ async fn masters_of_owner(
                 .inspect_err(|_| admin.adopt_gaps(&side))?;
             let view = masters(admin, target, None).await?;
             let clusters: BTreeSet<&str> =
-                state.parts.iter().map(|(broker, _)| broker.cluster.as_str()).collect_sorted();
+                state.parts.iter().map(|(broker, _)| broker.cluster.as_str()).collect();
             match Vec::from_iter(clusters).as_slice() {
                 [only] if !target.is_named() && state.gap.is_none() => Ok(view.in_cluster(only)?),
                 _ => Ok(view),

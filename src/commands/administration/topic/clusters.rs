@@ -2,11 +2,11 @@
 
 use serde::Serialize;
 
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::output::view::{Column, View};
-use crate::engine::protocol::names::{ClusterName, TopicName};
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::view::{Column, View};
+use rmq_protocol::names::{ClusterName, TopicName};
 
 /// List the clusters that have a topic
 #[derive(Debug, clap::Args)]

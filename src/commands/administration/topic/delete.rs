@@ -4,19 +4,19 @@ use std::collections::BTreeMap;
 
 use super::several::{self, TopicChange, WITH_SEVERAL};
 use super::state_of;
-use crate::commands::administration::change::ChangeRun;
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::output::changes::{ChangeRow, conclude_outcomes};
-use crate::engine::admin::servers::BrokerAt;
-use crate::engine::admin::servers::outcome::Outcome;
-use crate::engine::admin::toolkit::masters::missed::Missed;
-use crate::engine::client::error::ClientError;
-use crate::engine::protocol::name_rules::is_system_topic;
-use crate::engine::protocol::names::TopicName;
-use crate::engine::util::generics::SortIndirect;
-use crate::engine::util::text::escaping::quoted;
+use rmq_admin::servers::BrokerAt;
+use rmq_admin::servers::outcome::Outcome;
+use rmq_admin::toolkit::masters::missed::Missed;
+use rmq_cli::change::ChangeRun;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::changes::{ChangeRow, conclude_outcomes};
+use rmq_cli::topic_patterns;
+use rmq_client::error::ClientError;
+use rmq_protocol::name_rules::is_system_topic;
+use rmq_protocol::names::TopicName;
+use rmq_util::text::escaping::quoted;
 
 /// Delete topics with all their messages
 ///
@@ -51,7 +51,8 @@ impl Command for TopicDelete {
 
         cli.change(self.dry_run, async |run| {
             let admin = &run.admin;
-            let topics = several::expand(admin, &self.topics, self.cluster.as_deref()).await?;
+            let topics =
+                topic_patterns::expand(admin, &self.topics, self.cluster.as_deref()).await?;
             let mut holders = BTreeMap::new();
             let mut plan = Vec::new();
             let mut unknown = None;
@@ -102,7 +103,7 @@ impl Command for TopicDelete {
 
 fn question(topics: &[TopicName], plan: &[TopicChange]) -> String {
     let mut brokers = Vec::from_iter(plan.iter().map(|row| row.change.server.as_str()));
-    brokers.order();
+    brokers.sort();
     brokers.dedup();
     let brokers = brokers.join(", ");
     let names = topics.join(", ");

@@ -3,23 +3,22 @@
 use serde::Serialize;
 
 use super::perm_text;
-use crate::commands::administration::policies::summary;
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::values::{local_time, or_dash};
-use crate::commands::output::changes::conclude_outcomes;
-use crate::commands::output::report::Report;
-use crate::commands::output::view::{Column, View};
-use crate::engine::admin::namesrv::ORDER_TOPIC_CONFIG;
-use crate::engine::admin::view::{QueueRow, TopicStatus};
-use crate::engine::protocol::bodies::five::lite::ParentTopic;
-use crate::engine::protocol::bodies::policy::{Attributes, policies_in};
-use crate::engine::protocol::bodies::route::{BrokerData, QueueData, TopicRouteData};
-use crate::engine::protocol::headers::five::LiteHeader;
-use crate::engine::protocol::names::{BrokerName, ClusterName, GroupName, TopicName};
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::SortIndirect;
+use crate::policies::summary;
+use rmq_admin::namesrv::ORDER_TOPIC_CONFIG;
+use rmq_admin::view::{QueueRow, TopicStatus};
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::changes::conclude_outcomes;
+use rmq_cli::output::report::Report;
+use rmq_cli::output::view::{Column, View};
+use rmq_cli::values::{local_time, or_dash};
+use rmq_protocol::bodies::five::lite::ParentTopic;
+use rmq_protocol::bodies::policy::{Attributes, policies_in};
+use rmq_protocol::bodies::route::{BrokerData, QueueData, TopicRouteData};
+use rmq_protocol::headers::five::LiteHeader;
+use rmq_protocol::names::{BrokerName, ClusterName, GroupName, TopicName};
+use rmq_util::clock::TimestampMs;
 
 /// Show brokers, messages and consumer groups of a topic
 ///
@@ -63,7 +62,7 @@ impl Command for TopicDescribe {
     }
 }
 
-pub(crate) fn fetch(cli: &Cli, topic: &str) -> CommandResult<Report<Description>> {
+pub fn fetch(cli: &Cli, topic: &str) -> CommandResult<Report<Description>> {
     let topic = TopicName::from(topic);
     let (description, status) = cli.inquire(async |admin| {
         let route = admin.route(&topic).await?;
@@ -107,7 +106,7 @@ pub(crate) fn fetch(cli: &Cli, topic: &str) -> CommandResult<Report<Description>
 /// A topic.
 #[derive(Serialize, schemars::JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct Description {
+pub struct Description {
     /// The topic.
     pub(crate) topic: TopicName,
     /// Number of queues on each broker if the topic is ordered, as `BROKER:QUEUES;...`.
@@ -115,7 +114,7 @@ pub(crate) struct Description {
     /// Consumer groups of the topic.
     pub(crate) groups: Vec<GroupName>,
     /// The topic on each broker.
-    pub(crate) brokers: Vec<HoldRow>,
+    pub brokers: Vec<HoldRow>,
 }
 
 impl View for Description {
@@ -131,29 +130,29 @@ impl View for Description {
 /// A topic on one broker.
 #[derive(Serialize, schemars::JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct HoldRow {
+pub struct HoldRow {
     /// Cluster of the broker.
-    pub(crate) cluster: ClusterName,
+    pub cluster: ClusterName,
     /// Name of the broker.
-    pub(crate) broker_name: BrokerName,
+    pub broker_name: BrokerName,
     /// Number of queues for reading.
-    pub(crate) read_queue_nums: i32,
+    pub read_queue_nums: i32,
     /// Number of queues for writing.
-    pub(crate) write_queue_nums: i32,
+    pub write_queue_nums: i32,
     /// Permission bits: 4 read, 2 write.
-    pub(crate) perm: i32,
+    pub perm: i32,
     /// Unit bits: 1 for a unit topic, 2 for a topic with unit subscribers.
     pub(crate) topic_sys_flag: i32,
     /// Type of the messages that clients of RocketMQ 5 may send, such as `FIFO`; null for all.
-    pub(crate) message_type: Option<&'static str>,
+    pub message_type: Option<&'static str>,
     /// Number of stored messages; null if the broker did not answer.
-    pub(crate) messages: Option<i64>,
+    pub messages: Option<i64>,
     /// Store time of the newest message.
-    pub(crate) last_updated: Option<TimestampMs>,
+    pub last_updated: Option<TimestampMs>,
     /// Retention and rate limits, as attributes; null if the broker does not tell them.
     policies: Option<Attributes>,
     /// Number of lite topics; null unless the topic is known to be their parent.
-    pub(crate) lite_topics: Option<i64>,
+    pub lite_topics: Option<i64>,
     /// Minutes after its last message at which a lite topic expires; null for never.
     lite_expiry_minutes: Option<i64>,
 }
@@ -181,7 +180,7 @@ fn rows(route: &TopicRouteData, status: &TopicStatus) -> Vec<HoldRow> {
         }
     };
     let mut rows: Vec<HoldRow> = route.queue_datas.iter().map(row).collect();
-    rows.order_by(|a, b| (&a.cluster, &a.broker_name).cmp(&(&b.cluster, &b.broker_name)));
+    rows.sort_by(|a, b| (&a.cluster, &a.broker_name).cmp(&(&b.cluster, &b.broker_name)));
     rows
 }
 

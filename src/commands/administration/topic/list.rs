@@ -1,16 +1,17 @@
 //! `rmq topic list`: list the topics of a cluster.
 
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::values::or_dash;
-use crate::commands::output::report::{Report, Rows};
-use crate::commands::output::view::{Column, View};
-use crate::engine::admin::Answers;
-use crate::engine::admin::toolkit::copy::catalog::matches;
-use crate::engine::admin::topics::kind::TopicKind;
-use crate::engine::admin::topics::usage::TopicUsage;
-use crate::engine::admin::view::TopicRow;
+use rmq_admin::Answers;
+use rmq_admin::toolkit::copy::catalog::matches;
+use rmq_admin::topics::kind::TopicKind;
+use rmq_admin::topics::usage::TopicUsage;
+use rmq_admin::view::TopicRow;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::changes::Conclude;
+use rmq_cli::output::report::{Report, Rows};
+use rmq_cli::output::view::{Column, View};
+pub use rmq_cli::views::topics::joined;
 
 /// List all topics
 ///
@@ -75,7 +76,7 @@ impl Command for TopicList {
     }
 }
 
-pub(crate) fn usage(cli: &Cli, with_internal: bool) -> Rows<TopicUsage> {
+pub fn usage(cli: &Cli, with_internal: bool) -> Rows<TopicUsage> {
     let found = cli.inquire(async |admin| Ok(admin.topic_usage(with_internal).await?))?;
     Ok(Report { ending: Answers::of(&found).conclude("topics have incomplete data"), found })
 }
@@ -108,45 +109,5 @@ impl View for NameRow {
 
     fn name(&self) -> String {
         self.topic.clone()
-    }
-}
-
-pub fn joined<T: std::fmt::Display>(names: &[T]) -> String {
-    match names {
-        [] => "-".to_owned(),
-        names => names.iter().map(ToString::to_string).collect::<Vec<_>>().join(","),
-    }
-}
-
-impl View for TopicRow {
-    fn columns() -> Vec<Column<Self>> {
-        vec![
-            Column::text("TOPIC", |r: &Self| r.topic.to_string()),
-            Column::text("TYPE", |r| or_dash(r.message_type)),
-            Column::text("CLUSTERS", |r| joined(&r.clusters)),
-            Column::text("GROUPS", |r| joined(&r.groups)),
-        ]
-    }
-
-    fn name(&self) -> String {
-        self.topic.to_string()
-    }
-}
-
-impl View for TopicUsage {
-    fn columns() -> Vec<Column<Self>> {
-        vec![
-            Column::text("TOPIC", |r: &Self| r.topic.to_string()),
-            Column::number("QUEUES", |r| r.queues.to_string()),
-            Column::number("MESSAGES", |r| r.messages.to_string()),
-            Column::number("IN/s", |r| format!("{:.2}", r.in_tps)),
-            Column::number("GROUPS", |r| r.groups.to_string()),
-            Column::number("LAG", |r| r.largest_lag.to_string()),
-            Column::text("SLOWEST GROUP", |r| or_dash(r.slowest_group.as_ref())),
-        ]
-    }
-
-    fn name(&self) -> String {
-        self.topic.to_string()
     }
 }

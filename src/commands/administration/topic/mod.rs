@@ -7,20 +7,20 @@ pub mod describe;
 pub mod list;
 pub mod order;
 pub mod perm;
-pub(crate) mod purge;
-pub(crate) mod retention;
+pub mod purge;
+pub mod retention;
 pub mod route;
 mod settings;
 pub(crate) mod several;
-pub(crate) mod sizes;
+pub mod sizes;
 pub mod status;
 pub mod update;
 
-use crate::commands::cli::error::CommandResult;
-use crate::commands::cli::invocation::Cli;
-use crate::engine::admin::topics::stranded::Stranding;
-use crate::engine::protocol::bodies::route::QueueData;
-use crate::engine::protocol::bodies::topic_config::{PERM_READ, PERM_WRITE};
+use rmq_admin::topics::stranded::Stranding;
+use rmq_cli::error::CommandResult;
+use rmq_cli::invocation::Cli;
+use rmq_protocol::bodies::route::QueueData;
+use rmq_protocol::bodies::topic_config::{PERM_READ, PERM_WRITE};
 
 /// Warns of messages that would be stranded. Outside a preview, asks for a confirmation.
 pub(crate) fn confirm_stranding(

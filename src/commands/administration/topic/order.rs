@@ -3,15 +3,15 @@
 
 use serde::Serialize;
 
-use crate::commands::administration::kv::plan_key;
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::output::changes::ChangeRow;
-use crate::commands::output::changes::{Way, carry_out};
-use crate::commands::output::view::{Column, View};
-use crate::engine::admin::namesrv::ORDER_TOPIC_CONFIG;
-use crate::engine::util::text::escaping::quoted;
+use crate::kv::plan_key;
+use rmq_admin::namesrv::ORDER_TOPIC_CONFIG;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::changes::ChangeRow;
+use rmq_cli::output::changes::{Way, carry_out};
+use rmq_cli::output::view::{Column, View};
+use rmq_util::text::escaping::quoted;
 
 /// Show or set how many queues an ordered topic has on each broker
 ///

@@ -2,12 +2,12 @@
 
 use super::parse_perm;
 use super::update::update;
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::target::TargetArgs;
-use crate::commands::output::changes::ChangeRow;
-use crate::engine::protocol::names::TopicName;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::changes::ChangeRow;
+use rmq_cli::target::TargetArgs;
+use rmq_protocol::names::TopicName;
 
 /// Set whether a topic can be read and written
 ///

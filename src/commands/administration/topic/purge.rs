@@ -1,22 +1,22 @@
 //! `rmq topic purge`: put messages of a topic out of reach.
 
-use crate::commands::administration::change::{ChangeRun, servers_of};
-use crate::commands::administration::policies::{masters, only_on_rmq};
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::target::TargetArgs;
-use crate::commands::cli::values::{self, Start, counted};
-use crate::commands::output::changes::{ChangeRow, conclude_outcomes};
-use crate::engine::admin::servers::BrokerAt;
-use crate::engine::admin::toolkit::masters::missed::{Missed, Purge};
-use crate::engine::client::error::none_on;
-use crate::engine::protocol::bodies::policy::space::{PurgeEffect, Unread};
-use crate::engine::protocol::headers::own::PurgeHeader;
-use crate::engine::protocol::names::{QueueId, QueueOffset};
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::util::generics::join_all;
-use crate::engine::util::text::escaping::{one_line, quoted};
+use crate::policies::{masters, only_on_rmq};
+use rmq_admin::servers::BrokerAt;
+use rmq_admin::toolkit::masters::missed::{Missed, Purge};
+use rmq_cli::change::{ChangeRun, servers_of};
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::changes::{ChangeRow, conclude_outcomes};
+use rmq_cli::target::TargetArgs;
+use rmq_cli::values::{self, Start, counted};
+use rmq_client::error::none_on;
+use rmq_protocol::bodies::policy::space::{PurgeEffect, Unread};
+use rmq_protocol::headers::own::PurgeHeader;
+use rmq_protocol::names::{QueueId, QueueOffset};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_util::tasks::join_all;
+use rmq_util::text::escaping::{one_line, quoted};
 
 /// Remove the messages of a topic, and keep the topic
 ///
@@ -26,7 +26,7 @@ use crate::engine::util::text::escaping::{one_line, quoted};
 ///
 /// The bytes stay in the log files, which all topics share, until no topic needs them: see `rmq topic sizes`.
 #[derive(Debug, clap::Args)]
-pub(crate) struct TopicPurge {
+pub struct TopicPurge {
     /// Name of the topic
     topic: String,
     /// Only the messages before a time (1h, 2026-01-31 12:00), or before an offset in each queue (@500)

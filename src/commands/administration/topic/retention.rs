@@ -1,12 +1,12 @@
 //! `rmq topic retention`: let the messages of a topic expire earlier than others.
 
-use crate::commands::administration::policies::{change, unless_none};
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::target::TargetArgs;
-use crate::commands::output::changes::{ChangeRow, Way};
-use crate::engine::protocol::bodies::policy::{OwnerKind, RETENTION};
+use crate::policies::{change, unless_none};
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::changes::{ChangeRow, Way};
+use rmq_cli::target::TargetArgs;
+use rmq_protocol::bodies::policy::{OwnerKind, RETENTION};
 
 /// The hint for a broker that has no retention for single topics.
 pub(super) const ON_APACHE: &str =
@@ -18,7 +18,7 @@ pub(super) const ON_APACHE: &str =
 /// if it is marked with `rmq group keep`. All topics share the log files, so disk space is freed only when no
 /// topic needs the oldest file: see `rmq topic sizes`.
 #[derive(Debug, clap::Args)]
-pub(crate) struct TopicRetention {
+pub struct TopicRetention {
     /// Name of the topic
     topic: String,
     /// Such as 15m, 6h or 2d, up to fileReservedTime; `none` removes the retention

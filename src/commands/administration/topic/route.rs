@@ -5,14 +5,13 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 
 use super::perm_text;
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::output::report::{Report, Rows};
-use crate::commands::output::view::{Column, View};
-use crate::engine::protocol::bodies::route::TopicRouteData;
-use crate::engine::protocol::names::{BrokerName, ClusterName, TopicName};
-use crate::engine::util::generics::SortIndirect;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::report::{Report, Rows};
+use rmq_cli::output::view::{Column, View};
+use rmq_protocol::bodies::route::TopicRouteData;
+use rmq_protocol::names::{BrokerName, ClusterName, TopicName};
 
 /// Show the route that clients get; `describe` tells more
 ///
@@ -35,7 +34,7 @@ impl Command for TopicRoute {
     }
 }
 
-pub(crate) fn fetch(cli: &Cli, topic: &str) -> Rows<RouteRow> {
+pub fn fetch(cli: &Cli, topic: &str) -> Rows<RouteRow> {
     let topic = TopicName::from(topic);
     let route = cli.with_admin(async |admin| Ok(admin.route(&topic).await?))?;
     // Clients get this route, whatever it lacks.
@@ -46,15 +45,15 @@ pub(crate) fn fetch(cli: &Cli, topic: &str) -> Rows<RouteRow> {
 /// A topic on one broker.
 #[derive(Serialize, schemars::JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct RouteRow {
+pub struct RouteRow {
     /// Cluster of the broker.
     pub(crate) cluster: ClusterName,
     /// Name of the broker.
-    pub(crate) broker_name: BrokerName,
+    pub broker_name: BrokerName,
     /// Addresses by broker id; 0 is the master.
     pub(crate) broker_addrs: BTreeMap<i64, String>,
     /// Number of queues for reading.
-    pub(crate) read_queue_nums: i32,
+    pub read_queue_nums: i32,
     /// Number of queues for writing.
     pub(crate) write_queue_nums: i32,
     /// Permission bits: 4 read, 2 write.
@@ -77,7 +76,7 @@ fn rows(route: TopicRouteData) -> Vec<RouteRow> {
             }
         })
         .collect();
-    rows.order_by(|a, b| (&a.cluster, &a.broker_name).cmp(&(&b.cluster, &b.broker_name)));
+    rows.sort_by(|a, b| (&a.cluster, &a.broker_name).cmp(&(&b.cluster, &b.broker_name)));
     rows
 }
 

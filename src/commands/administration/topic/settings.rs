@@ -2,20 +2,18 @@
 
 use super::retention::ON_APACHE;
 use super::{confirm_stranding, parse_perm, state, with_type};
-use crate::commands::administration::policies::{only_on_rmq, unless_none};
-use crate::commands::cli::error::{CommandError, CommandResult};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::values::duration;
-use crate::commands::output::changes::ChangeRow;
-use crate::engine::admin::Admin;
-use crate::engine::admin::servers::BrokerAt;
-use crate::engine::admin::topics::change::{TopicSpec, TopicUpdate};
-use crate::engine::admin::topics::stranded::Stranding;
-use crate::engine::protocol::bodies::five::lite_settings::{
-    EXPIRATION, LITE, LONGEST_EXPIRY_MINUTES,
-};
-use crate::engine::protocol::bodies::policy::{OwnerKind, RETENTION, parse_retention};
-use crate::engine::protocol::bodies::topic_config::{MESSAGE_TYPE, TopicConfig, TopicType};
+use crate::policies::{only_on_rmq, unless_none};
+use rmq_admin::Admin;
+use rmq_admin::servers::BrokerAt;
+use rmq_admin::topics::change::{TopicSpec, TopicUpdate};
+use rmq_admin::topics::stranded::Stranding;
+use rmq_cli::error::{CommandError, CommandResult};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::changes::ChangeRow;
+use rmq_cli::values::duration;
+use rmq_protocol::bodies::five::lite_settings::{EXPIRATION, LITE, LONGEST_EXPIRY_MINUTES};
+use rmq_protocol::bodies::policy::{OwnerKind, RETENTION, parse_retention};
+use rmq_protocol::bodies::topic_config::{MESSAGE_TYPE, TopicConfig, TopicType};
 
 #[derive(Debug, Default, clap::Args)]
 #[group(id = "settings")]

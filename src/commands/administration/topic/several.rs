@@ -2,64 +2,20 @@
 
 use serde::Serialize;
 
-use crate::commands::administration::change::ChangeRun;
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::values::or_dash;
-use crate::commands::output::changes::{ChangeRow, UNCHANGED};
-use crate::commands::output::view::{AnyRow, Column, View};
-use crate::engine::admin::toolkit::copy::catalog::matches;
-use crate::engine::admin::topics::change::TopicUpdate;
-use crate::engine::admin::topics::kind::TopicKind;
-use crate::engine::admin::{Admin, Answers};
-use crate::engine::protocol::names::TopicName;
-use crate::engine::util::generics::SortIndirect;
+use rmq_admin::Answers;
+use rmq_admin::topics::change::TopicUpdate;
+use rmq_cli::change::ChangeRun;
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::changes::Conclude;
+use rmq_cli::output::changes::{ChangeRow, UNCHANGED};
+use rmq_cli::output::view::{AnyRow, Column, View};
+use rmq_cli::topic_patterns::is_pattern;
+use rmq_cli::values::or_dash;
+use rmq_protocol::names::TopicName;
 
 /// The condition under which a command prints [`TopicChange`].
 pub(super) const WITH_SEVERAL: &str = "with several topics or a pattern";
-
-pub(crate) fn is_pattern(word: &str) -> bool {
-    word.contains('*')
-}
-
-/// Returns the topics that `words` name, sorted and each once. A pattern matches only topics of users,
-/// and with a `cluster` only those in it.
-pub(crate) async fn expand(
-    admin: &Admin,
-    words: &[String],
-    cluster: Option<&str>,
-) -> CommandResult<Vec<TopicName>> {
-    let mut existing = Vec::new();
-    if words.iter().any(|word| is_pattern(word)) {
-        let mut view = admin.view().await?;
-        if let Some(cluster) = cluster {
-            view = view.in_cluster(cluster)?;
-        }
-        let is_named = |topic: &str| words.iter().any(|word| matches(word, topic));
-        let brokers = view.affected_by(&|master| master.may_have(&is_named)).present();
-        existing = match cluster {
-            Some(cluster) => admin.topics_in(cluster).await?,
-            None => admin.for_side_question().topic_names().await?,
-        };
-        existing.retain(|topic| TopicKind::of(topic, &brokers) == TopicKind::User);
-    }
-    let mut topics = Vec::new();
-    for word in words {
-        if !is_pattern(word) {
-            topics.push(TopicName::from(word.as_str()));
-            continue;
-        }
-        let before = topics.len();
-        topics.extend(existing.iter().filter(|topic| matches(word, topic)).cloned());
-        if topics.len() == before {
-            let headline = format!("no topic of users matches `{word}`");
-            return Err(CommandError::not_found(headline).hint("rmq topic list"));
-        }
-    }
-    topics.order();
-    topics.dedup();
-    Ok(topics)
-}
 
 /// A change of one topic on one server.
 #[derive(Serialize, schemars::JsonSchema)]

@@ -2,18 +2,17 @@
 
 use std::cmp::Reverse;
 
-use crate::commands::administration::policies::{masters, rows_of};
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::target::TargetArgs;
-use crate::commands::cli::values::or_dash;
-use crate::commands::output::report::Rows;
-use crate::commands::output::view::{Column, View};
-use crate::engine::protocol::bodies::policy::space::TopicSpace;
-use crate::engine::protocol::names::BrokerName;
-use crate::engine::util::generics::SortIndirect;
-use crate::engine::util::text::size_text;
+use crate::policies::{masters, rows_of};
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::report::Rows;
+use rmq_cli::output::view::{Column, View};
+use rmq_cli::target::TargetArgs;
+use rmq_cli::values::or_dash;
+use rmq_protocol::bodies::policy::space::TopicSpace;
+use rmq_protocol::names::BrokerName;
+use rmq_util::text::size_text;
 
 /// Show the bytes of each topic, and what keeps the oldest log file
 ///
@@ -21,7 +20,7 @@ use crate::engine::util::text::size_text;
 /// of messages of the topic in that file. The file stays until it expires or they are purged, and for as long as
 /// a group in KEPT BY has not read them. SIZE is estimated from samples, and leaves out purged messages.
 #[derive(Debug, clap::Args)]
-pub(crate) struct TopicSizes {
+pub struct TopicSizes {
     /// Only this topic [default: all that have had messages]
     topic: Option<String>,
     #[command(flatten)]
@@ -40,7 +39,7 @@ impl Command for TopicSizes {
     }
 }
 
-pub(crate) fn fetch(cli: &Cli, target: &TargetArgs, topic: Option<&str>) -> Rows<SizeRow> {
+pub fn fetch(cli: &Cli, target: &TargetArgs, topic: Option<&str>) -> Rows<SizeRow> {
     cli.inquire(async |admin| {
         let masters = masters(&admin, target, topic).await?.present();
         let mut report = rows_of(&masters, async |master| {
@@ -55,7 +54,7 @@ pub(crate) fn fetch(cli: &Cli, target: &TargetArgs, topic: Option<&str>) -> Rows
             Ok(spaces.into_iter().flatten().map(row).collect())
         })
         .await;
-        report.found.order_by_key(|row| Reverse(row.space.bytes));
+        report.found.sort_by_key(|row| Reverse(row.space.bytes));
         Ok(report)
     })
 }
@@ -63,11 +62,11 @@ pub(crate) fn fetch(cli: &Cli, target: &TargetArgs, topic: Option<&str>) -> Rows
 /// The space of a topic on one broker.
 #[derive(serde::Serialize, schemars::JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct SizeRow {
+pub struct SizeRow {
     /// Name of the broker.
-    pub(crate) broker_name: BrokerName,
+    pub broker_name: BrokerName,
     #[serde(flatten)]
-    pub(crate) space: TopicSpace,
+    pub space: TopicSpace,
 }
 
 impl View for SizeRow {

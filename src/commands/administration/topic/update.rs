@@ -1,20 +1,21 @@
 //! `rmq topic update`: change the settings of existing topics.
 
 use super::settings::TopicSettings;
-use super::several::{self, TopicChange, TopicChanges, WITH_SEVERAL};
-use crate::commands::administration::change::{ChangeRun, servers_of};
-use crate::commands::administration::without_default;
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::target::TargetArgs;
-use crate::commands::output::changes::{ChangeRow, Way};
-use crate::engine::admin::Admin;
-use crate::engine::admin::toolkit::masters::missed::Missed;
-use crate::engine::admin::toolkit::masters::object::Kind as ObjectKind;
-use crate::engine::admin::topics::change::{self, TopicSpec};
-use crate::engine::protocol::names::TopicName;
-use crate::engine::util::text::escaping::quoted;
+use super::several::{TopicChange, TopicChanges, WITH_SEVERAL};
+use crate::without_default;
+use rmq_admin::Admin;
+use rmq_admin::toolkit::masters::missed::Missed;
+use rmq_admin::toolkit::masters::object::Kind as ObjectKind;
+use rmq_admin::topics::change::{self, TopicSpec};
+use rmq_cli::change::{ChangeRun, servers_of};
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::changes::{ChangeRow, Way};
+use rmq_cli::target::TargetArgs;
+use rmq_cli::topic_patterns;
+use rmq_protocol::names::TopicName;
+use rmq_util::text::escaping::quoted;
 
 /// Change the queues, permission, type or retention of topics
 ///
@@ -55,7 +56,9 @@ impl Command for TopicUpdate {
     fn run(self, cli: &Cli) -> CommandResult {
         cli.change(self.dry_run, async |run| {
             let mut updates = Vec::new();
-            for topic in several::expand(&run.admin, &self.topics, self.target.cluster()).await? {
+            for topic in
+                topic_patterns::expand(&run.admin, &self.topics, self.target.cluster()).await?
+            {
                 updates.extend(existing(run, &self.target, &topic).await?);
             }
             carry_out(run, &self.topics, &self.settings, updates, self.dry_run).await

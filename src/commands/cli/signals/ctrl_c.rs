@@ -8,7 +8,7 @@ use std::cell::Cell;
 use std::io;
 
 use super::watchdog::{MAY_EXIT, guard};
-use crate::engine::util::platform::{Signal, SignalListener};
+use rmq_util::platform::{Signal, SignalListener};
 
 thread_local! {
     /// The listener of the previous task of this thread's command.

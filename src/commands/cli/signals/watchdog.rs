@@ -6,8 +6,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::runtime::{Builder, Handle};
 
-use crate::commands::cli::error::Kind;
-use crate::engine::util::platform::{Signal, SignalListener};
+use crate::error::Kind;
+use rmq_util::platform::{Signal, SignalListener};
 
 /// Time in which a command must notice a signal.
 const GRACE: Duration = Duration::from_secs(2);
@@ -17,7 +17,7 @@ static GUARDED: Mutex<(Vec<Signal>, Option<Handle>)> = Mutex::new((Vec::new(), N
 
 thread_local! {
     /// Whether this thread runs the only command of a process that has no store open.
-    pub(crate) static MAY_EXIT: Cell<bool> = const { Cell::new(false) };
+    pub static MAY_EXIT: Cell<bool> = const { Cell::new(false) };
 }
 
 /// Ends the process if the command cannot react to the signal `kind`, because it computes or waits for

@@ -5,17 +5,18 @@ use std::time::Duration;
 
 use super::call::Call;
 use super::succeeded;
-use crate::commands::cli::error::CommandResult;
-use crate::commands::compat::java_text::{front, or_null, time};
-use crate::engine::admin::Answers;
-use crate::engine::admin::broker::Cleaning;
-use crate::engine::admin::cluster::load;
-use crate::engine::admin::servers::outcome::Failure;
-use crate::engine::admin::servers::{BrokerAt, Target};
-use crate::engine::admin::view::BrokerLoad;
-use crate::engine::client::error::Result;
-use crate::engine::protocol::bodies::five::reports::FIELDS_OF_5;
-use crate::engine::util::clock::TimestampMs;
+use crate::java_text::{front, or_null, time};
+use rmq_admin::Answers;
+use rmq_admin::broker::Cleaning;
+use rmq_admin::cluster::load;
+use rmq_admin::servers::outcome::Failure;
+use rmq_admin::servers::{BrokerAt, Target};
+use rmq_admin::view::BrokerLoad;
+use rmq_cli::error::CommandResult;
+use rmq_cli::output::changes::Conclude;
+use rmq_client::error::Result;
+use rmq_protocol::bodies::five::reports::FIELDS_OF_5;
+use rmq_util::clock::TimestampMs;
 
 /// Default timeout of `brokerConsumeStats` in milliseconds, as in Apache's command.
 const CONSUME_STATS_TIMEOUT_MS: u64 = 50_000;

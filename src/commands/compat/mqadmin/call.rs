@@ -8,17 +8,18 @@ use std::time::Duration;
 use encoding_rs::Encoding;
 
 use super::version::Version;
-use crate::commands::cli::error::{CommandError, CommandResult};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::compat::java_text::{DEFAULT_BUCKETS, parse_time};
-use crate::commands::compat::options::ParsedOptions;
-use crate::engine::admin::Answers;
-use crate::engine::admin::servers::{BrokerAt, Target};
-use crate::engine::admin::{ADMIN_TIMEOUT, Admin};
-use crate::engine::client::error::ClientError;
-use crate::engine::client::session::config::{ClientConfig, NamesrvAddrs};
-use crate::engine::protocol::names::ClusterName;
-use crate::engine::util::clock::TimestampMs;
+use crate::java_text::{DEFAULT_BUCKETS, parse_time};
+use crate::options::ParsedOptions;
+use rmq_admin::Answers;
+use rmq_admin::servers::{BrokerAt, Target};
+use rmq_admin::{ADMIN_TIMEOUT, Admin};
+use rmq_cli::error::{CommandError, CommandResult};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::changes::Conclude;
+use rmq_client::error::ClientError;
+use rmq_client::session::config::{ClientConfig, NamesrvAddrs};
+use rmq_protocol::names::ClusterName;
+use rmq_util::clock::TimestampMs;
 
 /// Time to wait for a server that starts a broker or copies a database.
 const LONG_TIMEOUT: Duration = Duration::from_secs(30);

@@ -6,27 +6,24 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::call::Call;
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::compat::java_text::{file_name, object, time_digits, time_ms};
-use crate::engine::admin::Admin;
-use crate::engine::admin::groups::members::{
-    RunningReport, Trouble, subscriptions_agree, troubles,
-};
-use crate::engine::client::consume::push::{Delivery, PushConfig, PushConsumer};
-use crate::engine::client::consume::subscription::Filter;
-use crate::engine::client::error::Result;
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::five::reports::RunningInfo5;
-use crate::engine::protocol::bodies::groups::connections::ConsumerConnection;
-use crate::engine::protocol::bodies::groups::offsets::OffsetMovedEvent;
-use crate::engine::protocol::bodies::groups::running_info::{
-    ConsumerRunningInfo, ProcessQueueInfo,
-};
-use crate::engine::protocol::name_rules::OFFSET_MOVED_TOPIC;
-use crate::engine::protocol::names::{ClientId, GroupName, TopicName};
-use crate::engine::protocol::version::version_name;
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::{CollectSorted, SortIndirect};
+use crate::java_text::{file_name, object, time_digits, time_ms};
+use rmq_admin::Admin;
+use rmq_admin::groups::members::{RunningReport, Trouble, subscriptions_agree, troubles};
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_client::consume::delivery::Delivery;
+use rmq_client::consume::push::PushConsumer;
+use rmq_client::consume::push_config::PushConfig;
+use rmq_client::consume::subscription::Filter;
+use rmq_client::error::Result;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::five::reports::RunningInfo5;
+use rmq_protocol::bodies::groups::connections::ConsumerConnection;
+use rmq_protocol::bodies::groups::offsets::OffsetMovedEvent;
+use rmq_protocol::bodies::groups::running_info::{ConsumerRunningInfo, ProcessQueueInfo};
+use rmq_protocol::name_rules::OFFSET_MOVED_TOPIC;
+use rmq_protocol::names::{ClientId, GroupName, TopicName};
+use rmq_protocol::version::version_name;
+use rmq_util::clock::TimestampMs;
 
 /// Consumer group of Apache's `startMonitoring`. It receives an event when a group requests an
 /// offset outside a queue.
@@ -111,7 +108,7 @@ pub fn consumer_status(call: &Call<'_>) -> CommandResult {
             .connection_set
             .into_iter()
             .map(|member| (member.client_id, member.version))
-            .collect_sorted();
+            .collect();
         let clients = versions.keys().cloned().collect();
         let answers = admin.running_reports(&group, clients, with_stacks).await;
         let now = TimestampMs::now();
@@ -209,7 +206,7 @@ fn write_running_info(
     }
     writeln!(out, "\n\n#Consumer Subscription#")?;
     let mut subscriptions: Vec<_> = info.subscription_set.iter().collect();
-    subscriptions.order_by_key(|data| (&data.topic, &data.sub_string));
+    subscriptions.sort_by_key(|data| (&data.topic, &data.sub_string));
     for (at, data) in subscriptions.into_iter().enumerate() {
         writeln!(
             out,
@@ -365,10 +362,8 @@ async fn check_group(call: &Call<'_>, admin: &Admin, group: &GroupName) -> Resul
     }
     let clients = online.connection_set.into_iter().map(|member| member.client_id).collect();
     let answers = admin.running_infos(group, clients, false).await;
-    let infos: BTreeMap<_, _> = answers
-        .into_iter()
-        .filter_map(|(client, info)| Some((client, info.ok()?)))
-        .collect_sorted();
+    let infos: BTreeMap<_, _> =
+        answers.into_iter().filter_map(|(client, info)| Some((client, info.ok()?))).collect();
     let now = TimestampMs::now();
     let head = format!("[NOTIFY] reportConsumerRunningInfo: ConsumerGroup: {group}");
     if !subscriptions_agree(&infos, now) {

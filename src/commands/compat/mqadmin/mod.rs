@@ -15,22 +15,20 @@ mod five;
 mod groups;
 mod messages;
 mod name_servers;
-mod row;
+pub mod row;
 pub mod table;
 mod topics;
 mod version;
 
 use self::call::Call;
-use self::table::SubCommand;
 use self::version::Version;
-use crate::commands::cli::command::Command;
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::compat::options::{
-    Opt, ParseError, ParsedOptions, spelled_out, with_common_options,
-};
-use crate::commands::compat::usage;
-use crate::engine::admin::servers::outcome::Outcome;
+use crate::mqadmin::row::SubCommand;
+use crate::options::{Opt, ParseError, ParsedOptions, spelled_out, with_common_options};
+use crate::usage;
+use rmq_admin::servers::outcome::Outcome;
+use rmq_cli::command::Command;
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_cli::invocation::Cli;
 
 /// Run a command of Apache's mqadmin, with the same options and output
 ///

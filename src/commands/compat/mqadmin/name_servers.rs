@@ -2,9 +2,10 @@
 
 use super::brokers::print_config;
 use super::call::Call;
-use crate::commands::cli::error::CommandResult;
-use crate::engine::admin::Answers;
-use crate::engine::protocol::names::BrokerName;
+use rmq_admin::Answers;
+use rmq_cli::error::CommandResult;
+use rmq_cli::output::changes::Conclude;
+use rmq_protocol::names::BrokerName;
 
 /// `getNamesrvConfig`: shows the settings of the name servers.
 pub fn config(call: &Call<'_>) -> CommandResult {

@@ -1,8 +1,8 @@
 //! A row in the tables of mqadmin's commands, and the options that both tables use.
 
 use super::call::Call;
-use crate::commands::cli::error::CommandResult;
-use crate::commands::compat::options::{Opt, value};
+use crate::options::{Opt, value};
+use rmq_cli::error::CommandResult;
 
 pub(super) const TOPIC: Opt = value('t', "topic", "The topic").required();
 pub(super) const KEY: Opt = value('k', "key", "The key").required();
@@ -32,8 +32,6 @@ pub(super) const fn command(
     run: Run,
     options: &'static [Opt],
 ) -> SubCommand {
-    // Unit tests run no commands, and compile faster without their code.
-    let run: Run = if cfg!(test) { |_| Ok(()) } else { run };
     SubCommand { name, alias: "", about, options, run }
 }
 

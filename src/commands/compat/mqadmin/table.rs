@@ -5,13 +5,13 @@ use super::groups::{offsets, progress};
 use super::messages::{find, read, send};
 use super::row::{KEY, NEW_VALUE, PLACE, TOPIC, command};
 use super::{accounts, brokers, clients, export, five, groups, name_servers, topics};
-use crate::commands::compat::options::{Opt, flag, value};
-use crate::engine::admin::broker::Cleaning;
+use crate::options::{Opt, flag, value};
+use rmq_admin::broker::Cleaning;
 
-pub use super::row::SubCommand;
+use super::row::SubCommand;
 
 /// Returns the commands of all versions.
-pub(crate) fn all() -> impl Iterator<Item = &'static SubCommand> {
+pub fn all() -> impl Iterator<Item = &'static SubCommand> {
     COMMANDS.iter().chain(five::table::COMMANDS)
 }
 

@@ -4,23 +4,23 @@ use serde_json::{Map, Value, json};
 
 use super::call::Call;
 use super::succeeded;
-use crate::commands::cli::error::{CommandError, CommandResult};
-use crate::commands::compat::java_text::{double, front, half_up, map, pretty_json_5, time_ms};
-use crate::engine::admin::Admin;
-use crate::engine::admin::Answers;
-use crate::engine::admin::groups::counting::Counting;
-use crate::engine::admin::namesrv::ORDER_TOPIC_CONFIG;
-use crate::engine::admin::servers::Target;
-use crate::engine::admin::topics::change::{TopicSpec, attribute_changes};
-use crate::engine::admin::view::TopicTraffic;
-use crate::engine::client::assign::averagely;
-use crate::engine::client::session::route::TopicRoute;
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::json::fastjson::Form;
-use crate::engine::protocol::bodies::route::TopicRouteData;
-use crate::engine::protocol::bodies::topic_config::TopicConfig;
-use crate::engine::protocol::names::{ClientId, ClusterName, TopicName};
-use crate::engine::util::generics::SortIndirect;
+use crate::java_text::{double, front, half_up, map, pretty_json_5, time_ms};
+use rmq_admin::Admin;
+use rmq_admin::Answers;
+use rmq_admin::groups::counting::Counting;
+use rmq_admin::namesrv::ORDER_TOPIC_CONFIG;
+use rmq_admin::servers::Target;
+use rmq_admin::topics::change::{TopicSpec, attribute_changes};
+use rmq_admin::view::TopicTraffic;
+use rmq_cli::error::{CommandError, CommandResult};
+use rmq_cli::output::changes::Conclude;
+use rmq_client::assign::averagely;
+use rmq_client::session::route::TopicRoute;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::json::fastjson::Form;
+use rmq_protocol::bodies::route::TopicRouteData;
+use rmq_protocol::bodies::topic_config::TopicConfig;
+use rmq_protocol::names::{ClientId, ClusterName, TopicName};
 
 /// Bits of `topicSysFlag` (Apache's `TopicSysFlag`).
 const UNIT: i32 = 1;
@@ -86,7 +86,7 @@ async fn set_order(
         .iter()
         .map(|broker| broker.name.to_string())
         .collect();
-    names.order();
+    names.sort();
     let own: Vec<String> =
         names.iter().map(|name| format!("{name}:{}", spec.write_queues)).collect();
     let own = own.join(";");
@@ -381,7 +381,7 @@ pub fn allocate(call: &Call<'_>) -> CommandResult {
     let queues = TopicRoute::new(&topic, route).readable;
     // Clients also sort the members before they divide the queues.
     let mut sorted = members.clone();
-    sorted.order();
+    sorted.sort();
     let share = |member| json!(averagely::assign(&queues, &sorted, member));
     let shares: Map<String, Value> =
         members.iter().map(|member| (member.to_string(), share(member))).collect();

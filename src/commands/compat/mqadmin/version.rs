@@ -1,6 +1,6 @@
 //! Selects the version of Apache's mqadmin whose options and output apply where the versions differ.
 
-use crate::commands::cli::error::{CommandError, CommandResult};
+use rmq_cli::error::{CommandError, CommandResult};
 
 /// The environment variable that selects the version.
 const VARIABLE: &str = "RMQ_MQADMIN_VERSION";

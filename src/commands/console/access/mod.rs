@@ -21,12 +21,12 @@ use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use self::attempts::{Attempts, PAUSE};
-use crate::commands::cli::common_args::GlobalArgs;
-use crate::commands::cli::error::{CommandError, CommandResult};
-use crate::commands::cli::invocation::Cli;
-use crate::engine::admin::Admin;
-use crate::engine::util::generics::spawn_blocking;
-use crate::engine::util::text::versioned;
+use rmq_admin::Admin;
+use rmq_cli::common_args::GlobalArgs;
+use rmq_cli::error::{CommandError, CommandResult};
+use rmq_cli::invocation::Cli;
+use rmq_util::tasks::spawn_blocking;
+use rmq_util::text::versioned;
 
 /// A login ends after this time without a request.
 const LONGEST_PAUSE: Duration = Duration::from_secs(12 * 3600);

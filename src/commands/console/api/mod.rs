@@ -25,10 +25,10 @@ use super::data::template::{Values, filled};
 use super::journal;
 use super::live::{signed_out_event, until_signed_out};
 use super::site::{Site, Viewer, html};
-use crate::commands::cli::error::{CommandError, Kind};
-use crate::commands::output::Format;
-use crate::commands::output::html::{Asked, encoded, text};
-use crate::engine::util::generics::{spawn, spawn_blocking};
+use rmq_cli::error::{CommandError, Kind};
+use rmq_cli::output::Format;
+use rmq_cli::output::html::{Asked, encoded, text};
+use rmq_util::tasks::{spawn, spawn_blocking};
 
 /// Pause after a panel whose command has panicked.
 const AFTER_PANIC: Duration = Duration::from_secs(60);

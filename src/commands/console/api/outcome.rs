@@ -3,9 +3,9 @@
 use maud::{Markup, PreEscaped, html};
 use serde_json::{Value, json};
 
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::output::html::{encoded, note, with_code};
-use crate::commands::output::language::Language;
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_cli::output::html::{encoded, note, with_code};
+use rmq_cli::output::language::Language;
 
 /// The results of a command, and its error.
 pub struct Outcome {

@@ -1,8 +1,8 @@
 //! The parts of the JSON of each page. Addresses name them by their numbers, so new ones are added at the end.
 
-use crate::commands::console::data::page::Page;
-use crate::commands::console::data::source::{AnySource, ON_DEMAND};
-use crate::commands::console::data::sources;
+use crate::data::page::Page;
+use crate::data::source::{AnySource, ON_DEMAND};
+use crate::data::sources;
 
 /// A part of the JSON of a page.
 pub struct Panel {

@@ -14,8 +14,8 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-use crate::commands::cli::error::CommandError;
-use crate::engine::util::generics::spawn;
+use rmq_cli::error::CommandError;
+use rmq_util::tasks::spawn;
 
 /// Results are dropped at this age.
 const OLDEST: Duration = Duration::from_secs(120);

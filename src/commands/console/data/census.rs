@@ -9,19 +9,19 @@ use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
 
-use crate::commands::cli::common_args::GlobalArgs;
-use crate::commands::cli::invocation::Cli;
-use crate::commands::console::access::User;
-use crate::commands::console::data::command::cli_of;
-use crate::commands::messages::dlq;
-use crate::commands::output::Format;
-use crate::commands::output::html::Asked;
-use crate::engine::admin::Gap;
-use crate::engine::admin::groups::survey::Survey;
-use crate::engine::admin::groups::trouble::standstills::Standstills;
-use crate::engine::admin::topics::tables::is_user_group;
-use crate::engine::client::RequestBudget;
-use crate::engine::protocol::names::TopicName;
+use crate::access::User;
+use crate::data::command::cli_of;
+use rmq_admin::Gap;
+use rmq_admin::groups::survey::Survey;
+use rmq_admin::groups::trouble::standstills::Standstills;
+use rmq_admin::topics::tables::is_user_group;
+use rmq_cli::common_args::GlobalArgs;
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::Format;
+use rmq_cli::output::html::Asked;
+use rmq_messages::dlq;
+use rmq_protocol::names::TopicName;
+use rmq_remoting::budget::RequestBudget;
 
 /// How long a caller waits for a new result before it takes the previous one. A frozen broker costs a call timeout more.
 const WAIT: Duration = Duration::from_secs(3);

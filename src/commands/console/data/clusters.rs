@@ -7,10 +7,10 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::history::History;
-use crate::commands::administration::context::{Context, Contexts};
-use crate::commands::cli::common_args::GlobalArgs;
-use crate::commands::console::data::lookout::Lookout;
-use crate::commands::diagnosis::doctor::seen::cluster_file;
+use crate::data::lookout::Lookout;
+use rmq_cli::common_args::GlobalArgs;
+use rmq_cli::contexts::{Context, Contexts};
+use rmq_cli::seen_brokers::cluster_file;
 
 /// Most contexts with a history, besides the console's own cluster.
 const MOST_RECORDED: usize = 8;

@@ -3,12 +3,12 @@
 use clap::ArgMatches;
 
 use super::expression;
-use crate::commands::cli::error::{CommandError, CommandResult};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::console::access::User;
-use crate::commands::output::html::Asked;
-use crate::commands::output::{Format, Printer};
-use crate::commands::parser::{Help, Row, Table};
+use crate::access::User;
+use rmq_cli::error::{CommandError, CommandResult};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::html::Asked;
+use rmq_cli::output::{Format, Printer};
+use rmq_cli::parser::{Help, Row, Table};
 
 /// The options and the output for work on behalf of `user`.
 pub fn cli_of(user: &User, format: Format, asked: Asked) -> Cli {

@@ -4,7 +4,7 @@
 //! only reads and compares: it builds no values and has no variables, so that its work is limited by the
 //! size of the message.
 
-use crate::commands::cli::error::{CommandError, CommandResult};
+use rmq_cli::error::{CommandError, CommandResult};
 
 /// Most characters of an expression.
 const LONGEST: usize = 400;

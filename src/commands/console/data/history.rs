@@ -7,16 +7,15 @@ use parking_lot::RwLock;
 use serde::{Deserialize, Serialize};
 
 use super::command::cli_of;
-use crate::commands::cli::common_args::GlobalArgs;
-use crate::commands::console::access::User;
-use crate::commands::console::data::census::Census;
-use crate::commands::output::Format;
-use crate::commands::output::html::Asked;
-use crate::engine::admin::cluster::Listed;
-use crate::engine::admin::view::BrokerRow;
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::SortIndirect;
-use crate::engine::util::text::{INPUT_LOG, versioned};
+use crate::access::User;
+use crate::data::census::Census;
+use rmq_admin::cluster::Listed;
+use rmq_admin::view::BrokerRow;
+use rmq_cli::common_args::GlobalArgs;
+use rmq_cli::output::Format;
+use rmq_cli::output::html::Asked;
+use rmq_util::clock::TimestampMs;
+use rmq_util::text::{INPUT_LOG, versioned};
 
 /// Seconds between two samples.
 pub const PERIOD_S: u64 = 30;
@@ -135,7 +134,7 @@ impl History {
         }
         // In a large cluster, the lines of the whole cluster come first, and idle lines make room.
         let mut new: Vec<(String, f32)> = sample.0.into_iter().collect();
-        new.order_by_key(|(name, figure)| (name.contains(" of "), *figure == 0.0));
+        new.sort_by_key(|(name, figure)| (name.contains(" of "), *figure == 0.0));
         let is_idle = |name: &str, figure: f32| name.contains(" of ") && figure <= 0.0;
         let busy = new.iter().filter(|(name, figure)| !is_idle(name, *figure)).count();
         let mut surplus = (lines.len() + busy).saturating_sub(MOST_LINES);

@@ -6,21 +6,21 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::commands::cli::common_args::GlobalArgs;
-use crate::commands::cli::error::CommandResult;
-use crate::commands::cli::invocation::Cli;
-use crate::commands::console::access::User;
-use crate::commands::console::data::census::Census;
-use crate::commands::console::data::command::cli_of;
-use crate::commands::diagnosis::doctor;
-use crate::commands::diagnosis::doctor::seen::SeenBrokers;
-use crate::commands::output::Format;
-use crate::commands::output::html::Asked;
-use crate::engine::client::RequestBudget;
-use crate::engine::doctor::finding::Finding;
-use crate::engine::doctor::{Checkup, Examiner};
-use crate::engine::protocol::bodies::survey::AbsentBroker;
-use crate::engine::util::monitor::{Labels, Metrics};
+use crate::access::User;
+use crate::data::census::Census;
+use crate::data::command::cli_of;
+use rmq_cli::common_args::GlobalArgs;
+use rmq_cli::error::CommandResult;
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::Format;
+use rmq_cli::output::html::Asked;
+use rmq_cli::seen_brokers::SeenBrokers;
+use rmq_diagnosis::doctor;
+use rmq_doctor::finding::Finding;
+use rmq_doctor::{Checkup, Examiner};
+use rmq_protocol::bodies::survey::AbsentBroker;
+use rmq_remoting::budget::RequestBudget;
+use rmq_util::monitor::{Labels, Metrics};
 
 /// Most series for one rule.
 const MOST_PLACES: usize = 100;

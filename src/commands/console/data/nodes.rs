@@ -3,10 +3,9 @@
 use std::collections::BTreeMap;
 
 use super::history::{History, node_line, node_name};
-use crate::engine::admin::view::BrokerRow;
-use crate::engine::protocol::bodies::survey::AbsentBroker;
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::{CollectSorted, SortIndirect};
+use rmq_admin::view::BrokerRow;
+use rmq_protocol::bodies::survey::AbsentBroker;
+use rmq_util::clock::TimestampMs;
 
 /// A master or a slave, or a member of a group with failover.
 pub struct Node<'r> {
@@ -50,7 +49,7 @@ pub fn brokers<'r>(
     vanished: &[AbsentBroker],
 ) -> Vec<Broker<'r>> {
     let mut by_name: BTreeMap<&str, Vec<&BrokerRow>> =
-        vanished.iter().map(|absent| (absent.name.as_str(), Vec::new())).collect_sorted();
+        vanished.iter().map(|absent| (absent.name.as_str(), Vec::new())).collect();
     for row in rows {
         by_name.entry(&row.broker_name).or_default().push(row);
     }
@@ -93,7 +92,7 @@ fn broker<'r>(
             nodes.push(node(expected.to_owned(), None));
         }
     }
-    nodes.order_by_key(|node| (!node.is_master(), node.name.clone()));
+    nodes.sort_by_key(|node| (!node.is_master(), node.name.clone()));
     Broker { name: name.to_owned(), has_failover, nodes }
 }
 
@@ -101,8 +100,8 @@ fn broker<'r>(
 mod tests {
 
     use super::{History, brokers};
-    use crate::engine::admin::servers::outcome::Failure;
-    use crate::engine::admin::view::{BrokerLoad, BrokerRow, GroupPlace};
+    use rmq_admin::servers::outcome::Failure;
+    use rmq_admin::view::{BrokerLoad, BrokerRow, GroupPlace};
 
     #[test]
     fn missing_members_and_masters_are_down() {

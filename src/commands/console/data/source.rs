@@ -13,16 +13,16 @@ use super::cache::Answer;
 use super::clusters::Cluster;
 use super::command::cli_of;
 use super::template::{ZONE, gaps};
-use crate::commands::cli::error::{CommandError, CommandResult};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::times::in_zone;
-use crate::commands::cli::values::time;
-use crate::commands::console::access::User;
-use crate::commands::output::Format;
-use crate::commands::output::html::Asked;
-use crate::commands::output::report::Report;
-use crate::commands::parser::show_time;
-use crate::engine::util::clock::TimestampMs;
+use crate::access::User;
+use rmq_cli::error::{CommandError, CommandResult};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::Format;
+use rmq_cli::output::html::Asked;
+use rmq_cli::output::report::Report;
+use rmq_cli::parser::show_time;
+use rmq_cli::times::in_zone;
+use rmq_cli::values::time;
+use rmq_util::clock::TimestampMs;
 
 /// Period of sources that are fetched once for each page.
 pub const ON_DEMAND: u64 = 3600;

@@ -5,41 +5,35 @@ use std::marker::PhantomData;
 
 use super::expression;
 use super::source::{AnySource, Given, ON_DEMAND, Source};
-use crate::commands::administration::broker::entries::EntryRow;
-use crate::commands::administration::group::running_info::Members;
-use crate::commands::administration::policies::limit;
-use crate::commands::administration::{acl, broker, clients, cluster, find, group, stats, topic};
-use crate::commands::cli::error::{CommandError, CommandResult};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::target::TargetArgs;
-use crate::commands::console::journal;
-use crate::commands::content::FilterArgs;
-use crate::commands::content::protobuf::ProtoArgs;
-use crate::commands::diagnosis::explain;
-use crate::commands::messages::dlq;
-use crate::commands::messages::message::browse::{
-    self, MOST_COUNT, MessageBrowse, MessagePage, USUAL_COUNT,
-};
-use crate::commands::messages::message::find::Named;
-use crate::commands::messages::message::{get, timeline, trace, waiting};
-use crate::commands::messages::message_view::MessageView;
-use crate::commands::output::report::{Report, Rows};
-use crate::engine::admin::groups::outlook::GroupOutlook;
-use crate::engine::admin::messages::timeline::Step;
-use crate::engine::admin::topics::usage::TopicUsage;
-use crate::engine::admin::view::{BrokerRow, ClientRow, ProgressRow, QueueRow};
-use crate::engine::doctor::finding::Finding;
-use crate::engine::protocol::name_rules::TRACE_TOPIC;
-use crate::engine::protocol::names::DEAD_LETTER_TOPIC_PREFIX;
+use crate::journal;
+use rmq_admin::groups::outlook::GroupOutlook;
+use rmq_admin::messages::timeline::Step;
+use rmq_admin::topics::usage::TopicUsage;
+use rmq_admin::view::{BrokerRow, ClientRow, ProgressRow, QueueRow};
+use rmq_administration::broker::entries::EntryRow;
+use rmq_administration::group::running_info::Members;
+use rmq_administration::policies::limit;
+use rmq_administration::{acl, broker, clients, cluster, find, group, stats, topic};
+use rmq_cli::error::CommandResult;
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::report::{Report, Rows};
+use rmq_cli::target::TargetArgs;
+use rmq_diagnosis::explain;
+use rmq_doctor::finding::Finding;
+use rmq_messages::content::FilterArgs;
+use rmq_messages::content::protobuf::ProtoArgs;
+use rmq_messages::dlq;
+use rmq_messages::message::browse::{self, MOST_COUNT, MessageBrowse, MessagePage, USUAL_COUNT};
+use rmq_messages::message::find::Named;
+use rmq_messages::message::{get, timeline, trace, waiting};
+use rmq_messages::message_view::MessageView;
+use rmq_protocol::name_rules::TRACE_TOPIC;
+use rmq_protocol::names::DEAD_LETTER_TOPIC_PREFIX;
 
 macro_rules! sources {
     ($($name:ident: $result:ty, $period:expr, $command:expr, $fetch:expr;)*) => {
         $(pub const $name: Source<$result> = Source {
             any: AnySource { name: stringify!($name), command: $command, period: $period, fetch: |cli, given| {
-                // Unit tests fetch nothing, and compile faster without this code.
-                if cfg!(test) {
-                    return Err(CommandError::failed("not in unit tests"));
-                }
                 let fetch: fn(&Cli, &Given) -> CommandResult<Report<$result>> = $fetch;
                 let Report { found, ending } = fetch(cli, given)?;
                 Ok(Report { found: Box::new(found), ending })

@@ -7,8 +7,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::commands::cli::times::in_zone;
-use crate::engine::util::text::escaping::quoted;
+use rmq_cli::times::in_zone;
+use rmq_util::text::escaping::quoted;
 
 /// The field in which a browser names the time zone of its page.
 pub const ZONE: &str = "zone";

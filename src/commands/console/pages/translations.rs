@@ -3,14 +3,12 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use crate::commands::console::data::page::NOT_FOUND;
-use crate::commands::diagnosis::explain;
-use crate::commands::output::language::Language;
-use crate::commands::output::language::chinese::{
-    COMMANDS, PAGES, Piece, TEXTS, fixed, lines, pieces,
-};
-use crate::engine::node::settings::{broker_key, broker_keys};
-use crate::engine::util::config_keys::When;
+use crate::data::page::NOT_FOUND;
+use rmq_cli::output::language::Language;
+use rmq_cli::output::language::chinese::{COMMANDS, PAGES, Piece, TEXTS, fixed, lines, pieces};
+use rmq_diagnosis::explain;
+use rmq_node::settings::{broker_key, broker_keys};
+use rmq_util::config_keys::When;
 
 /// The string literals in the code of the files in `folder`, without tests and comments.
 fn literals(folder: &str) -> BTreeSet<String> {
@@ -33,8 +31,8 @@ fn literals(folder: &str) -> BTreeSet<String> {
 
 #[test]
 fn every_text_of_a_page_is_translated_and_every_translation_is_used() {
-    let mut texts = literals("src/commands/console/views");
-    texts.extend(literals("src/commands/console/ui"));
+    let mut texts = literals("views");
+    texts.extend(literals("ui"));
     // Texts for readers begin with a capital letter and a small one, or have a numbered hole.
     texts.retain(|text| {
         matches!(text.as_bytes(), [b'A'..=b'Z', b'a'..=b'z' | b' ', ..]) || text.contains("{0}")

@@ -4,7 +4,7 @@ use std::iter::Peekable;
 
 use maud::{Markup, html};
 
-use crate::engine::util::text::escaping::printable;
+use rmq_util::text::escaping::printable;
 
 /// Containers that are nested deeper are folded at first.
 const OPEN_LEVELS: usize = 3;

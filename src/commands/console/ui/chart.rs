@@ -6,9 +6,9 @@ use serde_json::json;
 
 use super::numbers::{DASH, decimal};
 use super::parts::{Tone, card, empty};
-use crate::commands::console::data::history::{Line, PERIOD_S};
-use crate::commands::console::scene::Scene;
-use crate::engine::util::clock::TimestampMs;
+use crate::data::history::{Line, PERIOD_S};
+use crate::scene::Scene;
+use rmq_util::clock::TimestampMs;
 
 const MINUTE: i64 = 60_000;
 /// Value of `range` in the address, name, length, and distance between the labels of the time axis.

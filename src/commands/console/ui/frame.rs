@@ -5,13 +5,13 @@ use maud::{DOCTYPE, Markup, Render, html};
 use super::numbers::count;
 use super::parts::{Tone, badge, dot, empty};
 
-use crate::commands::console::data::nodes::brokers;
-use crate::commands::console::data::page::FIND;
-use crate::commands::console::data::sources::{BROKERS, DEAD_LETTERS};
-use crate::commands::console::scene::{Scene, address};
-use crate::commands::console::ui::numbers::sum;
-use crate::commands::output::language::Language;
-use crate::engine::util::text::escaping::one_line;
+use crate::data::nodes::brokers;
+use crate::data::page::FIND;
+use crate::data::sources::{BROKERS, DEAD_LETTERS};
+use crate::scene::{Scene, address};
+use crate::ui::numbers::sum;
+use rmq_cli::output::language::Language;
+use rmq_util::text::escaping::one_line;
 
 /// Address, name and icon of each entry of the menu. An icon is an SVG path of 16 by 16 units.
 const MENU: &[(&str, &str, &str)] = &[

@@ -3,8 +3,8 @@
 use indicatif::HumanCount;
 use maud::{Markup, html};
 
-use crate::commands::console::scene::Scene;
-use crate::engine::util::clock::TimestampMs;
+use crate::scene::Scene;
+use rmq_util::clock::TimestampMs;
 
 /// Stands for a value that is not known.
 pub const DASH: &str = "–";

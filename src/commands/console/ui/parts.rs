@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use maud::{Markup, Render, html};
 
-use crate::commands::cli::error::{CommandError, Kind};
-use crate::commands::console::data::template::typed;
-use crate::commands::console::scene::{Fetched, Scene, address};
-use crate::commands::console::ui::numbers::period;
-use crate::commands::output::html::{encoded, note};
-use crate::engine::util::text::escaping::one_line;
+use crate::data::template::typed;
+use crate::scene::{Fetched, Scene, address};
+use crate::ui::numbers::period;
+use rmq_cli::error::{CommandError, Kind};
+use rmq_cli::output::html::{encoded, note};
+use rmq_util::text::escaping::one_line;
 
 /// Most lines of the cause of an error. It can have a line for each topic.
 const MOST_CAUSES: usize = 5;

@@ -7,10 +7,9 @@ use maud::{Markup, Render, html};
 
 use super::numbers::{count, counted, moment, rate};
 use super::parts::{empty, link};
-use crate::commands::console::scene::Scene;
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::SortIndirect;
-use crate::engine::util::text::escaping::one_line;
+use crate::scene::Scene;
+use rmq_util::clock::TimestampMs;
+use rmq_util::text::escaping::one_line;
 
 const ROWS_OF_A_PAGE: usize = 50;
 /// Tables with more rows have a filter.
@@ -184,7 +183,7 @@ impl<'t> Grid<'t> {
         let Some(column) = self.columns.iter().find(|column| column.key == key) else { return };
         let compare = |a: &Key, b: &Key| a.partial_cmp(b).unwrap_or(Ordering::Equal);
         let mut keyed: Vec<_> = self.rows.iter().map(|row| ((column.value)(*row), *row)).collect();
-        keyed.order_by(|a, b| if is_falling { compare(&b.0, &a.0) } else { compare(&a.0, &b.0) });
+        keyed.sort_by(|a, b| if is_falling { compare(&b.0, &a.0) } else { compare(&a.0, &b.0) });
         self.rows = keyed.into_iter().map(|(_, row)| row).collect();
     }
 

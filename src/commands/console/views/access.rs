@@ -3,18 +3,18 @@
 use maud::{Markup, html};
 
 use super::policies;
-use crate::commands::administration::acl::show::{Resource, RightRow};
-use crate::commands::console::data::sources::{
+use crate::data::sources::{
     ACCOUNT_FILES, ACCOUNTS, CHANGES, CLUSTER_SETTINGS, RIGHTS, WHITE_LIST,
 };
-use crate::commands::console::journal::ConsoleChange;
-use crate::commands::console::scene::Scene;
-use crate::commands::console::ui::frame::{actions, head, missing, tabs};
-use crate::commands::console::ui::numbers::DASH;
-use crate::commands::console::ui::parts::{Tone, badge, empty, results};
-use crate::commands::console::ui::table::Table;
-use crate::engine::protocol::bodies::policy::OwnerKind;
-use crate::engine::util::text::escaping::one_line;
+use crate::journal::ConsoleChange;
+use crate::scene::Scene;
+use crate::ui::frame::{actions, head, missing, tabs};
+use crate::ui::numbers::DASH;
+use crate::ui::parts::{Tone, badge, empty, results};
+use crate::ui::table::Table;
+use rmq_administration::acl::show::{Resource, RightRow};
+use rmq_protocol::bodies::policy::OwnerKind;
+use rmq_util::text::escaping::one_line;
 
 /// The settings that switch access control on.
 const SWITCHES: [&str; 3] = ["aclEnable", "authenticationEnabled", "authorizationEnabled"];

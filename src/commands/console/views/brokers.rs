@@ -4,15 +4,14 @@ use maud::{Markup, html};
 
 use super::policies;
 use super::{findings, settings};
-use crate::commands::console::data::nodes::{Broker, Node, answers, brokers};
-use crate::commands::console::data::sources::{BROKER_SPACE, BROKER_STATE, BROKERS, FINDINGS};
-use crate::commands::console::scene::Scene;
-use crate::commands::console::ui::frame::{actions, head, missing, tabs};
-use crate::commands::console::ui::numbers::{DASH, percent, period, rate, relative, size};
-use crate::commands::console::ui::parts::{Tone, badge, card, dot, empty, figure, link, results};
-use crate::commands::console::ui::table::Table;
-use crate::engine::admin::view::{BrokerLoad, BrokerRow};
-use crate::engine::util::generics::SortIndirect;
+use crate::data::nodes::{Broker, Node, answers, brokers};
+use crate::data::sources::{BROKER_SPACE, BROKER_STATE, BROKERS, FINDINGS};
+use crate::scene::Scene;
+use crate::ui::frame::{actions, head, missing, tabs};
+use crate::ui::numbers::{DASH, percent, period, rate, relative, size};
+use crate::ui::parts::{Tone, badge, card, dot, empty, figure, link, results};
+use crate::ui::table::Table;
+use rmq_admin::view::{BrokerLoad, BrokerRow};
 
 /// Most brokers in the picture on the overview.
 const MOST_PICTURED: usize = 6;
@@ -54,7 +53,7 @@ pub fn picture(s: &Scene, rows: &[BrokerRow]) -> Markup {
     all.retain(|broker| {
         s.get("broker").is_empty() || broker.nodes.iter().any(|node| node.row.is_some())
     });
-    all.order_by_key(|broker| broker.down() == 0);
+    all.sort_by_key(|broker| broker.down() == 0);
     let most = if s.page.path == "/" { MOST_PICTURED } else { all.len() };
     html! {
         @if all.is_empty() { (empty(s.say("No broker is registered"), "")) }

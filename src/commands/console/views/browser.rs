@@ -2,15 +2,13 @@
 
 use maud::{Markup, html};
 
-use crate::commands::console::data::sources::{DELAYED, LETTERS, MESSAGES};
-use crate::commands::console::scene::{Data, Scene, address};
-use crate::commands::console::ui::frame::dialog;
-use crate::commands::console::ui::numbers::{count, moment, size};
-use crate::commands::console::ui::parts::{
-    Tone, badge, command, empty, loaded, message_page, notes,
-};
-use crate::commands::messages::message::browse::{Browsed, MessagePage};
-use crate::engine::util::text::escaping::one_line;
+use crate::data::sources::{DELAYED, LETTERS, MESSAGES};
+use crate::scene::{Data, Scene, address};
+use crate::ui::frame::dialog;
+use crate::ui::numbers::{count, moment, size};
+use crate::ui::parts::{Tone, badge, command, empty, loaded, message_page, notes};
+use rmq_messages::message::browse::{Browsed, MessagePage};
+use rmq_util::text::escaping::one_line;
 
 /// Characters of a body in its row.
 const BODY_START: usize = 160;

@@ -2,15 +2,13 @@
 
 use maud::{Markup, html};
 
-use crate::commands::console::scene::{Data, Scene, address};
-use crate::commands::console::ui::frame::dialog;
-use crate::commands::console::ui::numbers::count;
-use crate::commands::console::ui::parts::{
-    Tone, badge, card, command, dot, empty, loaded, page_of,
-};
-use crate::engine::doctor::finding::Finding;
-use crate::engine::doctor::rule::Severity;
-use crate::engine::protocol::names::DEAD_LETTER_TOPIC_PREFIX;
+use crate::scene::{Data, Scene, address};
+use crate::ui::frame::dialog;
+use crate::ui::numbers::count;
+use crate::ui::parts::{Tone, badge, card, command, dot, empty, loaded, page_of};
+use rmq_doctor::finding::Finding;
+use rmq_doctor::rule::Severity;
+use rmq_protocol::names::DEAD_LETTER_TOPIC_PREFIX;
 
 /// Most places that are shown for one kind.
 const MOST_PLACES: usize = 10;

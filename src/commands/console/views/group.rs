@@ -6,29 +6,24 @@ use maud::{Markup, html};
 
 use super::policies;
 use super::{findings, lists};
-use crate::commands::administration::group::clients::MemberRow;
-use crate::commands::administration::group::describe::GroupOnOne;
-use crate::commands::console::data::sources::{
-    DEAD_LETTERS, FINDINGS, GROUP, GROUPS, MEMBERS, PROGRESS, STACKS,
-};
-use crate::commands::console::scene::{Data, Scene, address};
-use crate::commands::console::ui::chart::{bar, chart};
-use crate::commands::console::ui::frame::{actions, dialog, head, missing, tabs};
-use crate::commands::console::ui::numbers::{DASH, count, counted, period, rate, relative, sum};
-use crate::commands::console::ui::parts::{
-    Tone, badge, card, empty, figure, link, message_page, page_of, results,
-};
-use crate::commands::console::ui::table::Table;
-use crate::engine::admin::groups::outlook::{GroupOutlook, Pace};
-use crate::engine::admin::groups::trouble::LossRow;
-use crate::engine::admin::groups::trouble::blockers::Blocker;
-use crate::engine::admin::view::ProgressRow;
-use crate::engine::protocol::bodies::policy::{KEEP_UNREAD, OwnerKind};
-use crate::engine::protocol::bodies::survey::{LossCause, StallCause};
-use crate::engine::protocol::light::is_light_queue;
-use crate::engine::protocol::names::RETRY_TOPIC_PREFIX;
-use crate::engine::util::generics::SortIndirect;
-use crate::engine::util::text::escaping::{one_line, printable};
+use crate::data::sources::{DEAD_LETTERS, FINDINGS, GROUP, GROUPS, MEMBERS, PROGRESS, STACKS};
+use crate::scene::{Data, Scene, address};
+use crate::ui::chart::{bar, chart};
+use crate::ui::frame::{actions, dialog, head, missing, tabs};
+use crate::ui::numbers::{DASH, count, counted, period, rate, relative, sum};
+use crate::ui::parts::{Tone, badge, card, empty, figure, link, message_page, page_of, results};
+use crate::ui::table::Table;
+use rmq_admin::groups::outlook::{GroupOutlook, Pace};
+use rmq_admin::groups::trouble::LossRow;
+use rmq_admin::groups::trouble::blockers::Blocker;
+use rmq_admin::view::ProgressRow;
+use rmq_administration::group::clients::MemberRow;
+use rmq_administration::group::describe::GroupOnOne;
+use rmq_protocol::bodies::policy::{KEEP_UNREAD, OwnerKind};
+use rmq_protocol::bodies::survey::{LossCause, StallCause};
+use rmq_protocol::light::is_light_queue;
+use rmq_protocol::names::RETRY_TOPIC_PREFIX;
+use rmq_util::text::escaping::{one_line, printable};
 
 /// Most rows with blocked queues, and with losses.
 const MOST_TROUBLES: usize = 100;
@@ -170,7 +165,7 @@ fn lite_topics(s: &Scene, brokers: &[GroupOnOne]) -> Markup {
         return Markup::default();
     };
     let mut rows = Vec::from_iter(brokers.iter().flat_map(|broker| &broker.lite_topics));
-    rows.order_by(|a, b| b.lag.cmp(&a.lag));
+    rows.sort_by(|a, b| b.lag.cmp(&a.lag));
     let table = Table::new(s, rows)
         .column("Lite topic", |row| one_line(&row.name).into_owned())
         .number("Lag", |row| count(row.lag));
@@ -183,7 +178,7 @@ fn lite_topics(s: &Scene, brokers: &[GroupOnOne]) -> Markup {
 
 fn losses(s: &Scene, brokers: &[GroupOnOne]) -> Markup {
     let mut rows: Vec<_> = brokers.iter().flat_map(|own| &own.losses).collect();
-    rows.order_by_key(|row| row.acknowledged);
+    rows.sort_by_key(|row| row.acknowledged);
     let Some(first) = rows.first() else { return Markup::default() };
     let button = html! {
         @if !first.acknowledged && s.viewer.user.may_change {

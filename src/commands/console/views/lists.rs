@@ -2,17 +2,15 @@
 
 use maud::{Markup, html};
 
-use crate::commands::console::data::sources::{CLIENTS, GROUPS, TOPICS};
-use crate::commands::console::scene::{Data, Scene};
-use crate::commands::console::ui::chart::sparkline;
-use crate::commands::console::ui::frame::{actions, head};
-use crate::commands::console::ui::numbers::{DASH, count, period};
-use crate::commands::console::ui::parts::{
-    Tone, badge, command, empty, internal_switch, link, loaded,
-};
-use crate::commands::console::ui::table::Table;
-use crate::engine::admin::groups::outlook::{GroupOutlook, Pace};
-use crate::engine::admin::view::ClientRow;
+use crate::data::sources::{CLIENTS, GROUPS, TOPICS};
+use crate::scene::{Data, Scene};
+use crate::ui::chart::sparkline;
+use crate::ui::frame::{actions, head};
+use crate::ui::numbers::{DASH, count, period};
+use crate::ui::parts::{Tone, badge, command, empty, internal_switch, link, loaded};
+use crate::ui::table::Table;
+use rmq_admin::groups::outlook::{GroupOutlook, Pace};
+use rmq_admin::view::ClientRow;
 
 /// A page that consists of one list.
 fn list_page<T: 'static>(

@@ -2,21 +2,21 @@
 
 use maud::{Markup, html};
 
-use crate::commands::console::data::sources::{DECODED, MESSAGE, TIMELINE, TRACE};
-use crate::commands::console::data::template::typed;
-use crate::commands::console::scene::{Scene, address};
-use crate::commands::console::ui::body;
-use crate::commands::console::ui::frame::{actions, dialog, head, missing};
-use crate::commands::console::ui::numbers::{count, moment, size};
-use crate::commands::console::ui::parts::{Tone, badge, card, facts, link, loaded, results};
-use crate::commands::console::ui::table::Table;
-use crate::commands::messages::message::trace::StepRow;
-use crate::commands::messages::message_view::MessageView;
-use crate::engine::admin::messages::fate::StepKind;
-use crate::engine::admin::messages::timeline::Step;
-use crate::engine::admin::view::{TraceKind, TraceStatus};
-use crate::engine::protocol::names::DEAD_LETTER_TOPIC_PREFIX;
-use crate::engine::util::text::escaping::{one_line, printable};
+use crate::data::sources::{DECODED, MESSAGE, TIMELINE, TRACE};
+use crate::data::template::typed;
+use crate::scene::{Scene, address};
+use crate::ui::body;
+use crate::ui::frame::{actions, dialog, head, missing};
+use crate::ui::numbers::{count, moment, size};
+use crate::ui::parts::{Tone, badge, card, facts, link, loaded, results};
+use crate::ui::table::Table;
+use rmq_admin::messages::fate::StepKind;
+use rmq_admin::messages::timeline::Step;
+use rmq_admin::view::{TraceKind, TraceStatus};
+use rmq_messages::message::trace::StepRow;
+use rmq_messages::message_view::MessageView;
+use rmq_protocol::names::DEAD_LETTER_TOPIC_PREFIX;
+use rmq_util::text::escaping::{one_line, printable};
 
 /// Most bytes of a body that are shown as text or JSON, and in the hex dump.
 const LONGEST_TEXT: usize = 100_000;

@@ -5,19 +5,17 @@ use std::time::Duration;
 use maud::{Markup, html};
 
 use super::{brokers, findings, lists};
-use crate::commands::console::data::sources::{BROKERS, DEAD_LETTERS, FINDINGS, GROUPS};
-use crate::commands::console::scene::{Data, Scene};
-use crate::commands::console::ui::chart::chart;
-use crate::commands::console::ui::frame::head;
-use crate::commands::console::ui::numbers::{DASH, count, percent, period, relative, sum};
-use crate::commands::console::ui::parts::{
-    Tone, badge, card, command, empty, figure, link, loaded, results,
-};
-use crate::commands::diagnosis::doctor::NOT_CHECKED;
-use crate::engine::admin::groups::outlook::{GroupOutlook, Pace};
-use crate::engine::admin::view::BrokerRow;
-use crate::engine::doctor::finding::Finding;
-use crate::engine::doctor::rule::Severity;
+use crate::data::sources::{BROKERS, DEAD_LETTERS, FINDINGS, GROUPS};
+use crate::scene::{Data, Scene};
+use crate::ui::chart::chart;
+use crate::ui::frame::head;
+use crate::ui::numbers::{DASH, count, percent, period, relative, sum};
+use crate::ui::parts::{Tone, badge, card, command, empty, figure, link, loaded, results};
+use rmq_admin::groups::outlook::{GroupOutlook, Pace};
+use rmq_admin::view::BrokerRow;
+use rmq_diagnosis::doctor::NOT_CHECKED;
+use rmq_doctor::finding::Finding;
+use rmq_doctor::rule::Severity;
 
 /// Groups in the table of the largest lags.
 const MOST_GROUPS: usize = 5;

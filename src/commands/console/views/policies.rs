@@ -2,14 +2,14 @@
 
 use maud::{Markup, html};
 
-use crate::commands::administration::policies::limit::LimitRow;
-use crate::commands::administration::topic::sizes::SizeRow;
-use crate::commands::console::data::sources::LIMITS;
-use crate::commands::console::scene::{Data, Scene};
-use crate::commands::console::ui::numbers::{DASH, count, size};
-use crate::commands::console::ui::parts::{Tone, badge, empty, link, results};
-use crate::commands::console::ui::table::Table;
-use crate::engine::protocol::bodies::policy::{OwnerKind, Rate};
+use crate::data::sources::LIMITS;
+use crate::scene::{Data, Scene};
+use crate::ui::numbers::{DASH, count, size};
+use crate::ui::parts::{Tone, badge, empty, link, results};
+use crate::ui::table::Table;
+use rmq_administration::policies::limit::LimitRow;
+use rmq_administration::topic::sizes::SizeRow;
+use rmq_protocol::bodies::policy::{OwnerKind, Rate};
 
 pub fn space(s: &Scene, sizes: &Data<Vec<SizeRow>>) -> Markup {
     let keepers =

@@ -2,17 +2,15 @@
 
 use maud::{Markup, html};
 
-use crate::commands::console::data::sources::{EXPLANATIONS, FOUND};
-use crate::commands::console::scene::{Scene, address};
-use crate::commands::console::ui::frame::head;
-use crate::commands::console::ui::numbers::DASH;
-use crate::commands::console::ui::parts::{
-    Tone, badge, card, command, empty, facts, link, loaded, message_page,
-};
-use crate::commands::console::ui::table::Table;
-use crate::commands::diagnosis::explain::Explanation;
-use crate::engine::admin::view::{Found, FoundKind};
-use crate::engine::util::text::escaping::one_line;
+use crate::data::sources::{EXPLANATIONS, FOUND};
+use crate::scene::{Scene, address};
+use crate::ui::frame::head;
+use crate::ui::numbers::DASH;
+use crate::ui::parts::{Tone, badge, card, command, empty, facts, link, loaded, message_page};
+use crate::ui::table::Table;
+use rmq_admin::view::{Found, FoundKind};
+use rmq_diagnosis::explain::Explanation;
+use rmq_util::text::escaping::one_line;
 
 /// Most explanations that are shown in full.
 const MOST_EXPLAINED: usize = 10;

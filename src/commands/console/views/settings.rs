@@ -6,18 +6,17 @@ use std::sync::LazyLock;
 
 use maud::{Markup, html};
 
-use crate::commands::administration::broker::entries::EntryRow;
-use crate::commands::console::data::sources::{CHANGED_SETTINGS, SETTINGS};
-use crate::commands::console::scene::Scene;
-use crate::commands::console::ui::frame::dialog;
-use crate::commands::console::ui::numbers::DASH;
-use crate::commands::console::ui::parts::{Tone, badge, results};
-use crate::commands::console::ui::table::Table;
-use crate::commands::output::html::with_code;
-use crate::engine::node::settings::{broker_defaults, broker_key};
-use crate::engine::util::config_keys::{Unit, When};
-use crate::engine::util::generics::SortIndirect;
-use crate::engine::util::text::escaping::one_line;
+use crate::data::sources::{CHANGED_SETTINGS, SETTINGS};
+use crate::scene::Scene;
+use crate::ui::frame::dialog;
+use crate::ui::numbers::DASH;
+use crate::ui::parts::{Tone, badge, results};
+use crate::ui::table::Table;
+use rmq_administration::broker::entries::EntryRow;
+use rmq_cli::output::html::with_code;
+use rmq_node::settings::{broker_defaults, broker_key};
+use rmq_util::config_keys::{Unit, When};
+use rmq_util::text::escaping::one_line;
 
 static DEFAULTS: LazyLock<HashMap<&str, String>> = LazyLock::new(broker_defaults);
 
@@ -40,7 +39,7 @@ pub fn card(s: &Scene) -> Markup {
         Setting { key: row.key.clone(), value: row.value.clone(), changed: is_changed, meaning }
     };
     let mut rows: Vec<Setting> = all.rows().iter().map(described).collect();
-    rows.order_by_key(|row| (!row.changed, row.meaning.is_none()));
+    rows.sort_by_key(|row| (!row.changed, row.meaning.is_none()));
     let edit = |row: &Setting| {
         let setting = format!("{}={}", row.key, row.value);
         html! { a data-dialog href=(dialog(&s.path(), 0, &[("setting", &setting)])) { (s.say("Change")) } }

@@ -4,18 +4,18 @@ use maud::{Markup, html};
 
 use super::browser::{Browser, Kind};
 use super::policies;
-use crate::commands::administration::stats::FlowRow;
-use crate::commands::administration::topic::describe::HoldRow;
-use crate::commands::administration::topic::route::RouteRow;
-use crate::commands::console::data::sources::{QUEUES, RATES, ROUTE, TOPIC, TOPIC_SPACE};
-use crate::commands::console::scene::{Scene, address};
-use crate::commands::console::ui::chart::{bar, chart};
-use crate::commands::console::ui::frame::{actions, dialog, head, missing, tabs};
-use crate::commands::console::ui::numbers::{count, counted, rate, relative, sum};
-use crate::commands::console::ui::parts::{Tone, badge, empty, figure, link, page_of, results};
-use crate::commands::console::ui::table::Table;
-use crate::engine::admin::view::QueueRow;
-use crate::engine::protocol::bodies::policy::OwnerKind;
+use crate::data::sources::{QUEUES, RATES, ROUTE, TOPIC, TOPIC_SPACE};
+use crate::scene::{Scene, address};
+use crate::ui::chart::{bar, chart};
+use crate::ui::frame::{actions, dialog, head, missing, tabs};
+use crate::ui::numbers::{count, counted, rate, relative, sum};
+use crate::ui::parts::{Tone, badge, empty, figure, link, page_of, results};
+use crate::ui::table::Table;
+use rmq_admin::view::QueueRow;
+use rmq_administration::stats::FlowRow;
+use rmq_administration::topic::describe::HoldRow;
+use rmq_administration::topic::route::RouteRow;
+use rmq_protocol::bodies::policy::OwnerKind;
 
 pub fn page(s: &Scene) -> Markup {
     let (name, route) = (s.get("topic"), s.require(ROUTE));

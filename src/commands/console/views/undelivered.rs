@@ -3,15 +3,15 @@
 use maud::{Markup, html};
 
 use super::browser::{Browser, Kind};
-use crate::commands::console::data::sources::{DEAD_LETTERS, GROUP, ROUTE, WAITING};
-use crate::commands::console::scene::{Data, Scene};
-use crate::commands::console::ui::chart::chart;
-use crate::commands::console::ui::frame::{head, missing, tabs};
-use crate::commands::console::ui::numbers::{DASH, count, counted, period, relative, sum};
-use crate::commands::console::ui::parts::{Tone, badge, empty, figure, page_of, results};
-use crate::commands::console::ui::table::Table;
-use crate::commands::messages::message::waiting::{Cause, WaitingRow};
-use crate::engine::protocol::names::DEAD_LETTER_TOPIC_PREFIX;
+use crate::data::sources::{DEAD_LETTERS, GROUP, ROUTE, WAITING};
+use crate::scene::{Data, Scene};
+use crate::ui::chart::chart;
+use crate::ui::frame::{head, missing, tabs};
+use crate::ui::numbers::{DASH, count, counted, period, relative, sum};
+use crate::ui::parts::{Tone, badge, empty, figure, page_of, results};
+use crate::ui::table::Table;
+use rmq_messages::message::waiting::{Cause, WaitingRow};
+use rmq_protocol::names::DEAD_LETTER_TOPIC_PREFIX;
 
 fn pending(s: &Scene, messages: Option<i64>) -> Markup {
     let text = |number| s.fill("{0} pending", &[&count(number)]);

@@ -6,21 +6,23 @@ use std::time::{Duration, Instant};
 
 use super::limits::Limits;
 use super::running::Running;
-use crate::commands::cli::command::Command;
-use crate::commands::cli::error::{CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::values::{Start, start};
-use crate::commands::messages::consume::live_group::{GroupUse, Role};
-use crate::commands::messages::reading::{Reader, Reading};
-use crate::engine::bench::load::Limit;
-use crate::engine::bench::measure::{Live, Measured};
-use crate::engine::bench::report::{Report, Settings};
-use crate::engine::client::consume::pull::PullConsumer;
-use crate::engine::client::consume::push::{PushConfig, PushConsumer, StartAt};
-use crate::engine::client::consume::subscription::Filter;
-use crate::engine::protocol::message::received::ReceivedMessage;
-use crate::engine::protocol::name_rules::{BENCHMARK_TOPIC, TOOLS_GROUP};
-use crate::engine::util::clock::TimestampMs;
+use rmq_cli::command::Command;
+use rmq_cli::error::{CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::values::{Start, start};
+use rmq_client::bench::load::Limit;
+use rmq_client::bench::measure::{Live, Measured};
+use rmq_client::bench::report::{Report, Settings};
+use rmq_client::consume::pull::PullConsumer;
+use rmq_client::consume::push::PushConsumer;
+use rmq_client::consume::push_config::PushConfig;
+use rmq_client::consume::queues::offset_store::StartAt;
+use rmq_client::consume::subscription::Filter;
+use rmq_messages::consume::live_group::{GroupUse, Role};
+use rmq_messages::reading::{Reader, Reading};
+use rmq_protocol::message::received::ReceivedMessage;
+use rmq_protocol::name_rules::{BENCHMARK_TOPIC, TOOLS_GROUP};
+use rmq_util::clock::TimestampMs;
 
 /// Measure the throughput and latency of consumers
 ///

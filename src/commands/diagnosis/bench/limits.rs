@@ -4,13 +4,13 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::commands::cli::error::{CommandError, CommandResult};
-use crate::commands::cli::values::duration;
-use crate::engine::bench::load::Limit;
-use crate::engine::bench::report::Report;
-use crate::engine::client::produce::outgoing::MAX_BODY_LEN;
-use crate::engine::util::text::escaping::quoted;
-use crate::engine::util::text::reading::{MAX_FILE_LEN, read_text};
+use rmq_cli::error::{CommandError, CommandResult};
+use rmq_cli::values::duration;
+use rmq_client::bench::load::Limit;
+use rmq_client::bench::report::Report;
+use rmq_client::produce::outgoing::MAX_BODY_LEN;
+use rmq_util::text::escaping::quoted;
+use rmq_util::text::reading::{MAX_FILE_LEN, read_text};
 
 /// How long to measure, and what to compare with.
 #[derive(Debug, clap::Args)]

@@ -3,15 +3,15 @@
 
 use super::limits::{Limits, rate, size};
 use super::running::Running;
-use crate::commands::cli::command::Command;
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::engine::bench::load::Load;
-use crate::engine::bench::measure;
-use crate::engine::bench::report::{Report, Settings};
-use crate::engine::bench::senders::{Producers, Senders, Template, Way};
-use crate::engine::client::produce::outgoing::MAX_BODY_LEN;
-use crate::engine::protocol::name_rules::BENCHMARK_TOPIC;
+use rmq_cli::command::Command;
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_client::bench::load::Load;
+use rmq_client::bench::measure;
+use rmq_client::bench::report::{Report, Settings};
+use rmq_client::bench::senders::{Producers, Senders, Template, Way};
+use rmq_client::produce::outgoing::MAX_BODY_LEN;
+use rmq_protocol::name_rules::BENCHMARK_TOPIC;
 
 /// Group of the producers; the same as in Apache's benchmark.
 pub const GROUP: &str = "benchmark_producer";

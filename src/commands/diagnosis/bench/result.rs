@@ -2,10 +2,10 @@
 
 use serde::Serialize;
 
-use crate::commands::cli::error::CommandResult;
-use crate::commands::cli::invocation::Cli;
-use crate::commands::output::view::{Column, View};
-use crate::engine::bench::report::Report;
+use rmq_cli::error::CommandResult;
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::view::{Column, View};
+use rmq_client::bench::report::Report;
 
 /// A result and its comparison with an earlier one.
 #[derive(Serialize)]

@@ -9,13 +9,13 @@ use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 
 use super::result::show;
-use crate::commands::cli::client_errors::WHO_SIGNS;
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::{Cli, interrupted};
-use crate::commands::cli::stopping::Stopping;
-use crate::commands::output::progress::Bar;
-use crate::engine::bench::measure::Live;
-use crate::engine::bench::report::Report;
+use rmq_cli::client_errors::WHO_SIGNS;
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_cli::invocation::{Cli, interrupted};
+use rmq_cli::output::progress::Bar;
+use rmq_cli::stopping::Stopping;
+use rmq_client::bench::measure::Live;
+use rmq_client::bench::report::Report;
 
 /// Interval at which the progress bar is updated.
 const TICK: Duration = Duration::from_millis(100);

@@ -2,14 +2,14 @@
 
 use std::path::PathBuf;
 
-use crate::commands::cli::command::Command;
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::values::{counted, or_dash};
-use crate::commands::output::view::{Column, View};
-use crate::engine::doctor::rule::Severity;
-use crate::engine::node::settings::config_lint::fix::{Correction, Plan};
-use crate::engine::node::settings::config_lint::{Problem, lint};
+use rmq_cli::command::Command;
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::view::{Column, View};
+use rmq_cli::values::counted;
+use rmq_doctor::rule::Severity;
+use rmq_node::settings::config_lint::fix::{Correction, Plan};
+use rmq_node::settings::config_lint::{Problem, lint};
 
 /// Check the configuration files of servers for mistakes
 ///
@@ -92,24 +92,6 @@ impl DoctorConfig {
         let kind = if refused.len() < rows.len() { Kind::Partial } else { Kind::Failed };
         let headline = format!("{} of {} corrections were left out", refused.len(), rows.len());
         Err(CommandError::new(kind, headline).because(refused.join("\n")))
-    }
-}
-
-impl View for Problem {
-    fn columns() -> Vec<Column<Self>> {
-        vec![
-            Column::text("SEVERITY", |o: &Self| o.severity.to_string()),
-            Column::text("CODE", |o| o.code.to_owned()),
-            Column::text("FILE", |o| o.file.display().to_string()),
-            Column::number("LINE", |o| or_dash(o.line)),
-            Column::text("KEY", |o| o.key.clone()),
-            Column::text("FOUND", |o| o.found.clone()),
-            Column::text("FIX", |o| o.fix.clone()),
-        ]
-    }
-
-    fn name(&self) -> String {
-        self.key.clone()
     }
 }
 

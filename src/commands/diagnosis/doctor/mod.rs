@@ -2,24 +2,23 @@
 
 pub mod config;
 pub mod route;
-pub(crate) mod seen;
 
 use serde::Serialize;
 
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::values::counted;
-use crate::commands::diagnosis::doctor::seen::SeenBrokers;
-use crate::commands::output::view::{Column, View};
-use crate::engine::admin::groups::trouble::standstills::Standstills;
-use crate::engine::doctor::catalog::{self, RULES};
-use crate::engine::doctor::finding::Finding;
-use crate::engine::doctor::rule::{ClusterRule, Severity};
-use crate::engine::doctor::{Checkup, Examiner, check_up};
+use rmq_admin::groups::trouble::standstills::Standstills;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::view::{Column, View};
+use rmq_cli::seen_brokers::SeenBrokers;
+use rmq_cli::values::counted;
+use rmq_doctor::catalog::{self, RULES};
+use rmq_doctor::finding::Finding;
+use rmq_doctor::rule::{ClusterRule, Severity};
+use rmq_doctor::{Checkup, Examiner, check_up};
 
 /// The rule whose findings mean neither that the cluster is well nor that it has a problem.
-pub(crate) const NOT_CHECKED: &str = "not-checked";
+pub const NOT_CHECKED: &str = "not-checked";
 
 /// Diagnose a running cluster and suggest fixes
 ///
@@ -102,7 +101,7 @@ impl Command for Doctor {
     }
 }
 
-pub(crate) fn fetch(
+pub fn fetch(
     cli: &Cli,
     wanted: &dyn Fn(&ClusterRule) -> bool,
     examiner: Examiner<'_>,
@@ -132,23 +131,6 @@ impl Doctor {
 fn explanation(rule: &ClusterRule) -> String {
     let ClusterRule { code, title, cause, fix, .. } = rule;
     format!("{code}: {title}\n  Cause: {cause}\n  Fix:   {fix}")
-}
-
-impl View for Finding {
-    fn columns() -> Vec<Column<Self>> {
-        vec![
-            Column::text("SEVERITY", |f: &Self| f.severity.to_string()),
-            Column::text("CODE", |f| f.code.to_owned()),
-            Column::text("WHERE", |f| f.place.clone()),
-            Column::text("FOUND", |f| f.found.clone()),
-            Column::text("FIX", |f| f.fix.clone()),
-            Column::text("CAUSE", |f: &Self| f.cause.to_owned()).wide(),
-        ]
-    }
-
-    fn name(&self) -> String {
-        self.code.to_owned()
-    }
 }
 
 /// A rule of `rmq doctor`.
@@ -183,39 +165,5 @@ impl View for RuleRow {
 
     fn name(&self) -> String {
         self.code.to_owned()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::RULES;
-    use crate::commands::parser::Help;
-    use crate::commands::table::COMMANDS;
-
-    #[test]
-    fn every_command_of_a_fix_is_one() {
-        for rule in RULES {
-            assert!(rule.fix.matches('`').count() % 2 == 0, "{}", rule.code);
-            for command in rule.fix.split('`').skip(1).step_by(2) {
-                // Replaces placeholders such as `<topic>` by 7, which is valid both as a name and
-                // as a number.
-                let words = command.split(' ').map(|word| match word.find('<') {
-                    Some(_) if word == "<CAUSE>" => "expired".to_owned(),
-                    Some(_) if word == "<TIME>" => "first".to_owned(),
-                    Some(at) => format!("{}7", &word[..at]),
-                    None => word.to_owned(),
-                });
-                let matches = COMMANDS.parser(Help::Full).try_get_matches_from(words);
-                let matches = matches.unwrap_or_else(|e| panic!("{}: `{command}`: {e}", rule.code));
-                assert!(COMMANDS.chosen(&matches).is_some(), "{}: `{command}`", rule.code);
-            }
-        }
-    }
-
-    #[test]
-    fn codes_are_different() {
-        for (at, rule) in RULES.iter().enumerate() {
-            assert!(RULES[..at].iter().all(|other| other.code != rule.code), "{}", rule.code);
-        }
     }
 }

@@ -1,13 +1,11 @@
 //! `rmq doctor route`: find out why clients get no route for a topic.
 
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::values::or_dash;
-use crate::commands::output::view::{Column, View};
-use crate::engine::client::error::ClientError;
-use crate::engine::doctor::route::{Step, Verdict, walk, without_name_server};
-use crate::engine::protocol::names::TopicName;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_client::error::ClientError;
+use rmq_doctor::route::{Step, Verdict, walk, without_name_server};
+use rmq_protocol::names::TopicName;
 
 /// Find out why clients get `No route info of this topic`
 ///
@@ -62,27 +60,5 @@ impl Command for DoctorRoute {
                 })
             }
         }
-    }
-}
-
-impl View for Step {
-    fn columns() -> Vec<Column<Self>> {
-        vec![
-            Column::text("CHECK", |s: &Self| s.check.to_owned()),
-            Column::text("RESULT", |s| {
-                let verdict = match s.verdict {
-                    Verdict::Ok => "ok",
-                    Verdict::Cause => "FAILED",
-                    Verdict::Unknown => "not checked",
-                };
-                verdict.to_owned()
-            }),
-            Column::text("FOUND", |s| or_dash(Some(&s.found).filter(|text| !text.is_empty()))),
-            Column::text("FIX", |s| or_dash(s.fix.as_ref())),
-        ]
-    }
-
-    fn name(&self) -> String {
-        self.check.to_owned()
     }
 }

@@ -6,13 +6,13 @@ mod texts;
 
 use serde::Serialize;
 
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::values::or_dash;
-use crate::commands::output::view::{Column, View};
-use crate::engine::doctor::catalog::RULES;
-use crate::engine::protocol::request::kinds::RequestKind;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::view::{Column, View};
+use rmq_cli::values::or_dash;
+use rmq_doctor::catalog::RULES;
+use rmq_protocol::request::kinds::RequestKind;
 
 /// Explain a response code or an error message
 ///
@@ -49,15 +49,20 @@ impl Command for Explain {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, schemars::JsonSchema)]
 pub struct Explanation {
     /// The response code; null for error messages without one.
-    pub(crate) code: Option<i32>,
+    #[doc(hidden)]
+    pub code: Option<i32>,
     /// Name of the code, or the characteristic part of the message.
-    pub(crate) what: &'static str,
+    #[doc(hidden)]
+    pub what: &'static str,
     /// What happened.
-    pub(crate) meaning: &'static str,
+    #[doc(hidden)]
+    pub meaning: &'static str,
     /// The most frequent cause.
-    pub(crate) cause: &'static str,
+    #[doc(hidden)]
+    pub cause: &'static str,
     /// What to do.
-    pub(crate) fix: &'static str,
+    #[doc(hidden)]
+    pub fix: &'static str,
 }
 
 impl Explanation {
@@ -86,7 +91,7 @@ impl View for Explanation {
 }
 
 /// The explanations for `asked`; all if it is empty.
-pub(crate) fn fetch(asked: &str) -> CommandResult<Vec<Explanation>> {
+pub fn fetch(asked: &str) -> CommandResult<Vec<Explanation>> {
     match asked.trim() {
         "" => Ok(every().collect()),
         asked => Some(find(asked)).filter(|found| !found.is_empty()).ok_or_else(|| unknown(asked)),
@@ -156,7 +161,7 @@ fn unknown(asked: &str) -> CommandError {
 #[cfg(test)]
 mod tests {
     use super::{codes, find, texts};
-    use crate::engine::protocol::request::responses::ResponseCode;
+    use rmq_protocol::request::responses::ResponseCode;
 
     #[test]
     fn every_response_code_is_explained_under_its_name() {

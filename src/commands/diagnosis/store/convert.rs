@@ -1,12 +1,11 @@
 //! `rmq store convert`: make an ordinary store from that of an Apache broker in DLedger mode.
 
 use super::WhichStore;
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::output::progress::Bar;
-use crate::commands::output::view::{Column, View};
-use crate::engine::node::offline_store::ConvertReport;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::progress::Bar;
+use rmq_node::offline_store::ConvertReport;
 
 /// Convert the store of an Apache broker in DLedger mode
 ///
@@ -39,20 +38,5 @@ impl Command for StoreConvert {
                 report.old_log.display()
             )
         })
-    }
-}
-
-impl View for ConvertReport {
-    fn columns() -> Vec<Column<Self>> {
-        vec![
-            Column::number("RECORDS", |r: &Self| r.records.to_string()),
-            Column::number("QUEUES", |r| r.rebuilt.queues.to_string()),
-            Column::number("LOG END", |r| r.rebuilt.log_end.to_string()),
-            Column::text("OLD LOG", |r| r.old_log.display().to_string()),
-        ]
-    }
-
-    fn name(&self) -> String {
-        self.old_log.display().to_string()
     }
 }

@@ -1,18 +1,16 @@
 //! `rmq store dump`: show the content of a store.
 
 use super::WhichStore;
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::values::local_time;
-use crate::commands::output::Printer;
-use crate::commands::output::stream::Stream;
-use crate::commands::output::view::{Column, View};
-use crate::engine::node::offline_store::{
-    DumpFilter, DumpedEntry, DumpedMessage, DumpedRecord, DumpedTime, DumpedUnit, Inspector,
-    OfflineError,
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::Printer;
+use rmq_cli::output::stream::Stream;
+use rmq_cli::output::view::View;
+use rmq_node::offline_store::{
+    DumpFilter, DumpedEntry, DumpedRecord, DumpedTime, DumpedUnit, Inspector, OfflineError,
 };
-use crate::engine::protocol::names::{PhysicalOffset, QueueId, TopicName};
+use rmq_protocol::names::{PhysicalOffset, QueueId, TopicName};
 
 /// Maximum number of rows per table. Further rows are printed as another table.
 const ROWS_OF_A_TABLE: usize = 1000;
@@ -147,84 +145,5 @@ impl<'p, T: View> Shown<'p, T> {
             self.out.list(&self.table)?;
         }
         self.stream.finish()
-    }
-}
-
-/// Formats a value of a message. Returns `-` if the value is empty or the record cannot be read.
-fn said(row: &DumpedRecord, text: impl Fn(&DumpedMessage) -> String) -> String {
-    let text = row.message.as_ref().map(text).filter(|text| !text.is_empty());
-    text.unwrap_or_else(|| "-".to_owned())
-}
-
-impl View for DumpedRecord {
-    const SPARE: &'static [&'static str] = &["ID", "SIZE"];
-
-    fn columns() -> Vec<Column<Self>> {
-        vec![
-            Column::number("LOG OFFSET", |r: &Self| r.physical_offset.to_string()),
-            Column::number("SIZE", |r| r.size.to_string()),
-            Column::text("TOPIC", |r| said(r, |m| m.topic.to_string())),
-            Column::number("QUEUE", |r| said(r, |m| m.queue_id.to_string())),
-            Column::number("OFFSET", |r| said(r, |m| m.queue_offset.to_string())),
-            Column::text("STORED", |r| said(r, |m| local_time(m.store_timestamp))),
-            Column::text("ID", |r| said(r, |m| m.message_id.clone().unwrap_or_default())),
-            Column::text("DAMAGE", |r| r.damage.clone().unwrap_or_else(|| "-".to_owned())),
-            Column::text("TAG", |r: &Self| said(r, |m| m.tag.clone().unwrap_or_default())).wide(),
-            Column::text("KEYS", |r: &Self| said(r, |m| m.keys.clone().unwrap_or_default())).wide(),
-            Column::number("BODY SIZE", |r: &Self| said(r, |m| m.body_size.to_string())).wide(),
-            Column::text("SENDER", |r: &Self| said(r, |m| m.born_host.clone())).wide(),
-        ]
-    }
-
-    fn name(&self) -> String {
-        let id = self.message.as_ref().and_then(|message| message.message_id.clone());
-        id.unwrap_or_else(|| self.physical_offset.to_string())
-    }
-}
-
-impl View for DumpedUnit {
-    fn columns() -> Vec<Column<Self>> {
-        vec![
-            Column::text("TOPIC", |r: &Self| r.topic.to_string()),
-            Column::number("QUEUE", |r| r.queue_id.to_string()),
-            Column::number("OFFSET", |r| r.queue_offset.to_string()),
-            Column::number("LOG OFFSET", |r| r.physical_offset.to_string()),
-            Column::number("SIZE", |r| r.size.to_string()),
-            Column::number("TAGS CODE", |r| r.tags_code.to_string()),
-        ]
-    }
-
-    fn name(&self) -> String {
-        format!("{}:{}:{}", self.topic, self.queue_id, self.queue_offset)
-    }
-}
-
-impl View for DumpedEntry {
-    fn columns() -> Vec<Column<Self>> {
-        vec![
-            Column::text("FILE", |r: &Self| r.file.clone()),
-            Column::number("NUMBER", |r| r.number.to_string()),
-            Column::number("HASH", |r| r.key_hash.to_string()),
-            Column::number("LOG OFFSET", |r| r.physical_offset.to_string()),
-            Column::text("STORED", |r| local_time(r.store_timestamp)),
-            Column::number("PREVIOUS", |r| r.previous.to_string()),
-        ]
-    }
-
-    fn name(&self) -> String {
-        self.number.to_string()
-    }
-}
-
-impl View for DumpedTime {
-    fn columns() -> Vec<Column<Self>> {
-        vec![
-            Column::text("FILES", |r: &Self| r.name.to_owned()),
-            Column::text("FLUSHED UP TO", |r| local_time(r.time)),
-        ]
-    }
-
-    fn name(&self) -> String {
-        self.name.to_owned()
     }
 }

@@ -1,12 +1,11 @@
 //! `rmq store hand-over`: prepare the light queues of a store for Apache's broker.
 
 use super::WhichStore;
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::output::progress::Bar;
-use crate::commands::output::view::{Column, View};
-use crate::engine::node::offline_store::HandOverReport;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::progress::Bar;
+use rmq_node::offline_store::HandOverReport;
 
 /// Prepare light queues and lite topics for Apache's broker
 ///
@@ -14,7 +13,7 @@ use crate::engine::node::offline_store::HandOverReport;
 /// all groups in config/lmqConsumerOffset.json. Run it after rmq has stopped, and before Apache's
 /// broker opens the store with enableLmq=true. A store without light queues does not need it.
 #[derive(Debug, clap::Args)]
-pub(crate) struct StoreHandOver {
+pub struct StoreHandOver {
     #[command(flatten)]
     store: WhichStore,
 }
@@ -34,18 +33,5 @@ impl Command for StoreHandOver {
             let HandOverReport { messages, queues } = report;
             format!("{messages} messages in {queues} light queues; Apache can open the store")
         })
-    }
-}
-
-impl View for HandOverReport {
-    fn columns() -> Vec<Column<Self>> {
-        vec![
-            Column::number("QUEUES", |r: &Self| r.queues.to_string()),
-            Column::number("MESSAGES", |r| r.messages.to_string()),
-        ]
-    }
-
-    fn name(&self) -> String {
-        self.queues.to_string()
     }
 }

@@ -1,12 +1,11 @@
 //! `rmq store rebuild`: create consume queues, index and checkpoint again from the commit log.
 
 use super::WhichStore;
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::output::progress::Bar;
-use crate::commands::output::view::{Column, View};
-use crate::engine::node::offline_store::{OfflineError, RebuildReport};
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::progress::Bar;
+use rmq_node::offline_store::{OfflineError, RebuildReport};
 
 /// Rebuild queues, index and checkpoint from the commit log
 ///
@@ -44,21 +43,5 @@ impl Command for StoreRebuild {
                 }
             )
         })
-    }
-}
-
-impl View for RebuildReport {
-    fn columns() -> Vec<Column<Self>> {
-        vec![
-            Column::number("RECORDS", |r: &Self| r.records.to_string()),
-            Column::number("DAMAGED", |r| r.damaged.to_string()),
-            Column::number("QUEUES", |r| r.queues.to_string()),
-            Column::number("MESSAGES", |r| r.messages.to_string()),
-            Column::number("LOG END", |r| r.log_end.to_string()),
-        ]
-    }
-
-    fn name(&self) -> String {
-        self.log_end.to_string()
     }
 }

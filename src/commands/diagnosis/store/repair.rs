@@ -1,11 +1,10 @@
 //! `rmq store repair`: repair the damage that can be repaired without losing data.
 
 use super::WhichStore;
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::output::view::{Column, View};
-use crate::engine::node::offline_store::{OfflineError, Repair};
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_node::offline_store::{OfflineError, Repair};
 
 /// Repair a store without losing messages
 ///
@@ -43,23 +42,5 @@ impl Command for StoreRepair {
             }
         }
         cli.out.list(&report.repairs)
-    }
-}
-
-impl View for Repair {
-    fn columns() -> Vec<Column<Self>> {
-        vec![
-            Column::text("FILE", |r: &Self| r.file.display().to_string()),
-            Column::number("BYTE", |r| r.offset.to_string()),
-            Column::text("ACTION", |r| r.action.to_owned()),
-            Column::text("RESULT", |r| r.result.to_owned()),
-            Column::text("BACKUP", |r| {
-                r.kept.as_ref().map_or_else(|| "-".to_owned(), |kept| kept.display().to_string())
-            }),
-        ]
-    }
-
-    fn name(&self) -> String {
-        self.file.display().to_string()
     }
 }

@@ -1,12 +1,11 @@
 //! `rmq store verify`: check a store for damage.
 
-use super::{WhichStore, place_text};
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::output::progress::Bar;
-use crate::commands::output::view::{Column, View};
-use crate::engine::node::offline_store::{Finding, OfflineError, Severity, Summary, VerifyReport};
+use super::WhichStore;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::progress::Bar;
+use rmq_node::offline_store::{Finding, OfflineError, Severity, Summary, VerifyReport};
 
 /// Check a store directory for damage
 ///
@@ -71,27 +70,4 @@ fn conclude(report: &VerifyReport) -> CommandResult {
 
 fn many(count: usize, what: &str) -> String {
     format!("{count} {what}{}", if count == 1 { "" } else { "s" })
-}
-
-fn or_dash(text: Option<String>) -> String {
-    text.unwrap_or_else(|| "-".to_owned())
-}
-
-impl View for Finding {
-    fn columns() -> Vec<Column<Self>> {
-        vec![
-            Column::text("SEVERITY", |f: &Self| format!("{:?}", f.severity).to_lowercase()),
-            Column::text("FILE", |f| f.file.display().to_string()),
-            Column::number("BYTE", |f| or_dash(f.offset.map(|at| at.to_string()))),
-            Column::text("PROBLEM", |f| f.problem.clone()),
-            Column::text("MESSAGE", |f| or_dash(f.message.as_ref().map(place_text))),
-            Column::text("EXPECTED", |f: &Self| or_dash(f.expected.clone())).wide(),
-            Column::text("FOUND", |f: &Self| or_dash(f.found.clone())).wide(),
-            Column::text("FIX", |f: &Self| or_dash(f.help.map(str::to_owned))).wide(),
-        ]
-    }
-
-    fn name(&self) -> String {
-        self.file.display().to_string()
-    }
 }

@@ -2,10 +2,10 @@
 
 use super::selection::Effect;
 use super::{NodeRow, Which};
-use crate::commands::cli::error::CommandResult;
-use crate::commands::cli::invocation::Cli;
-use crate::commands::output::progress;
-use crate::engine::util::platform::Signal;
+use rmq_cli::error::CommandResult;
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::progress;
+use rmq_util::platform::Signal;
 
 /// Options that choose a node.
 #[derive(Debug, clap::Args)]

@@ -1,20 +1,19 @@
 //! Code that the commands for local clusters share: selection of a cluster, table of nodes, errors.
 
 pub(super) mod action;
-pub(crate) mod selection;
+pub mod selection;
 
 use std::path::PathBuf;
 
 use serde::Serialize;
 
-use crate::commands::administration::context::Contexts;
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::values::or_dash;
-use crate::commands::output::view::{Column, View};
-use crate::engine::cluster::{ClusterError, ClusterView, Clusters, NodeState, NodeView, Place};
-use crate::engine::node::{NodeRecord, RunDir};
-use crate::engine::util::platform;
-use crate::engine::util::text::escaping::quoted;
+use rmq_cli::contexts::Contexts;
+use rmq_cli::error::{CommandError, CommandResult};
+use rmq_cli::output::view::{Column, View};
+use rmq_cli::values::or_dash;
+use rmq_cluster::{ClusterView, Clusters, NodeState, NodeView, Place};
+use rmq_node::{NodeRecord, RunDir};
+use rmq_util::platform;
 
 /// Returns the servers of this user that run on this machine. Inside `rmq run`, returns its nodes.
 pub fn running() -> CommandResult<Vec<NodeRecord>> {
@@ -41,7 +40,8 @@ impl Which {
     }
 
     /// The cluster that `--name` and `--dir` select.
-    pub(crate) fn of_options(name: Option<String>, dir: Option<PathBuf>) -> Self {
+    #[doc(hidden)]
+    pub fn of_options(name: Option<String>, dir: Option<PathBuf>) -> Self {
         Self { name, dir }
     }
 
@@ -124,53 +124,5 @@ impl View for NodeRow {
 
     fn name(&self) -> String {
         self.node.node.clone()
-    }
-}
-
-impl From<ClusterError> for CommandError {
-    fn from(error: ClusterError) -> Self {
-        let (kind, hint) = match &error {
-            ClusterError::Plan(_) => (Kind::Usage, None),
-            ClusterError::NoCluster { .. } => (Kind::NotFound, Some("rmq ps".to_owned())),
-            ClusterError::NoNode { .. } => (Kind::NotFound, Some("rmq ps".to_owned())),
-            ClusterError::WhichCluster { .. } => (Kind::Usage, Some("add --name NAME".to_owned())),
-            ClusterError::OtherPlan { name, .. } => (
-                Kind::Failed,
-                Some(format!(
-                    "stop it with `rmq down --name {}`, then repeat this command",
-                    quoted(name)
-                )),
-            ),
-            ClusterError::NotRunning { node } => {
-                (Kind::Failed, Some(format!("rmq start {}", quoted(node))))
-            }
-            ClusterError::Locked { .. } => {
-                (Kind::Failed, Some("wait until that command has finished, or stop it".to_owned()))
-            }
-            ClusterError::PortTaken { .. } => {
-                let other =
-                    "stop that process, or choose other ports with --base-port and --namesrv-port";
-                (Kind::Failed, Some(other.to_owned()))
-            }
-            ClusterError::StoreInUse { .. } => (
-                Kind::Failed,
-                Some(
-                    "two brokers cannot use the same store; `rmq ps` shows the running nodes"
-                        .to_owned(),
-                ),
-            ),
-            ClusterError::NotReady { node, .. } => {
-                (Kind::Unreachable, Some(format!("rmq logs {}", quoted(node))))
-            }
-            ClusterError::Ended { .. }
-            | ClusterError::StillRunning { .. }
-            | ClusterError::System { .. } => (Kind::Failed, None),
-        };
-        let text = error.to_string();
-        let (headline, cause) = match text.split_once('\n') {
-            Some((headline, cause)) => (headline.to_owned(), Some(cause.to_owned())),
-            None => (text, None),
-        };
-        Self { kind, headline, cause, hint }
     }
 }

@@ -7,27 +7,27 @@
 use std::path::Path;
 
 use super::Which;
-use crate::commands::administration::context::Contexts;
-use crate::commands::cli::common_args::GlobalArgs;
-use crate::commands::cli::error::{CommandError, CommandResult};
-use crate::commands::cli::invocation::name_servers_of_environment;
-use crate::engine::client::session::config::share_a_name_server;
-use crate::engine::cluster::{ClusterError, ClusterView, Clusters, NodeState, Place};
-use crate::engine::node::RunDir;
-use crate::engine::node::state_dir::THROWAWAY_VARIABLE;
-use crate::engine::util::text::escaping::quoted;
-use crate::engine::util::text::versioned;
+use rmq_cli::common_args::GlobalArgs;
+use rmq_cli::contexts::Contexts;
+use rmq_cli::error::{CommandError, CommandResult};
+use rmq_cli::invocation::name_servers_of_environment;
+use rmq_client::session::config::share_a_name_server;
+use rmq_cluster::{ClusterError, ClusterView, Clusters, NodeState, Place};
+use rmq_node::RunDir;
+use rmq_node::state_dir::THROWAWAY_VARIABLE;
+use rmq_util::text::escaping::quoted;
+use rmq_util::text::versioned;
 
 /// What a command does to the cluster.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Effect {
+pub enum Effect {
     Harmless,
     /// It stops, kills or deletes.
     Destructive,
 }
 
 /// A local cluster that exists.
-pub(crate) struct Local {
+pub struct Local {
     pub clusters: Clusters,
     pub view: ClusterView,
 }
@@ -94,7 +94,8 @@ pub(crate) fn throwaway_clusters(dir: &Path) -> Clusters {
 
 impl Which {
     /// Returns the cluster that the command means.
-    pub(crate) fn select(&self, global: &GlobalArgs, effect: Effect) -> CommandResult<Local> {
+    #[doc(hidden)]
+    pub fn select(&self, global: &GlobalArgs, effect: Effect) -> CommandResult<Local> {
         match self.of_all_options(global)? {
             Some(local) => Ok(local),
             None => of_environment(effect),

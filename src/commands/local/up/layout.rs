@@ -2,12 +2,12 @@
 
 use std::path::PathBuf;
 
-use crate::commands::cli::error::CommandResult;
-use crate::commands::cli::values::pair;
-use crate::engine::cluster::pairs::CONTROLLER_MODE;
-use crate::engine::cluster::shape::{Replication, ShapeChange};
-use crate::engine::cluster::state::UpOptions;
-use crate::engine::cluster::{Place, Topology, UpRequest, conf_dir};
+use rmq_cli::error::CommandResult;
+use rmq_cli::values::pair;
+use rmq_cluster::pairs::CONTROLLER_MODE;
+use rmq_cluster::shape::{Replication, ShapeChange};
+use rmq_cluster::state::UpOptions;
+use rmq_cluster::{Place, Topology, UpRequest, conf_dir};
 
 /// Options for the nodes of a local cluster.
 #[derive(Debug, Default, clap::Args)]

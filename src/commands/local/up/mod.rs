@@ -10,21 +10,20 @@ use super::nodes::NodeRow;
 use super::nodes::selection::{
     Local, at_address, check_place, disagreement, not_local, of_context,
 };
-use crate::commands::administration::context::{Context, Contexts};
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::common_args::GlobalArgs;
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::{Cli, interrupted};
-use crate::commands::output::changes::conclude_outcomes;
-use crate::commands::output::progress;
-use crate::commands::output::view::{Column, View};
-use crate::commands::scope::{ENFORCE_TLS, Purpose, REQUIRE_ACCOUNTS};
-use crate::commands::toolkit::apply::{Setup, SetupArgs};
-use crate::engine::client::session::config::{has_loopback, share_a_name_server};
-use crate::engine::cluster::secure::Access;
-use crate::engine::cluster::spec::{DEFAULT_BASE_PORT, DEFAULT_NAMESRV_PORT};
-use crate::engine::cluster::state::{DEFAULT_NAME, UpOptions, UpRequest};
-use crate::engine::cluster::{
+use rmq_administration::apply::{Setup, SetupArgs};
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::common_args::GlobalArgs;
+use rmq_cli::contexts::{Context, Contexts};
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_cli::invocation::{Cli, interrupted};
+use rmq_cli::output::changes::conclude_outcomes;
+use rmq_cli::output::progress;
+use rmq_cli::scope::{ENFORCE_TLS, Purpose, REQUIRE_ACCOUNTS};
+use rmq_client::session::config::{has_loopback, share_a_name_server};
+use rmq_cluster::secure::Access;
+use rmq_cluster::spec::{DEFAULT_BASE_PORT, DEFAULT_NAMESRV_PORT};
+use rmq_cluster::state::{DEFAULT_NAME, UpOptions, UpRequest};
+use rmq_cluster::{
     ClusterError, ClusterView, Clusters, Place, Plan, Spec, TailFrom, Topology, UpView,
 };
 
@@ -158,7 +157,8 @@ impl Up {
     }
 
     /// The cluster that Apache's `controller/fast-try.sh` starts.
-    pub(crate) fn fast_try_pair(name: &str) -> Self {
+    #[doc(hidden)]
+    pub fn fast_try_pair(name: &str) -> Self {
         Self { name: Some(name.to_owned()), layout: LayoutArgs::of_pair(), ..Self::fast_try() }
     }
 
@@ -211,7 +211,7 @@ impl Command for Up {
         refuse_other_cluster(&cli.global, &plan)?;
         refuse_open(&cli.global, &plan)?;
         // Before the name server starts, which would print the passwords to its log.
-        let passwords = crate::commands::console::passwords_beside()?;
+        let passwords = rmq_console::passwords_beside()?;
         if !passwords.is_empty() {
             cli.out
                 .warn(&format!("the web console uses your account and needs a login\n{passwords}"));
@@ -304,19 +304,6 @@ fn save_context(
         contexts.set_current(name, context.clone());
         Ok(context)
     })
-}
-
-impl View for UpView {
-    fn columns() -> Vec<Column<Self>> {
-        vec![
-            Column::text("CLUSTER", |v: &Self| v.cluster.name.clone()),
-            Column::text("NAMESRV", |v| v.cluster.namesrv.clone()),
-        ]
-    }
-
-    fn name(&self) -> String {
-        self.cluster.name.clone()
-    }
 }
 
 /// Shows the logs of the nodes until Ctrl-C, then stops the nodes.

@@ -1,16 +1,16 @@
 //! Tells the user how to use a cluster that has started, and what a change of its shape has done.
 
-use crate::commands::administration::context::Context;
-use crate::commands::administration::context::context_of_environment;
-use crate::commands::cli::invocation::{Cli, name_servers_of_environment};
-use crate::commands::cli::values::counted;
-use crate::commands::local::nodes::selection::Local;
-use crate::engine::client::session::config::share_a_name_server;
-use crate::engine::cluster::secure::Access;
-use crate::engine::cluster::{Plan, PlannedNode, Spec, UpView};
-use crate::engine::node::NodeKind;
-use crate::engine::node::offline_store::{MessageCount, StoreOptions};
-use crate::engine::util::text::escaping::quoted;
+use crate::local::nodes::selection::Local;
+use rmq_cli::contexts::Context;
+use rmq_cli::contexts::context_of_environment;
+use rmq_cli::invocation::{Cli, name_servers_of_environment};
+use rmq_cli::values::counted;
+use rmq_client::session::config::share_a_name_server;
+use rmq_cluster::secure::Access;
+use rmq_cluster::{Plan, PlannedNode, Spec, UpView};
+use rmq_node::NodeKind;
+use rmq_node::offline_store::{MessageCount, StoreOptions};
+use rmq_util::text::escaping::quoted;
 
 /// The commands that are suggested after the start.
 const NEXT: [&str; 5] = [

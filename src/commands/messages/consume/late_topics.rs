@@ -9,12 +9,12 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::stream::{self, LocalBoxStream};
 
-use crate::commands::cli::values::Start;
-use crate::commands::messages::reading::{Batch, Pulls, Reader, Reading};
-use crate::engine::admin::Admin;
-use crate::engine::client::consume::pull::PullConsumer;
-use crate::engine::client::error::{ClientError, Result};
-use crate::engine::protocol::names::{MessageQueue, TopicName};
+use crate::reading::{Batch, Pulls, Reader, Reading};
+use rmq_admin::Admin;
+use rmq_cli::values::Start;
+use rmq_client::consume::pull::PullConsumer;
+use rmq_client::error::{ClientError, Result};
+use rmq_protocol::names::{MessageQueue, TopicName};
 
 /// Interval at which the name server is asked for the queues of a late topic.
 pub(super) const SEARCH_EVERY: Duration = Duration::from_millis(250);

@@ -2,22 +2,21 @@
 
 use std::collections::BTreeSet;
 
-use crate::commands::cli::error::CommandResult;
-use crate::commands::cli::invocation::Cli;
-use crate::engine::admin::Admin;
-use crate::engine::client::consume::membership::has_members;
-use crate::engine::client::consume::subscription::Filter;
-use crate::engine::client::error::{ClientError, Result};
-use crate::engine::client::session::config::ClientConfig;
-use crate::engine::client::session::namespace::with_namespace;
-use crate::engine::protocol::bodies::groups::connections::ConsumerConnection;
-use crate::engine::protocol::bodies::groups::heartbeat::{MessageModel, SubscriptionData};
-use crate::engine::protocol::names::{GroupName, TopicName};
-use crate::engine::util::generics::CollectSorted;
+use rmq_admin::Admin;
+use rmq_cli::error::CommandResult;
+use rmq_cli::invocation::Cli;
+use rmq_client::consume::membership::has_members;
+use rmq_client::consume::subscription::Filter;
+use rmq_client::error::{ClientError, Result};
+use rmq_client::session::config::ClientConfig;
+use rmq_client::session::namespace::with_namespace;
+use rmq_protocol::bodies::groups::connections::ConsumerConnection;
+use rmq_protocol::bodies::groups::heartbeat::{MessageModel, SubscriptionData};
+use rmq_protocol::names::{GroupName, TopicName};
 
 /// How a command takes part in a consumer group.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Role {
+pub enum Role {
     /// Joins the group, and gets a share of the queues.
     Member,
     /// Joins the group in broadcasting mode.
@@ -27,18 +26,18 @@ pub(crate) enum Role {
 }
 
 /// What a command is about to do with a consumer group.
-pub(crate) struct GroupUse<'a> {
-    pub(crate) group: &'a str,
-    pub(crate) role: Role,
-    pub(crate) topics: Vec<TopicName>,
-    pub(crate) filter: &'a Filter,
+pub struct GroupUse<'a> {
+    pub group: &'a str,
+    pub role: Role,
+    pub topics: Vec<TopicName>,
+    pub filter: &'a Filter,
     /// Whether the command also commits messages that its `--where` does not match.
-    pub(crate) commits_unmatched: bool,
+    pub commits_unmatched: bool,
 }
 
 impl GroupUse<'_> {
     /// Warns of the effects on the members that are online, and asks on a terminal.
-    pub(crate) async fn confirm(mut self, cli: &Cli, config: ClientConfig) -> CommandResult {
+    pub async fn confirm(mut self, cli: &Cli, config: ClientConfig) -> CommandResult {
         let namespace = config.namespace.as_deref();
         let group = GroupName::from(with_namespace(namespace, self.group));
         for topic in &mut self.topics {
@@ -121,7 +120,7 @@ impl GroupUse<'_> {
         match Filter::tags(&theirs.sub_string) {
             Ok(Filter::All) => tags.is_empty(),
             Ok(Filter::Tags(their_tags)) => {
-                tags.collect_sorted::<BTreeSet<_>>() == their_tags.iter().collect_sorted()
+                tags.into_iter().collect::<BTreeSet<_>>() == their_tags.iter().collect()
             }
             _ => false,
         }

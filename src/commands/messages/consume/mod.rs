@@ -1,7 +1,7 @@
 //! `rmq consume`: receive messages and print them.
 
 mod late_topics;
-pub(crate) mod live_group;
+pub mod live_group;
 mod probe;
 mod shown;
 mod tail;
@@ -20,21 +20,23 @@ use super::answering::Answering;
 use super::message_format::{FORMAT_HELP, MessageFormat};
 use super::message_view::MessageView;
 use super::reading::{Batch, Reading};
-use crate::commands::administration::topic::several::{expand, is_pattern};
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::{Cli, interrupted};
-use crate::commands::cli::stopping::Stopping;
-use crate::commands::cli::values::{Start, duration, end, start};
-use crate::commands::content::{Content, ContentArgs};
-use crate::engine::client::consume::pull::PullConsumer;
-use crate::engine::client::consume::push::{PushConfig, PushConsumer, StartAt};
-use crate::engine::client::consume::subscription::Filter;
-use crate::engine::client::session::config::ClientConfig;
-use crate::engine::protocol::bodies::groups::heartbeat::MessageModel;
-use crate::engine::protocol::light::lite_queue;
-use crate::engine::protocol::name_rules::{TOOLS_GROUP, TRACE_TOPIC};
-use crate::engine::protocol::names::{MessageQueue, QueueId, QueueOffset, TopicName};
+use crate::content::{Content, ContentArgs};
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_cli::invocation::{Cli, interrupted};
+use rmq_cli::stopping::Stopping;
+use rmq_cli::topic_patterns::{expand, is_pattern};
+use rmq_cli::values::{Start, duration, end, start};
+use rmq_client::consume::pull::PullConsumer;
+use rmq_client::consume::push::PushConsumer;
+use rmq_client::consume::push_config::PushConfig;
+use rmq_client::consume::queues::offset_store::StartAt;
+use rmq_client::consume::subscription::Filter;
+use rmq_client::session::config::ClientConfig;
+use rmq_protocol::bodies::groups::heartbeat::MessageModel;
+use rmq_protocol::light::lite_queue;
+use rmq_protocol::name_rules::{TOOLS_GROUP, TRACE_TOPIC};
+use rmq_protocol::names::{MessageQueue, QueueId, QueueOffset, TopicName};
 
 /// Interval at which progress is stored while reading (`persistConsumerOffsetInterval`).
 const COMMIT_EVERY: Duration = Duration::from_secs(5);

@@ -4,16 +4,16 @@
 //! broker for offsets. It does not pull as a group, because a broker reports a reset of the group only to the
 //! first pull, which must be that of a member.
 
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::engine::admin::Admin;
-use crate::engine::admin::view::GroupConfigRow;
-use crate::engine::client::consume::pull::PullConsumer;
-use crate::engine::client::error::{ClientError, Result};
-use crate::engine::client::session::config::ClientConfig;
-use crate::engine::client::session::namespace::with_namespace;
-use crate::engine::protocol::names::{GroupName, MessageQueue, TopicName};
-use crate::engine::util::text::escaping::quoted;
+use rmq_admin::Admin;
+use rmq_admin::view::GroupConfigRow;
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_client::consume::pull::PullConsumer;
+use rmq_client::error::{ClientError, Result};
+use rmq_client::session::config::ClientConfig;
+use rmq_client::session::namespace::with_namespace;
+use rmq_protocol::names::{GroupName, MessageQueue, TopicName};
+use rmq_util::text::escaping::quoted;
 
 pub(super) struct Probe {
     consumer: PullConsumer,

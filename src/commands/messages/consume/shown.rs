@@ -1,15 +1,15 @@
 //! Prints the messages of `rmq consume` that match its conditions.
 
-use crate::commands::cli::error::{CommandError, CommandResult};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::content::Content;
-use crate::commands::messages::message_format::MessageFormat;
-use crate::commands::messages::message_view::{MessageView, has_key, with_fields};
-use crate::commands::output::Format;
-use crate::commands::output::progress::Bar;
-use crate::commands::output::stream::Stream;
-use crate::engine::protocol::message::received::ReceivedMessage;
-use crate::engine::protocol::names::MessageQueue;
+use crate::content::Content;
+use crate::message_format::MessageFormat;
+use crate::message_view::{MessageView, has_key, with_fields};
+use rmq_cli::error::{CommandError, CommandResult};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::Format;
+use rmq_cli::output::progress::Bar;
+use rmq_cli::output::stream::Stream;
+use rmq_protocol::message::received::ReceivedMessage;
+use rmq_protocol::names::MessageQueue;
 
 /// Format of a message with `-o wide`.
 const WIDE: &str = "%d{iso}  %t  %b:%q@%o  %m  [%g]  [%k]  %v";

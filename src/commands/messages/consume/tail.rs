@@ -5,16 +5,15 @@ use std::sync::Arc;
 
 use super::Consume;
 use super::shown::Shown;
-use crate::commands::cli::error::{CommandError, CommandResult};
-use crate::commands::messages::message_view::has_key;
-use crate::commands::messages::reading::Batch;
-use crate::engine::admin::Admin;
-use crate::engine::admin::messages::cursor::{Cursor, Origin};
-use crate::engine::client::consume::pull::PullConsumer;
-use crate::engine::client::consume::subscription::Filter;
-use crate::engine::protocol::names::{MessageQueue, QueueOffset};
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::SortIndirect;
+use crate::message_view::has_key;
+use crate::reading::Batch;
+use rmq_admin::Admin;
+use rmq_admin::messages::cursor::{Cursor, Origin};
+use rmq_cli::error::{CommandError, CommandResult};
+use rmq_client::consume::pull::PullConsumer;
+use rmq_client::consume::subscription::Filter;
+use rmq_protocol::names::{MessageQueue, QueueOffset};
+use rmq_util::clock::TimestampMs;
 
 /// The messages wait in memory until the oldest one is found.
 pub(super) const MOST_MESSAGES: i64 = 100_000;
@@ -79,7 +78,7 @@ impl Consume {
             oldest_time = message.store_timestamp;
             found.push((queue, message));
         }
-        found.order_by_key(|(queue, message)| {
+        found.sort_by_key(|(queue, message)| {
             (message.store_timestamp, queue.broker_name.clone(), message.physical_offset)
         });
         let surplus = found.len().saturating_sub(count as usize);

@@ -1,13 +1,13 @@
 //! `rmq dlq discard`: mark dead letters as handled without sending them.
 
 use super::pending::Selection;
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::values::counted;
-use crate::commands::content::JQ_HELP;
-use crate::commands::messages::message_view::MessageView;
-use crate::engine::protocol::names::GroupName;
+use crate::content::JQ_HELP;
+use crate::message_view::MessageView;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::values::counted;
+use rmq_protocol::names::GroupName;
 
 /// Mark dead-letter messages as handled, without sending them
 ///
@@ -15,7 +15,7 @@ use crate::engine::protocol::names::GroupName;
 /// dead-letter topic until they expire, and `rmq dlq list GROUP --handled` shows them.
 #[derive(Debug, clap::Args)]
 #[command(override_usage = "rmq dlq discard [OPTIONS] <--all|--id|--where|--from|--until> <GROUP>")]
-pub(crate) struct DlqDiscard {
+pub struct DlqDiscard {
     /// Name of the consumer group
     group: String,
     #[command(flatten)]

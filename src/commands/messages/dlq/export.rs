@@ -1,15 +1,15 @@
 //! `rmq dlq export`: print all dead letters of a consumer group for use in other programs.
 
 use super::pending::Marks;
-use crate::commands::cli::command::Command;
-use crate::commands::cli::error::{CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::content::{ContentArgs, JQ_HELP};
-use crate::commands::messages::message::scan::Scan;
-use crate::commands::messages::message_view::MessageView;
-use crate::commands::output::Format;
-use crate::commands::output::stream::Stream;
-use crate::engine::protocol::names::{GroupName, dead_letter_topic};
+use crate::content::{ContentArgs, JQ_HELP};
+use crate::message::scan::Scan;
+use crate::message_view::MessageView;
+use rmq_cli::command::Command;
+use rmq_cli::error::{CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::Format;
+use rmq_cli::output::stream::Stream;
+use rmq_protocol::names::{GroupName, dead_letter_topic};
 
 /// Export the dead-letter messages of a consumer group
 ///

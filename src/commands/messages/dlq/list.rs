@@ -3,21 +3,22 @@
 use serde::Serialize;
 
 use super::pending::Marks;
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::values::{Start, local_time, or_dash};
-use crate::commands::content::{ContentArgs, JQ_HELP};
-use crate::commands::messages::message::scan::Scan;
-use crate::commands::messages::message_view::MessageView;
-use crate::commands::output::report::{Report, Rows};
-use crate::commands::output::view::{Column, View};
-use crate::engine::admin::servers::outcome::Failure;
-use crate::engine::admin::{Admin, Answers, rows_are_answers};
-use crate::engine::protocol::names::{
+use crate::content::{ContentArgs, JQ_HELP};
+use crate::message::scan::Scan;
+use crate::message_view::MessageView;
+use rmq_admin::servers::outcome::Failure;
+use rmq_admin::{Admin, Answers, rows_are_answers};
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::changes::Conclude;
+use rmq_cli::output::report::{Report, Rows};
+use rmq_cli::output::view::{Column, View};
+use rmq_cli::values::{Start, local_time, or_dash};
+use rmq_protocol::names::{
     DEAD_LETTER_TOPIC_PREFIX, GroupName, MessageQueue, TopicName, dead_letter_topic,
 };
-use crate::engine::util::clock::TimestampMs;
+use rmq_util::clock::TimestampMs;
 
 /// List dead-letter messages of consumer groups
 ///
@@ -76,7 +77,7 @@ impl Command for DlqList {
     }
 }
 
-pub(crate) async fn rows(admin: &Admin, with_handled: bool) -> CommandResult<Vec<DeadRow>> {
+pub async fn rows(admin: &Admin, with_handled: bool) -> CommandResult<Vec<DeadRow>> {
     let mut rows = Vec::new();
     for topic in admin.topic_names().await? {
         let Some(group) = topic.strip_prefix(DEAD_LETTER_TOPIC_PREFIX) else { continue };
@@ -109,7 +110,7 @@ pub(crate) async fn rows(admin: &Admin, with_handled: bool) -> CommandResult<Vec
     Ok(rows)
 }
 
-pub(crate) fn groups(cli: &Cli, with_handled: bool) -> Rows<DeadRow> {
+pub fn groups(cli: &Cli, with_handled: bool) -> Rows<DeadRow> {
     let rows = cli.inquire(async |admin| rows(&admin, with_handled).await)?;
     if rows.is_empty() {
         cli.out.note("No dead-letter messages");
@@ -121,15 +122,15 @@ pub(crate) fn groups(cli: &Cli, with_handled: bool) -> Rows<DeadRow> {
 /// Dead-letter messages of a consumer group.
 #[derive(Serialize, schemars::JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct DeadRow {
+pub struct DeadRow {
     /// The consumer group.
-    pub(crate) group: GroupName,
+    pub group: GroupName,
     /// The dead-letter topic.
     pub(crate) topic: TopicName,
     /// Number of pending dead-letter messages; with --handled, of all.
-    pub(crate) messages: i64,
+    pub messages: i64,
     /// Store time of the newest one.
-    pub(crate) last: Option<TimestampMs>,
+    pub last: Option<TimestampMs>,
     /// Why the numbers are missing.
     #[serde(rename = "error")]
     pub(crate) failure: Option<Failure>,

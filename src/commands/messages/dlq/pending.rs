@@ -4,26 +4,26 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::nothing_given_up;
-use crate::commands::cli::error::{CommandError, CommandResult};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::values::{Start, time};
-use crate::commands::content::FilterArgs;
-use crate::commands::messages::message::scan::{Found, Scan};
-use crate::commands::messages::message_view::MessageView;
-use crate::commands::output::stream::Listing;
-use crate::engine::admin::Admin;
-use crate::engine::admin::messages::cursor::Cursor;
-use crate::engine::admin::messages::dead_letters::Handled;
-use crate::engine::client::consume::pull::PullConsumer;
-use crate::engine::client::error::Result;
-use crate::engine::protocol::message::properties::property;
-use crate::engine::protocol::message::received::ReceivedMessage;
-use crate::engine::protocol::name_rules::TOOLS_GROUP;
-use crate::engine::protocol::names::{
+use crate::content::FilterArgs;
+use crate::message::scan::{Found, Scan};
+use crate::message_view::MessageView;
+use rmq_admin::Admin;
+use rmq_admin::messages::cursor::Cursor;
+use rmq_admin::messages::dead_letters::Handled;
+use rmq_cli::error::{CommandError, CommandResult};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::stream::Listing;
+use rmq_cli::values::{Start, time};
+use rmq_client::consume::pull::PullConsumer;
+use rmq_client::error::Result;
+use rmq_protocol::message::properties::property;
+use rmq_protocol::message::received::ReceivedMessage;
+use rmq_protocol::name_rules::TOOLS_GROUP;
+use rmq_protocol::names::{
     BrokerName, GroupName, MessageQueue, QueueOffset, TopicName, dead_letter_topic,
 };
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::text::escaping::quoted;
+use rmq_util::clock::TimestampMs;
+use rmq_util::text::escaping::quoted;
 
 /// Options that select dead letters.
 #[derive(Debug, clap::Args)]

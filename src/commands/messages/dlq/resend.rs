@@ -5,19 +5,19 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::pending::{Chosen, Marks, Selection};
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandResult, Kind};
-use crate::commands::cli::invocation::{Cli, interrupted};
-use crate::commands::cli::stopping::Stopping;
-use crate::commands::cli::values::counted;
-use crate::commands::content::JQ_HELP;
-use crate::commands::messages::message_view::MessageView;
-use crate::commands::messages::send_view::SendView;
-use crate::commands::output::progress::Bar;
-use crate::commands::output::stream::Listing;
-use crate::engine::admin::groups::retries::Retries;
-use crate::engine::client::produce::producer::{Producer, ProducerConfig};
-use crate::engine::protocol::names::GroupName;
+use crate::content::JQ_HELP;
+use crate::message_view::MessageView;
+use crate::send_view::SendView;
+use rmq_admin::groups::retries::Retries;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandResult, Kind};
+use rmq_cli::invocation::{Cli, interrupted};
+use rmq_cli::output::progress::Bar;
+use rmq_cli::output::stream::Listing;
+use rmq_cli::stopping::Stopping;
+use rmq_cli::values::counted;
+use rmq_client::produce::producer::{Producer, ProducerConfig};
+use rmq_protocol::names::GroupName;
 
 /// Group of the producer that sends the messages.
 const PRODUCER_GROUP: &str = "rmq-dlq-resend";

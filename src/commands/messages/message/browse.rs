@@ -8,29 +8,27 @@ use serde::Serialize;
 
 use super::delayed::for_each;
 use super::find::Finder;
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::target::TargetArgs;
-use crate::commands::cli::values::{local_time, or_dash, time};
-use crate::commands::content::{Content, FilterArgs, JQ_HELP};
-use crate::commands::messages::dlq::pending::Marks;
-use crate::commands::messages::message_view::MessageView;
-use crate::commands::output::Format;
-use crate::commands::output::report::Report;
-use crate::commands::output::view::{Column, View};
-use crate::engine::admin::Admin;
-use crate::engine::admin::messages::cursor::{Cursor, Origin, Position};
-use crate::engine::admin::messages::message::KeyQuery;
-use crate::engine::client::consume::pull::PullConsumer;
-use crate::engine::node::SqlExpression;
-use crate::engine::protocol::bodies::groups::heartbeat::tags_of;
-use crate::engine::protocol::message::received::ReceivedMessage;
-use crate::engine::protocol::name_rules::TOOLS_GROUP;
-use crate::engine::protocol::names::{
-    DEAD_LETTER_TOPIC_PREFIX, MessageQueue, QueueOffset, TopicName,
-};
-use crate::engine::util::clock::TimestampMs;
+use crate::content::{Content, FilterArgs, JQ_HELP};
+use crate::dlq::pending::Marks;
+use crate::message_view::MessageView;
+use rmq_admin::Admin;
+use rmq_admin::messages::cursor::{Cursor, Origin, Position};
+use rmq_admin::messages::message::KeyQuery;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::Format;
+use rmq_cli::output::report::Report;
+use rmq_cli::output::view::{Column, View};
+use rmq_cli::target::TargetArgs;
+use rmq_cli::values::{local_time, or_dash, time};
+use rmq_client::consume::pull::PullConsumer;
+use rmq_node::SqlExpression;
+use rmq_protocol::bodies::groups::heartbeat::tags_of;
+use rmq_protocol::message::received::ReceivedMessage;
+use rmq_protocol::name_rules::TOOLS_GROUP;
+use rmq_protocol::names::{DEAD_LETTER_TOPIC_PREFIX, MessageQueue, QueueOffset, TopicName};
+use rmq_util::clock::TimestampMs;
 
 /// Time after which a search ends, and returns the position at which the next page continues.
 const LONGEST_SEARCH: Duration = Duration::from_secs(5);
@@ -39,8 +37,8 @@ const LARGEST_PAGE: usize = 8 << 20;
 /// Most messages with a key from each broker.
 const MOST_WITH_KEY: i32 = 2000;
 /// Usual and largest number of messages on a page.
-pub(crate) const USUAL_COUNT: u16 = 25;
-pub(crate) const MOST_COUNT: u16 = 1000;
+pub const USUAL_COUNT: u16 = 25;
+pub const MOST_COUNT: u16 = 1000;
 
 /// Like `list`, but page by page, as the console does
 ///
@@ -49,55 +47,55 @@ pub(crate) const MOST_COUNT: u16 = 1000;
 /// uses the index of the brokers, which return their newest 64 messages with that key. All other
 /// filters run in this process, so --sql needs no setting of the brokers.
 #[derive(Debug, clap::Args)]
-pub(crate) struct MessageBrowse {
+pub struct MessageBrowse {
     /// Name of the topic; %DLQ%GROUP for the dead letters of a consumer group
     #[arg(required_unless_present = "waiting")]
-    pub(crate) topic: Option<String>,
+    pub topic: Option<String>,
     /// Show delayed messages that are not delivered yet, by their delivery times
     #[arg(long, conflicts_with_all = ["pending", "offset"])]
-    pub(crate) waiting: bool,
+    pub waiting: bool,
     /// Hide dead letters that were resent or discarded
     #[arg(long)]
-    pub(crate) pending: bool,
+    pub pending: bool,
     /// Earliest store time: 10m (ago), yesterday, a date and time, or epoch ms
     #[arg(long, value_name = "TIME", value_parser = time)]
-    pub(crate) from: Option<TimestampMs>,
+    pub from: Option<TimestampMs>,
     /// Show only messages stored before this time
     #[arg(long, value_name = "TIME", value_parser = time)]
-    pub(crate) until: Option<TimestampMs>,
+    pub until: Option<TimestampMs>,
     /// Show only the queues of the broker with this name
     #[arg(long, value_name = "NAME")]
-    pub(crate) broker: Option<String>,
+    pub broker: Option<String>,
     /// Show only queues with this id
     #[arg(long, value_name = "ID")]
-    pub(crate) queue: Option<i32>,
+    pub queue: Option<i32>,
     /// Lowest offset in each queue
     #[arg(long, value_name = "N")]
-    pub(crate) offset: Option<i64>,
+    pub offset: Option<i64>,
     /// Show only messages with one of these tags: 'TagA || TagB'
     #[arg(long, value_name = "TAGS")]
-    pub(crate) tag: Option<String>,
+    pub tag: Option<String>,
     /// Show only messages with this key
     #[arg(long)]
-    pub(crate) key: Option<String>,
+    pub key: Option<String>,
     /// Show only messages whose properties match this SQL92 expression: "a > 5 AND b = 'x'"
     #[arg(long, value_name = "EXPR")]
-    pub(crate) sql: Option<String>,
+    pub sql: Option<String>,
     /// Show only messages whose body contains this text
     #[arg(long, value_name = "TEXT")]
-    pub(crate) body: Option<String>,
+    pub body: Option<String>,
     #[command(flatten)]
-    pub(crate) filter: FilterArgs,
+    pub filter: FilterArgs,
     /// Show the page of older messages that ends at this position
     #[arg(long, value_name = "POSITION", conflicts_with = "after")]
-    pub(crate) before: Option<Position>,
+    pub before: Option<Position>,
     /// Show the page of newer messages that begins at this position
     #[arg(long, value_name = "POSITION")]
-    pub(crate) after: Option<Position>,
+    pub after: Option<Position>,
     /// Maximum number of messages, up to 1000
     #[arg(long, value_name = "N", default_value_t = USUAL_COUNT)]
     #[arg(value_parser = clap::value_parser!(u16).range(1..=i64::from(MOST_COUNT)))]
-    pub(crate) count: u16,
+    pub count: u16,
 }
 
 impl Command for MessageBrowse {
@@ -117,7 +115,7 @@ impl Command for MessageBrowse {
     }
 }
 
-pub(crate) fn fetch(cli: &Cli, options: &MessageBrowse) -> CommandResult<Report<MessagePage>> {
+pub fn fetch(cli: &Cli, options: &MessageBrowse) -> CommandResult<Report<MessagePage>> {
     let sql = options.sql.as_deref().map(SqlExpression::compile).transpose().map_err(|error| {
         CommandError::usage("--sql is no valid SQL92 expression").because(error)
     })?;
@@ -323,17 +321,17 @@ impl<'o> Search<'o> {
 /// A page of messages.
 #[derive(Serialize, schemars::JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct MessagePage {
+pub struct MessagePage {
     /// The messages.
-    pub(crate) messages: Vec<Browsed>,
+    pub messages: Vec<Browsed>,
     /// Value of --before for the page of older messages; null if there is none.
-    pub(crate) older: Option<String>,
+    pub older: Option<String>,
     /// Value of --after for the page of newer messages; null if there is none.
-    pub(crate) newer: Option<String>,
+    pub newer: Option<String>,
     /// Number of messages that were read.
-    pub(crate) searched: u64,
+    pub searched: u64,
     /// Whether the search ran out of time before the page was full.
-    pub(crate) timed_out: bool,
+    pub timed_out: bool,
 }
 
 impl MessagePage {
@@ -365,13 +363,13 @@ impl View for MessagePage {
 
 /// A message of a page.
 #[derive(Serialize, schemars::JsonSchema)]
-pub(crate) struct Browsed {
+pub struct Browsed {
     #[serde(flatten)]
-    pub(crate) message: MessageView,
+    pub message: MessageView,
     /// Time of the delivery; null without --waiting.
-    pub(crate) due: Option<TimestampMs>,
+    pub due: Option<TimestampMs>,
     /// The delay level of a waiting message; null if it has its own delivery time.
-    pub(crate) level: Option<i32>,
+    pub level: Option<i32>,
 }
 
 impl View for Browsed {

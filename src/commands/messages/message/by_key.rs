@@ -1,15 +1,14 @@
 //! `rmq message by-key`: find messages by a key.
 
 use super::find::Finder;
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::values::time;
-use crate::commands::messages::message_view::MessageView;
-use crate::engine::admin::messages::message::KeyQuery;
-use crate::engine::protocol::names::TopicName;
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::SortIndirect;
+use crate::message_view::MessageView;
+use rmq_admin::messages::message::KeyQuery;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::values::time;
+use rmq_protocol::names::TopicName;
+use rmq_util::clock::TimestampMs;
 
 /// Find messages by key, without reading the whole topic
 ///
@@ -55,7 +54,7 @@ impl Command for MessageByKey {
         let views = cli.inquire(async |admin| {
             let finder = Finder::new(&admin).await?;
             let mut messages = admin.messages_by_key(&query).await?;
-            messages.order_by_key(|message| (message.store_timestamp, message.physical_offset));
+            messages.sort_by_key(|message| (message.store_timestamp, message.physical_offset));
             Ok(messages.iter().map(|message| finder.view(message)).collect::<Vec<_>>())
         })?;
         if views.is_empty() {

@@ -2,16 +2,16 @@
 
 use std::sync::Arc;
 
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::messages::message_view::MessageView;
-use crate::commands::output::stream::Listing;
-use crate::engine::admin::messages::cursor::Cursor;
-use crate::engine::client::consume::pull::PullConsumer;
-use crate::engine::client::consume::subscription::Filter;
-use crate::engine::protocol::name_rules::TOOLS_GROUP;
-use crate::engine::protocol::names::{MessageQueue, QueueId, QueueOffset};
+use crate::message_view::MessageView;
+use rmq_admin::messages::cursor::Cursor;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::stream::Listing;
+use rmq_client::consume::pull::PullConsumer;
+use rmq_client::consume::subscription::Filter;
+use rmq_protocol::name_rules::TOOLS_GROUP;
+use rmq_protocol::names::{MessageQueue, QueueId, QueueOffset};
 
 /// Show the messages of a queue from an offset on
 #[derive(Debug, clap::Args)]

@@ -3,15 +3,15 @@
 use serde::Serialize;
 
 use super::find::{Finder, Named};
-use crate::commands::administration::group::progress::never_online;
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::values::or_dash;
-use crate::commands::output::view::{Column, View};
-use crate::engine::admin::Admin;
-use crate::engine::protocol::bodies::groups::running_info::DirectConsumeOutcome;
-use crate::engine::protocol::names::{ClientId, GroupName};
+use rmq_admin::Admin;
+use rmq_cli::client_errors::never_online;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::view::{Column, View};
+use rmq_cli::values::or_dash;
+use rmq_protocol::bodies::groups::running_info::DirectConsumeOutcome;
+use rmq_protocol::names::{ClientId, GroupName};
 
 /// Tell one member of a consumer group to consume a message again
 ///

@@ -4,16 +4,16 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use crate::commands::cli::error::CommandResult;
-use crate::commands::cli::target::TargetArgs;
-use crate::commands::cli::values::{local_time, or_dash};
-use crate::commands::messages::message_view::MessageView;
-use crate::commands::output::view::{AnyRow, Column, View};
-use crate::engine::admin::Admin;
-use crate::engine::admin::toolkit::transfer::site::Site;
-use crate::engine::admin::toolkit::transfer::waiting::Waiting;
-use crate::engine::protocol::message::received::ReceivedMessage;
-use crate::engine::util::clock::TimestampMs;
+use crate::message_view::MessageView;
+use rmq_admin::Admin;
+use rmq_admin::toolkit::transfer::site::Site;
+use rmq_admin::toolkit::transfer::waiting::Waiting;
+use rmq_cli::error::CommandResult;
+use rmq_cli::output::view::{AnyRow, Column, View};
+use rmq_cli::target::TargetArgs;
+use rmq_cli::values::{local_time, or_dash};
+use rmq_protocol::message::received::ReceivedMessage;
+use rmq_util::clock::TimestampMs;
 
 /// A delayed message, with the topic and the queue to which it will be delivered. Its offset is the
 /// one in the internal queue in which it waits.

@@ -1,22 +1,22 @@
 //! Finds a message by its id.
 
-use crate::commands::cli::error::{CommandError, CommandResult};
-use crate::commands::messages::message_view::MessageView;
-use crate::engine::admin::Admin;
-use crate::engine::admin::messages::store_host::{broker_at, resolved};
-use crate::engine::admin::servers::BrokerAt;
-use crate::engine::protocol::message::received::ReceivedMessage;
-use crate::engine::protocol::names::MessageQueue;
-use crate::engine::util::text::escaping::quoted;
+use crate::message_view::MessageView;
+use rmq_admin::Admin;
+use rmq_admin::messages::store_host::{broker_at, resolved};
+use rmq_admin::servers::BrokerAt;
+use rmq_cli::error::{CommandError, CommandResult};
+use rmq_protocol::message::received::ReceivedMessage;
+use rmq_protocol::names::MessageQueue;
+use rmq_util::text::escaping::quoted;
 
 /// Options that name a message.
 #[derive(Debug, clap::Args)]
 pub struct Named {
     /// Id of the message: the id that its producer assigned, or its offset id
-    pub(crate) id: String,
+    pub id: String,
     /// Topic of the message [default: search all topics]
     #[arg(short, long, value_name = "TOPIC")]
-    pub(crate) topic: Option<String>,
+    pub topic: Option<String>,
 }
 
 /// Finds messages, and the queues that contain them.

@@ -6,20 +6,19 @@ use std::fmt::Write;
 use serde::Serialize;
 
 use super::find::{Finder, Named};
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::values::{local_time, or_dash};
-use crate::commands::messages::message_view::MessageView;
-use crate::commands::output::view::{Column, View};
-use crate::engine::admin::messages::by_id::waits_for;
-use crate::engine::admin::messages::fate::{StepKind, Verdict};
-use crate::engine::admin::view::MessageTrack;
-use crate::engine::protocol::message::properties::property;
-use crate::engine::protocol::message::received::ReceivedMessage;
-use crate::engine::protocol::message::record::upper_hex;
-use crate::engine::protocol::names::MessageQueue;
-use crate::engine::util::text::escaping::one_line;
+use crate::message_view::MessageView;
+use rmq_admin::messages::by_id::waits_for;
+use rmq_admin::messages::fate::Verdict;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::view::{Column, View};
+use rmq_cli::values::{local_time, or_dash};
+use rmq_protocol::message::properties::property;
+use rmq_protocol::message::received::ReceivedMessage;
+use rmq_protocol::message::record::upper_hex;
+use rmq_protocol::names::MessageQueue;
+use rmq_util::text::escaping::one_line;
 
 /// Show a message, and which consumer groups have consumed it
 ///
@@ -66,7 +65,7 @@ impl Command for MessageGet {
     }
 }
 
-pub(crate) fn fetch(
+pub fn fetch(
     cli: &Cli,
     named: &Named,
     with_tracks: bool,
@@ -101,42 +100,6 @@ impl View for Told {
 
     fn name(&self) -> String {
         self.message.name()
-    }
-}
-
-impl View for MessageTrack {
-    fn columns() -> Vec<Column<Self>> {
-        vec![
-            Column::text("GROUP", |t: &Self| t.group.to_string()),
-            Column::text("STATE", |t| t.track.name().to_owned()),
-            Column::text("REMARK", |t| or_dash(t.remark.as_ref())),
-        ]
-    }
-
-    fn name(&self) -> String {
-        self.group.to_string()
-    }
-}
-
-impl View for Verdict {
-    fn columns() -> Vec<Column<Self>> {
-        fn state(verdict: &Verdict) -> &'static str {
-            match verdict.state {
-                StepKind::Passed => "PASSED",
-                StepKind::Failed => "RETRYING",
-                StepKind::DeadLetter => "DEAD_LETTER",
-                _ => verdict.track.track.name(),
-            }
-        }
-        vec![
-            Column::text("GROUP", Self::name),
-            Column::text("STATE", |verdict| state(verdict).to_owned()),
-            Column::text("REMARK", |verdict| or_dash(verdict.track.remark.as_ref())),
-        ]
-    }
-
-    fn name(&self) -> String {
-        self.track.name()
     }
 }
 

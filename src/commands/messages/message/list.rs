@@ -1,16 +1,16 @@
 //! `rmq message list`: list messages of a topic by store time.
 
 use super::scan::Scan;
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::values::{Start, time};
-use crate::commands::content::{ContentArgs, JQ_HELP};
-use crate::commands::messages::message_view::{MessageView, has_key};
-use crate::engine::client::consume::subscription::Filter;
-use crate::engine::protocol::message::received::ReceivedMessage;
-use crate::engine::protocol::names::{QueueId, TopicName};
-use crate::engine::util::clock::TimestampMs;
+use crate::content::{ContentArgs, JQ_HELP};
+use crate::message_view::{MessageView, has_key};
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::values::{Start, time};
+use rmq_client::consume::subscription::Filter;
+use rmq_protocol::message::received::ReceivedMessage;
+use rmq_protocol::names::{QueueId, TopicName};
+use rmq_util::clock::TimestampMs;
 
 /// Show the newest messages, or search by time, key, tag or content
 ///

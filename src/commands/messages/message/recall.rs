@@ -1,21 +1,21 @@
 //! `rmq message recall`: take back delayed messages.
 
 use super::delayed::{DelayedRow, for_each};
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::target::TargetArgs;
-use crate::commands::cli::values::counted;
-use crate::engine::admin::Admin;
-use crate::engine::admin::toolkit::transfer::site::Site;
-use crate::engine::admin::toolkit::transfer::waiting::Waiting;
+use rmq_admin::Admin;
+use rmq_admin::toolkit::transfer::site::Site;
+use rmq_admin::toolkit::transfer::waiting::Waiting;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::target::TargetArgs;
+use rmq_cli::values::counted;
 
 /// Take back delayed messages before they are delivered
 ///
 /// Works for messages with their own delivery time, such as those of `rmq produce --delay` and --at. No broker
 /// can recall a message with a delay level. Apache 5 needs recallMessageEnable=true.
 #[derive(Debug, clap::Args)]
-pub(crate) struct MessageRecall {
+pub struct MessageRecall {
     /// Ids of the messages, as `rmq message waiting --list` shows them
     #[arg(value_name = "ID", required = true)]
     ids: Vec<String>,

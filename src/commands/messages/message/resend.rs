@@ -1,17 +1,17 @@
 //! `rmq message resend`: send a copy of a message.
 
 use super::find::{Finder, Named};
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::messages::message_view::MessageView;
-use crate::commands::messages::send_view::SendView;
-use crate::engine::admin::messages::by_id::waits_for;
-use crate::engine::client::error::ClientError;
-use crate::engine::client::produce::outgoing::Message;
-use crate::engine::client::produce::producer::{Producer, ProducerConfig, QueueChoice};
-use crate::engine::protocol::message::properties::property;
-use crate::engine::protocol::name_rules::check_topic;
+use crate::message_view::MessageView;
+use crate::send_view::SendView;
+use rmq_admin::messages::by_id::waits_for;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_client::error::ClientError;
+use rmq_client::produce::outgoing::Message;
+use rmq_client::produce::producer::{Producer, ProducerConfig, QueueChoice};
+use rmq_protocol::message::properties::property;
+use rmq_protocol::name_rules::check_topic;
 
 /// Group of the producer that sends the copy.
 const GROUP: &str = "ReSendMsgById";

@@ -3,18 +3,17 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use crate::commands::cli::error::{CommandError, CommandResult};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::values::Start;
-use crate::commands::messages::reading::{Reader, Reading};
-use crate::commands::output::progress::Bar;
-use crate::engine::client::consume::pull::PullConsumer;
-use crate::engine::client::consume::subscription::Filter;
-use crate::engine::protocol::message::received::{MAX_LISTED_LEN, ReceivedMessage};
-use crate::engine::protocol::name_rules::TOOLS_GROUP;
-use crate::engine::protocol::names::{MessageQueue, QueueId, TopicName};
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::SortIndirect;
+use crate::reading::{Reader, Reading};
+use rmq_cli::error::{CommandError, CommandResult};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::progress::Bar;
+use rmq_cli::values::Start;
+use rmq_client::consume::pull::PullConsumer;
+use rmq_client::consume::subscription::Filter;
+use rmq_protocol::message::received::{MAX_LISTED_LEN, ReceivedMessage};
+use rmq_protocol::name_rules::TOOLS_GROUP;
+use rmq_protocol::names::{MessageQueue, QueueId, TopicName};
+use rmq_util::clock::TimestampMs;
 
 /// Limit for a search in bodies, which can take long.
 const MOST_SEARCHED: usize = 1_000_000;
@@ -170,7 +169,7 @@ impl Scan {
             Ok(())
         })
         .await?;
-        found.order_by_key(|(queue, message)| {
+        found.sort_by_key(|(queue, message)| {
             (message.store_timestamp, queue.clone(), message.queue_offset)
         });
         Ok(found)

@@ -1,16 +1,13 @@
 //! `rmq message timeline`: show the steps of a message, from its send to each consumer group.
 
 use super::find::{Finder, Named};
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::values::{local_time, or_dash};
-use crate::commands::output::report::{Report, Rows};
-use crate::commands::output::view::{Column, View};
-use crate::engine::admin::Admin;
-use crate::engine::admin::messages::fate::StepKind;
-use crate::engine::admin::messages::timeline::{SentMessage, Step};
-use crate::engine::protocol::message::received::ReceivedMessage;
+use rmq_admin::Admin;
+use rmq_admin::messages::timeline::Step;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::report::{Report, Rows};
+use rmq_protocol::message::received::ReceivedMessage;
 
 /// Show what happened to a message; needs no traces
 ///
@@ -19,7 +16,7 @@ use crate::engine::protocol::message::received::ReceivedMessage;
 /// that have it follow each other, the oldest first.
 #[derive(Debug, clap::Args)]
 #[command(mut_arg("id", |id| id.value_name("ID|KEY").help("Id of the message, or a key of messages")))]
-pub(crate) struct MessageTimeline {
+pub struct MessageTimeline {
     #[command(flatten)]
     message: Named,
 }
@@ -39,7 +36,7 @@ impl Command for MessageTimeline {
     }
 }
 
-pub(crate) fn fetch(cli: &Cli, message: &Named) -> Rows<Step> {
+pub fn fetch(cli: &Cli, message: &Named) -> Rows<Step> {
     let steps = cli.inquire(async |admin| {
         let mut steps = Vec::new();
         for message in by_id_or_key(&admin, message).await? {
@@ -60,46 +57,4 @@ async fn by_id_or_key(admin: &Admin, named: &Named) -> CommandResult<Vec<Receive
         return Err(missing.because("no message has it as a key either"));
     }
     Ok(messages)
-}
-
-fn label(SentMessage { msg_id, topic, tag }: &SentMessage) -> String {
-    match tag {
-        Some(tag) => format!("{msg_id} in {topic}, tag {tag}"),
-        None => format!("{msg_id} in {topic}"),
-    }
-}
-
-impl View for Step {
-    fn columns() -> Vec<Column<Self>> {
-        vec![
-            Column::text("TIME", |s: &Self| or_dash(s.time.map(local_time))),
-            Column::text("STEP", Self::name),
-            Column::text("GROUP", |s| or_dash(s.group.as_ref())),
-            Column::number("RETRIES", |s| or_dash(s.attempts)),
-            Column::text("ADDRESS", |s| or_dash(s.host.as_ref())),
-            Column::text("MESSAGE", |s| or_dash(s.message.as_ref().map(label))),
-        ]
-    }
-
-    fn name(&self) -> String {
-        let name = match self.step {
-            StepKind::Sent => "sent",
-            StepKind::Delayed => "delayed",
-            StepKind::Prepared => "transaction begun",
-            StepKind::Stored => "stored",
-            StepKind::Failed => "failed",
-            StepKind::Retried => "retried",
-            StepKind::DeadLetter => "dead letter",
-            StepKind::Consumed => "consumed",
-            StepKind::Passed => "consumed or filtered",
-            StepKind::Filtered => "filtered",
-            StepKind::Pending => "not consumed yet",
-            StepKind::Recalled => "recalled",
-            StepKind::Skipped => "skipped",
-            StepKind::Stranded => "stranded",
-            StepKind::Broadcast => "broadcast",
-            StepKind::Unknown => "unknown",
-        };
-        name.to_owned()
-    }
 }

@@ -2,17 +2,17 @@
 
 use serde::Serialize;
 
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::values::{local_time, or_dash};
-use crate::commands::output::report::{Report, Rows};
-use crate::commands::output::view::{Column, View};
-use crate::engine::admin::messages::trace::as_way;
-use crate::engine::admin::view::{TraceKind, TraceRow, TraceStatus};
-use crate::engine::protocol::name_rules::TRACE_TOPIC;
-use crate::engine::protocol::names::TopicName;
-use crate::engine::util::clock::TimestampMs;
+use rmq_admin::messages::trace::as_way;
+use rmq_admin::view::{TraceKind, TraceRow, TraceStatus};
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::report::{Report, Rows};
+use rmq_cli::output::view::{Column, View};
+use rmq_cli::values::{local_time, or_dash};
+use rmq_protocol::name_rules::TRACE_TOPIC;
+use rmq_protocol::names::TopicName;
+use rmq_util::clock::TimestampMs;
 
 /// Show the traces that clients have recorded of a message
 ///
@@ -43,7 +43,7 @@ impl Command for MessageTrace {
     }
 }
 
-pub(crate) fn fetch(cli: &Cli, topic: &str, wanted: &str) -> Rows<StepRow> {
+pub fn fetch(cli: &Cli, topic: &str, wanted: &str) -> Rows<StepRow> {
     let topic = TopicName::from(topic);
 
     let steps = cli.inquire(async |admin| Ok(admin.message_trace(&topic, wanted).await?))?;
@@ -59,9 +59,9 @@ pub(crate) fn fetch(cli: &Cli, topic: &str, wanted: &str) -> Rows<StepRow> {
 /// One step of a message.
 #[derive(Serialize, schemars::JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct StepRow {
+pub struct StepRow {
     #[serde(flatten)]
-    pub(crate) step: TraceRow,
+    pub step: TraceRow,
     /// Milliseconds since the first step of the message.
     pub(crate) after_ms: i64,
     /// Shows in the table that the step belongs to the first step above it.
@@ -139,8 +139,8 @@ impl View for StepRow {
 #[cfg(test)]
 mod tests {
     use super::rows;
-    use crate::engine::admin::view::{TraceKind, TraceRow, TraceStatus};
-    use crate::engine::util::clock::TimestampMs;
+    use rmq_admin::view::{TraceKind, TraceRow, TraceStatus};
+    use rmq_util::clock::TimestampMs;
 
     fn step(id: &str, time: i64) -> TraceRow {
         TraceRow {

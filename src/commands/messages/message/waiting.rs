@@ -6,22 +6,22 @@ use std::time::Duration;
 use serde::Serialize;
 
 use super::delayed::{DelayedRow, for_each};
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::target::TargetArgs;
-use crate::commands::cli::values::{local_time, or_dash};
-use crate::commands::output::report::{Report, Rows};
-use crate::commands::output::view::{Column, View};
-use crate::engine::admin::Admin;
-use crate::engine::admin::Answers;
-use crate::engine::admin::servers::BrokerAt;
-use crate::engine::admin::toolkit::transfer::site::Site;
-use crate::engine::client::error::Result;
-use crate::engine::protocol::delay_level::DelayLevels;
-use crate::engine::protocol::names::BrokerName;
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::SortIndirect;
+use rmq_admin::Admin;
+use rmq_admin::Answers;
+use rmq_admin::servers::BrokerAt;
+use rmq_admin::toolkit::transfer::site::Site;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::changes::Conclude;
+use rmq_cli::output::report::{Report, Rows};
+use rmq_cli::output::view::{Column, View};
+use rmq_cli::target::TargetArgs;
+use rmq_cli::values::{local_time, or_dash};
+use rmq_client::error::Result;
+use rmq_protocol::delay_level::DelayLevels;
+use rmq_protocol::names::BrokerName;
+use rmq_util::clock::TimestampMs;
 
 /// Show messages that consumers cannot receive yet
 ///
@@ -62,7 +62,7 @@ impl Command for MessageWaiting {
     }
 }
 
-pub(crate) fn fetch(cli: &Cli, target: &TargetArgs) -> Rows<WaitingRow> {
+pub fn fetch(cli: &Cli, target: &TargetArgs) -> Rows<WaitingRow> {
     let (rows, answers) = cli.inquire(async |admin| {
         let mut rows = Vec::new();
         let mut answers = Answers::default();
@@ -111,7 +111,7 @@ impl MessageWaiting {
 /// What messages wait for.
 #[derive(Clone, Copy, PartialEq, Serialize, schemars::JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub(crate) enum Cause {
+pub enum Cause {
     /// The end of their delay level.
     Delay,
     /// The time that their producer has set.
@@ -123,19 +123,19 @@ pub(crate) enum Cause {
 /// Messages of one broker that wait for the same.
 #[derive(Serialize, schemars::JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct WaitingRow {
+pub struct WaitingRow {
     /// Name of the broker.
-    pub(crate) broker_name: BrokerName,
+    pub broker_name: BrokerName,
     /// What the messages wait for.
-    pub(crate) cause: Cause,
+    pub cause: Cause,
     /// The delay level; null if they wait for something else.
-    pub(crate) level: Option<i32>,
+    pub level: Option<i32>,
     /// The delay in ms; null if it is unknown.
-    pub(crate) delay_ms: Option<u64>,
+    pub delay_ms: Option<u64>,
     /// Number of messages.
-    pub(crate) messages: i64,
+    pub messages: i64,
     /// Delivery time of the next message, or send time of the oldest transaction; null if unknown.
-    pub(crate) next: Option<TimestampMs>,
+    pub next: Option<TimestampMs>,
 }
 
 async fn waiting_on(admin: &Admin, broker: &BrokerAt) -> Result<Vec<WaitingRow>> {
@@ -161,7 +161,7 @@ async fn waiting_on(admin: &Admin, broker: &BrokerAt) -> Result<Vec<WaitingRow>>
             ..row(Cause::Delay, delay.max.since(delay.next), delay.due)
         });
     }
-    rows.order_by_key(|row| row.level);
+    rows.sort_by_key(|row| row.level);
     let timers = admin.timers(&broker.address, &figures).await?;
     rows.extend((timers > 0).then(|| row(Cause::Timer, timers, None)));
     let site = Site::of_broker(admin.clone(), broker);

@@ -5,14 +5,14 @@
 
 use std::time::Duration;
 
-use crate::commands::cli::error::{CommandError, CommandResult};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::values::delay_level;
-use crate::commands::messages::template::Delivery;
-use crate::engine::client::error::ClientError;
-use crate::engine::client::session::abilities::ServerKind;
-use crate::engine::protocol::delay_level::DelayLevels;
-use crate::engine::protocol::names::{BrokerName, TopicName};
+use crate::template::Delivery;
+use rmq_cli::error::{CommandError, CommandResult};
+use rmq_cli::invocation::Cli;
+use rmq_cli::values::delay_level;
+use rmq_client::error::ClientError;
+use rmq_client::session::abilities::ServerKind;
+use rmq_protocol::delay_level::DelayLevels;
+use rmq_protocol::names::{BrokerName, TopicName};
 
 /// How a master can delay messages.
 struct Support {

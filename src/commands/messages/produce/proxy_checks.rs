@@ -7,21 +7,21 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::engine::client::produce::producer::SendResult;
-use crate::engine::client::produce::transaction::TransactionProducer;
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_client::produce::producer::SendResult;
+use rmq_client::produce::transaction::TransactionProducer;
 
 /// Three of Apache's usual intervals between checks.
 const TIMEOUT: Duration = Duration::from_secs(100);
 
 /// The ids of the half messages about which no broker has asked yet.
 #[derive(Clone, Default)]
-pub(in crate::commands::messages) struct UncheckedIds(watch::Sender<HashSet<String>>);
+pub(crate) struct UncheckedIds(watch::Sender<HashSet<String>>);
 
 impl UncheckedIds {
     /// Notes the half message `sent` if it has gone through a proxy of Apache.
-    pub(in crate::commands::messages) async fn add(
+    pub(crate) async fn add(
         &self,
         producer: &TransactionProducer,
         sent: &SendResult,
@@ -38,7 +38,7 @@ impl UncheckedIds {
         self.0.send_if_modified(|ids| ids.remove(id));
     }
 
-    pub(in crate::commands::messages) async fn wait(&self, cli: &Cli) -> CommandResult {
+    pub(crate) async fn wait(&self, cli: &Cli) -> CommandResult {
         /// Time to write the last answer. Nothing acknowledges it.
         const LAST_ANSWER: Duration = Duration::from_millis(500);
         if self.0.borrow().is_empty() {

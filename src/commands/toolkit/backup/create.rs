@@ -7,23 +7,23 @@ use std::sync::Arc;
 
 use super::show::BackupView;
 use super::{SiteArgs, is_pipe, verify, with_bar};
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::stopping::Stopping;
-use crate::commands::cli::values::time;
-use crate::commands::output::{self, progress::Bar};
-use crate::commands::toolkit::coverage::CoverageArgs;
-use crate::commands::toolkit::omissions::{Omissions, note_purged};
-use crate::engine::admin::toolkit::backup::Summary;
-use crate::engine::admin::toolkit::backup::create::{Scope, Snapshot, Written};
-use crate::engine::admin::toolkit::copy::Meter;
-use crate::engine::admin::toolkit::transfer::error::CopyError;
-use crate::engine::admin::toolkit::transfer::site::Site;
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::file_lock::FileLock;
-use crate::engine::util::platform;
-use crate::engine::util::text_file::sync_directory_of;
+use crate::coverage::CoverageArgs;
+use crate::omissions::{Omissions, note_purged};
+use rmq_admin::toolkit::backup::Summary;
+use rmq_admin::toolkit::backup::create::{Scope, Snapshot, Written};
+use rmq_admin::toolkit::copy::Meter;
+use rmq_admin::toolkit::transfer::error::CopyError;
+use rmq_admin::toolkit::transfer::site::Site;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::{self, progress::Bar};
+use rmq_cli::stopping::Stopping;
+use rmq_cli::values::time;
+use rmq_util::clock::TimestampMs;
+use rmq_util::file_lock::FileLock;
+use rmq_util::platform;
+use rmq_util::text_file::sync_directory_of;
 
 /// Write a backup of a running cluster
 ///
@@ -32,7 +32,7 @@ use crate::engine::util::text_file::sync_directory_of;
 /// accounts and no open transactions. The file gets its name only when it is complete. A master that is
 /// down is waited for; with --allow-partial, the file says which masters it lacks.
 #[derive(Debug, clap::Args)]
-pub(crate) struct BackupCreate {
+pub struct BackupCreate {
     /// File to write, or - for standard output
     file: PathBuf,
     /// Only this topic and its groups; * is any text; can be repeated

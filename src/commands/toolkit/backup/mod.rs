@@ -1,8 +1,8 @@
 //! `rmq backup`: create, show and restore backups.
 
-pub(crate) mod create;
-pub(crate) mod restore;
-pub(crate) mod show;
+pub mod create;
+pub mod restore;
+pub mod show;
 
 use std::fs::File;
 use std::io::{self, BufReader, IsTerminal, Read};
@@ -10,19 +10,19 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::target::TargetArgs;
-use crate::commands::cli::values::duration;
-use crate::commands::output::progress::Bar;
-use crate::engine::admin::servers::Target;
-use crate::engine::admin::toolkit::backup::Summary;
-use crate::engine::admin::toolkit::backup::format::Decoder;
-use crate::engine::admin::toolkit::copy::Meter;
-use crate::engine::admin::toolkit::coverage::Coverage;
-use crate::engine::admin::toolkit::transfer::error::CopyError;
-use crate::engine::admin::toolkit::transfer::site::Site;
-use crate::engine::util::generics::spawn_blocking;
+use rmq_admin::servers::Target;
+use rmq_admin::toolkit::backup::Summary;
+use rmq_admin::toolkit::backup::format::Decoder;
+use rmq_admin::toolkit::copy::Meter;
+use rmq_admin::toolkit::coverage::Coverage;
+use rmq_admin::toolkit::transfer::error::CopyError;
+use rmq_admin::toolkit::transfer::site::Site;
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::progress::Bar;
+use rmq_cli::target::TargetArgs;
+use rmq_cli::values::duration;
+use rmq_util::tasks::spawn_blocking;
 
 /// Interval at which a progress bar moves.
 const TICK: Duration = Duration::from_millis(100);

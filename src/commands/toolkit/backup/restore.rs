@@ -6,23 +6,23 @@ use std::sync::Arc;
 use serde::Serialize;
 
 use super::{SiteArgs, explain, is_pipe, open, verify, with_bar};
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::stopping::Stopping;
-use crate::commands::cli::values::{or_dash, pair};
-use crate::commands::output::progress::Bar;
-use crate::commands::output::view::{Column, View};
-use crate::commands::toolkit::compare::check;
-use crate::commands::toolkit::coverage::warn_of_partial;
-use crate::commands::toolkit::omissions::Omissions;
-use crate::engine::admin::toolkit::backup::restore::{Chain, Options, Restore, Restored};
-use crate::engine::admin::toolkit::compare::{Recording, Scope, Source};
-use crate::engine::admin::toolkit::copy::Meter;
-use crate::engine::admin::toolkit::copy::names::Names;
-use crate::engine::admin::toolkit::coverage::Coverage;
-use crate::engine::admin::toolkit::transfer::error::CopyError;
-use crate::engine::admin::toolkit::transfer::site::Site;
+use crate::compare::check;
+use crate::coverage::warn_of_partial;
+use crate::omissions::Omissions;
+use rmq_admin::toolkit::backup::restore::{Chain, Options, Restore, Restored};
+use rmq_admin::toolkit::compare::{Recording, Scope, Source};
+use rmq_admin::toolkit::copy::Meter;
+use rmq_admin::toolkit::copy::names::Names;
+use rmq_admin::toolkit::coverage::Coverage;
+use rmq_admin::toolkit::transfer::error::CopyError;
+use rmq_admin::toolkit::transfer::site::Site;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::progress::Bar;
+use rmq_cli::output::view::{Column, View};
+use rmq_cli::stopping::Stopping;
+use rmq_cli::values::{or_dash, pair};
 
 /// Restore backups into a running cluster
 ///
@@ -32,7 +32,7 @@ use crate::engine::admin::toolkit::transfer::site::Site;
 /// only what is missing. Name a full backup and those that continue it in one command, because only
 /// the delayed messages of the last file are restored. The restore ends with a quick `rmq compare`.
 #[derive(Debug, clap::Args)]
-pub(crate) struct BackupRestore {
+pub struct BackupRestore {
     /// Backups, the oldest first, or - for standard input
     #[arg(value_name = "FILE", required = true)]
     files: Vec<PathBuf>,

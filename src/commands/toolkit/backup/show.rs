@@ -6,21 +6,21 @@ use std::path::PathBuf;
 use indicatif::HumanBytes;
 use serde::Serialize;
 
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::values::{counted, local_time};
-use crate::commands::output::view::{Column, View};
-use crate::engine::admin::toolkit::backup::Summary;
-use crate::engine::admin::toolkit::backup::format::VERSION;
-use crate::engine::protocol::names::{BrokerName, GroupName, TopicName};
-use crate::engine::util::clock::TimestampMs;
+use rmq_admin::toolkit::backup::Summary;
+use rmq_admin::toolkit::backup::format::VERSION;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::view::{Column, View};
+use rmq_cli::values::{counted, local_time};
+use rmq_protocol::names::{BrokerName, GroupName, TopicName};
+use rmq_util::clock::TimestampMs;
 
 /// Check a backup, and show what it contains
 ///
 /// Reads the whole file and verifies all checksums. Needs no cluster.
 #[derive(Debug, clap::Args)]
-pub(crate) struct BackupShow {
+pub struct BackupShow {
     /// The backup, or - for standard input
     file: PathBuf,
 }

@@ -1,6 +1,6 @@
 //! Shows and changes the accounts and white lists of access control on brokers.
 
-pub(crate) mod users;
+pub mod users;
 
 use std::collections::BTreeMap;
 
@@ -8,24 +8,24 @@ use super::servers::outcome::{Failure, Outcome};
 use super::servers::{BrokerAt, Target};
 use super::view::{AclConfigRow, AclVersionRow};
 use super::{Admin, for_all};
-use crate::engine::client::error::{ClientError, Result, unreadable};
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::acl::{AclConfig, PlainAccessConfig};
-use crate::engine::protocol::bodies::data_version::DataVersion;
-use crate::engine::protocol::bodies::groups::heartbeat::HeartbeatData;
-use crate::engine::protocol::bodies::json::fastjson;
-use crate::engine::protocol::headers::acl::{
+use rmq_client::error::{ClientError, Result, unreadable};
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::acl::{AclConfig, PlainAccessConfig};
+use rmq_protocol::bodies::data_version::DataVersion;
+use rmq_protocol::bodies::groups::heartbeat::HeartbeatData;
+use rmq_protocol::bodies::json::fastjson;
+use rmq_protocol::frame::Request;
+use rmq_protocol::headers::acl::{
     AclInfoReply, DeleteAclConfigHeader, UpdateAclConfigHeader, UpdateGlobalWhiteAddrsHeader,
 };
-use crate::engine::protocol::names::BrokerName;
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::remoting::frame::Request;
+use rmq_protocol::names::BrokerName;
+use rmq_protocol::request::kinds::RequestKind;
 
 /// A prepared change of an account or a user, for [`Admin::change_on`].
-pub(crate) type AccessChange = Request;
+pub type AccessChange = Request;
 
 /// The request that creates or changes an account.
-pub(crate) fn account_change(account: &PlainAccessConfig) -> AccessChange {
+pub fn account_change(account: &PlainAccessConfig) -> AccessChange {
     let list = |rights: &Option<Vec<String>>| rights.as_ref().map(|rights| rights.join(","));
     let header = UpdateAclConfigHeader {
         access_key: account.access_key.clone().unwrap_or_default(),
@@ -41,13 +41,13 @@ pub(crate) fn account_change(account: &PlainAccessConfig) -> AccessChange {
 }
 
 /// The request that deletes an account.
-pub(crate) fn account_deletion(access_key: &str) -> Request {
+pub fn account_deletion(access_key: &str) -> Request {
     let header = DeleteAclConfigHeader { access_key: access_key.to_owned() };
     Request::with_header(RequestKind::DeleteAclConfig, &header)
 }
 
 /// The request that replaces a white list. `addresses` are separated by commas.
-pub(crate) fn white_list_change(addresses: &str, file: Option<&str>) -> Request {
+pub fn white_list_change(addresses: &str, file: Option<&str>) -> Request {
     let header = UpdateGlobalWhiteAddrsHeader {
         global_white_addrs: addresses.to_owned(),
         acl_file_full_path: file.map(str::to_owned),

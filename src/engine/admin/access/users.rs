@@ -1,25 +1,21 @@
 //! Shows and changes the users of ACL 2.0 and their policies. Each broker name has its own.
 
-use crate::engine::admin::servers::BrokerAt;
-use crate::engine::admin::servers::outcome::Failure;
-use crate::engine::admin::view::AclConfigRow;
-use crate::engine::admin::{Admin, for_all};
-use crate::engine::client::error::{Result, unreadable_body};
-use crate::engine::client::session::abilities::Abilities;
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::users::{
-    AclInfo, UserInfo, UserRecord, UserTable, subject_of,
-};
-use crate::engine::protocol::headers::users::{
-    ListAclsHeader, ListUsersHeader, SubjectHeader, UserHeader,
-};
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::frame::Request;
+use crate::servers::BrokerAt;
+use crate::servers::outcome::Failure;
+use crate::view::AclConfigRow;
+use crate::{Admin, for_all};
+use rmq_client::error::{Result, unreadable_body};
+use rmq_client::session::abilities::Abilities;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::users::{AclInfo, UserInfo, UserRecord, UserTable, subject_of};
+use rmq_protocol::frame::Request;
+use rmq_protocol::headers::users::{ListAclsHeader, ListUsersHeader, SubjectHeader, UserHeader};
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::responses::ResponseCode;
 
 /// A change of the users of a broker.
 #[derive(Clone, Debug)]
-pub(crate) enum UserChange {
+pub enum UserChange {
     /// Fails if the user exists.
     Create(UserInfo),
     /// Fails if the user does not exist.
@@ -34,7 +30,7 @@ pub(crate) enum UserChange {
 }
 
 /// Both kinds of account of a broker. Contains secrets and must not be printed as it is.
-pub(crate) struct Access {
+pub struct Access {
     /// The accounts of RocketMQ 4. It has an error only if the users are missing too.
     pub accounts: AclConfigRow,
     pub users: Option<UserTable>,
@@ -43,7 +39,7 @@ pub(crate) struct Access {
 }
 
 impl Access {
-    pub(crate) fn user(&self, name: &str) -> Option<&UserRecord> {
+    pub fn user(&self, name: &str) -> Option<&UserRecord> {
         self.users.as_ref()?.get(name)
     }
 }
@@ -51,7 +47,7 @@ impl Access {
 impl UserChange {
     /// The changes that turn `old` into `new`. Entries are added before others are removed, so that no
     /// right that both have is missing meanwhile.
-    pub(crate) fn between(old: Option<&UserRecord>, new: &UserRecord) -> Vec<Self> {
+    pub fn between(old: Option<&UserRecord>, new: &UserRecord) -> Vec<Self> {
         let subject = subject_of(&new.user.username);
         let old_entries = || old.into_iter().flat_map(UserRecord::entries);
         let mut changes = Vec::from_iter(old.is_none().then(|| Self::Create(new.user.clone())));
@@ -75,7 +71,7 @@ impl UserChange {
     }
 
     /// The request, for [`Admin::change_on`].
-    pub(crate) fn request(&self) -> Request {
+    pub fn request(&self) -> Request {
         let of_user =
             |code, name: &str| Request::with_header(code, &UserHeader { username: name.into() });
         let user = |code, user: &UserInfo| of_user(code, &user.username).with_body(user.encode());
@@ -97,9 +93,10 @@ fn subject_header(subject: &str) -> SubjectHeader {
     SubjectHeader { subject: subject.to_owned(), ..SubjectHeader::default() }
 }
 
+#[doc(hidden)]
 impl Admin {
     /// Returns the accounts and the users of each of `brokers`, in their order.
-    pub(crate) async fn access_of(&self, brokers: Vec<BrokerAt>) -> Vec<Access> {
+    pub async fn access_of(&self, brokers: Vec<BrokerAt>) -> Vec<Access> {
         let rows = for_all(self.acl_configs_of(brokers).await, |mut accounts| {
             let admin = self.clone();
             async move {
@@ -122,30 +119,26 @@ impl Admin {
     }
 
     /// Whether `row` has an error only because the release of its broker cannot list accounts.
-    pub(crate) async fn hides_accounts(&self, row: &AclConfigRow) -> bool {
+    pub async fn hides_accounts(&self, row: &AclConfigRow) -> bool {
         row.error.as_ref().is_some_and(Failure::is_unsupported)
             && self.abilities(&row.broker.address).await.is_ok_and(Abilities::hides_accounts)
     }
 
     /// Returns a user of the broker at `address`, with the password.
-    pub(crate) async fn user_at(&self, address: &str, name: &str) -> Result<Option<UserInfo>> {
+    pub async fn user_at(&self, address: &str, name: &str) -> Result<Option<UserInfo>> {
         let header = UserHeader { username: name.to_owned() };
         self.body_if_any(address, Request::with_header(RequestKind::GetUser, &header)).await
     }
 
     /// Returns the users whose names contain `filter`, with their passwords.
-    pub(crate) async fn users_at(
-        &self,
-        address: &str,
-        filter: Option<&str>,
-    ) -> Result<Vec<UserInfo>> {
+    pub async fn users_at(&self, address: &str, filter: Option<&str>) -> Result<Vec<UserInfo>> {
         let header = ListUsersHeader { filter: filter.map(str::to_owned) };
         let request = Request::with_header(RequestKind::ListUsers, &header);
         Ok(self.body_if_any(address, request).await?.unwrap_or_default())
     }
 
     /// Returns the policies of `subject`; `None` if it has none. Fails if the user does not exist.
-    pub(crate) async fn acl_at(&self, address: &str, subject: &str) -> Result<Option<AclInfo>> {
+    pub async fn acl_at(&self, address: &str, subject: &str) -> Result<Option<AclInfo>> {
         self.body_if_any(
             address,
             Request::with_header(RequestKind::GetAcl, &subject_header(subject)),
@@ -154,17 +147,13 @@ impl Admin {
     }
 
     /// Returns the policies that match `filter`.
-    pub(crate) async fn acls_at(
-        &self,
-        address: &str,
-        filter: &ListAclsHeader,
-    ) -> Result<Vec<AclInfo>> {
+    pub async fn acls_at(&self, address: &str, filter: &ListAclsHeader) -> Result<Vec<AclInfo>> {
         let request = Request::with_header(RequestKind::ListAcls, filter);
         Ok(self.body_if_any(address, request).await?.unwrap_or_default())
     }
 
     /// Returns all users of the broker at `address`, with their passwords and policies.
-    pub(crate) async fn user_table_at(&self, address: &str) -> Result<UserTable> {
+    pub async fn user_table_at(&self, address: &str) -> Result<UserTable> {
         let users = self.users_at(address, None).await?;
         Ok(UserTable::join(users, self.acls_at(address, &ListAclsHeader::default()).await?))
     }

@@ -3,29 +3,26 @@
 use std::error::Error;
 
 use super::rights::{AccountEffect, UserEffect};
-use crate::engine::admin::topics::change::attribute_changes;
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::groups::assignment::ReceiveModeBody;
-use crate::engine::protocol::bodies::groups::subscription_group::{
-    GroupConfigList, SubscriptionGroupConfig,
-};
-use crate::engine::protocol::bodies::policy::{Attributes, Owner, OwnerKind};
-use crate::engine::protocol::bodies::topic_config::{TopicConfig, TopicConfigList};
-use crate::engine::protocol::headers::groups::DeleteSubscriptionGroupHeader;
-use crate::engine::protocol::headers::kv::{KvConfigKeyHeader, PutKvConfigHeader};
-use crate::engine::protocol::headers::own::{
+use crate::topics::change::attribute_changes;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::groups::assignment::ReceiveModeBody;
+use rmq_protocol::bodies::groups::subscription_group::{GroupConfigList, SubscriptionGroupConfig};
+use rmq_protocol::bodies::policy::{Attributes, Owner, OwnerKind};
+use rmq_protocol::bodies::topic_config::{TopicConfig, TopicConfigList};
+use rmq_protocol::frame::{Frame, Request};
+use rmq_protocol::headers::groups::DeleteSubscriptionGroupHeader;
+use rmq_protocol::headers::kv::{KvConfigKeyHeader, PutKvConfigHeader};
+use rmq_protocol::headers::own::{
     AcknowledgeLossesHeader, IS_RETIRED, MessageOfGroupHeader, SetPolicyHeader,
 };
-use crate::engine::protocol::headers::register::BrokerNameHeader;
-use crate::engine::protocol::headers::route::DeleteTopicInNamesrvHeader;
-use crate::engine::protocol::headers::topics::{TopicHeader, UpdateTopicHeader};
-use crate::engine::protocol::names::{BrokerName, TopicName};
-use crate::engine::protocol::request::ext::Header;
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::remoting::frame::{Frame, Request};
-use crate::engine::util::generics::CollectSorted;
-use crate::engine::util::properties;
-use crate::engine::util::properties::Property;
+use rmq_protocol::headers::register::BrokerNameHeader;
+use rmq_protocol::headers::route::DeleteTopicInNamesrvHeader;
+use rmq_protocol::headers::topics::{TopicHeader, UpdateTopicHeader};
+use rmq_protocol::names::{BrokerName, TopicName};
+use rmq_protocol::request::ext::Header;
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_util::properties;
+use rmq_util::properties::Property;
 
 type Decoded<T> = Result<T, Box<dyn Error>>;
 
@@ -153,9 +150,7 @@ fn topic_of(header: UpdateTopicHeader) -> TopicConfig {
 }
 
 fn attributes_of(changes: &str) -> Attributes {
-    attribute_changes(changes)
-        .map(|(name, value)| (name.to_owned(), value.to_owned()))
-        .collect_sorted()
+    attribute_changes(changes).map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
 }
 
 /// The answer of an rmq server lists the keys by their effect. It does not show those that are not in force.

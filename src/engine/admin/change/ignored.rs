@@ -1,14 +1,14 @@
 //! Refuses a change with a setting that the release of the broker would ignore, or reject with an exception.
 
-use crate::engine::admin::Admin;
-use crate::engine::admin::toolkit::apply::catalog::DEFAULT_ATTRIBUTES;
-use crate::engine::admin::topics::change::attribute_changes;
-use crate::engine::client::error::{ClientError, Result};
-use crate::engine::client::session::abilities::Abilities;
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::remoting::frame::Request;
+use crate::Admin;
+use crate::toolkit::apply::catalog::DEFAULT_ATTRIBUTES;
+use crate::topics::change::attribute_changes;
+use rmq_client::error::{ClientError, Result};
+use rmq_client::session::abilities::Abilities;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use rmq_protocol::frame::Request;
+use rmq_protocol::request::kinds::RequestKind;
 
 /// A part of a request that some releases ignore.
 struct NewerSetting {
@@ -63,7 +63,8 @@ impl NewerSetting {
 
 impl Admin {
     /// Fails if the broker at `address` would ignore a part of `request`.
-    pub(crate) async fn refuse_ignored(&self, address: &str, request: &Request) -> Result<()> {
+    #[doc(hidden)]
+    pub async fn refuse_ignored(&self, address: &str, request: &Request) -> Result<()> {
         if request.kind() == RequestKind::DeleteSubscriptionGroup && !deletes_offsets(request) {
             return self.refuse_undone_deletion(address, request).await;
         }

@@ -14,22 +14,23 @@ use std::time::{Duration, Instant};
 
 use self::effect::Effect;
 use self::state::ServerState;
-use crate::engine::admin::servers::BrokerAt;
-use crate::engine::admin::servers::cluster_view::ClusterView;
-use crate::engine::admin::servers::outcome::{Failure, Outcome};
-use crate::engine::admin::{Admin, for_all};
-use crate::engine::client::error::{ClientError, Result};
-use crate::engine::client::session::abilities::Abilities;
-use crate::engine::remoting::frame::Request;
-use crate::engine::util::generics::join_all;
+use crate::servers::BrokerAt;
+use crate::servers::cluster_view::ClusterView;
+use crate::servers::outcome::{Failure, Outcome};
+use crate::{Admin, for_all};
+use rmq_client::error::{ClientError, Result};
+use rmq_client::session::abilities::Abilities;
+use rmq_protocol::frame::Request;
+use rmq_util::tasks::join_all;
 
 /// How long a broker that answers before it makes a change may show the old state.
 const RELOAD_TIME: Duration = Duration::from_secs(2);
 const RELOAD_PAUSE: Duration = Duration::from_millis(200);
 
+#[doc(hidden)]
 impl Admin {
     /// Makes a change on the brokers of `view`. An absent master has a failed outcome.
-    pub(crate) async fn change_all(&self, view: ClusterView, request: Request) -> Vec<Outcome> {
+    pub async fn change_all(&self, view: ClusterView, request: Request) -> Vec<Outcome> {
         let absent = view.absent_outcomes();
         let mut outcomes = self.change_each(&view.present(), request).await;
         outcomes.extend(absent);
@@ -37,7 +38,7 @@ impl Admin {
     }
 
     /// Makes a change on each of `servers`. Returns their outcomes in the same order.
-    pub(crate) async fn change_each(&self, servers: &[BrokerAt], request: Request) -> Vec<Outcome> {
+    pub async fn change_each(&self, servers: &[BrokerAt], request: Request) -> Vec<Outcome> {
         self.change_servers(
             servers.iter().map(|server| (server.clone(), vec![request.clone()])).collect(),
         )
@@ -81,10 +82,7 @@ impl Admin {
     }
 
     /// Like [`Admin::change_servers`], for one server after the other. A master can pass accounts and users on to its copies.
-    pub(crate) async fn change_in_turn(
-        &self,
-        changes: Vec<(BrokerAt, Vec<Request>)>,
-    ) -> Vec<Outcome> {
+    pub async fn change_in_turn(&self, changes: Vec<(BrokerAt, Vec<Request>)>) -> Vec<Outcome> {
         let mut outcomes = Vec::new();
         for (server, steps) in changes {
             outcomes.push(self.change_on(&server, steps).await);
@@ -107,7 +105,7 @@ impl Admin {
     }
 
     /// Sends `steps` to `server`, up to the first that fails, and reads them back.
-    pub(crate) async fn change_on(&self, server: &BrokerAt, steps: Vec<Request>) -> Outcome {
+    pub async fn change_on(&self, server: &BrokerAt, steps: Vec<Request>) -> Outcome {
         self.change_servers(vec![(server.clone(), steps)]).await.remove(0)
     }
 

@@ -2,15 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use crate::engine::protocol::bodies::acl::{AclConfig, PlainAccessConfig};
-use crate::engine::protocol::bodies::users::{
+use rmq_protocol::bodies::acl::{AclConfig, PlainAccessConfig};
+use rmq_protocol::bodies::users::{
     AclInfo, CUSTOM, EntryInfo, UserInfo, UserRecord, UserTable, user_in,
 };
-use crate::engine::protocol::headers::acl::{
+use rmq_protocol::headers::acl::{
     DeleteAclConfigHeader, UpdateAclConfigHeader, UpdateGlobalWhiteAddrsHeader,
 };
-use crate::engine::protocol::headers::users::{SubjectHeader, UserHeader};
-use crate::engine::util::generics::CollectSorted;
+use rmq_protocol::headers::users::{SubjectHeader, UserHeader};
 
 pub(super) enum AccountEffect {
     Put(UpdateAclConfigHeader),
@@ -129,10 +128,7 @@ fn has_word(wanted: Option<&str>, found: Option<&str>) -> bool {
 
 /// The parts of a list with commas, in one spelling.
 fn items(list: &str) -> BTreeSet<String> {
-    list.split(',')
-        .map(|item| item.trim().to_lowercase())
-        .filter(|item| !item.is_empty())
-        .collect_sorted()
+    list.split(',').map(|item| item.trim().to_lowercase()).filter(|item| !item.is_empty()).collect()
 }
 
 fn items_of(list: Option<&[String]>) -> BTreeSet<String> {

@@ -2,37 +2,38 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::sync::OnceCell;
 
 use super::effect::Effect;
 use super::rights::AccountEffect;
-use crate::engine::admin::Admin;
-use crate::engine::admin::servers::BrokerAt;
-use crate::engine::admin::servers::outcome::Failure;
-use crate::engine::admin::toolkit::apply::catalog::DEFAULT_ATTRIBUTES;
-use crate::engine::client::error::Result;
-use crate::engine::client::session::abilities::ServerKind;
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::acl::AclConfig;
-use crate::engine::protocol::bodies::groups::assignment::{ReceiveMode, ReceiveModeBody};
-use crate::engine::protocol::bodies::groups::subscription_group::{
+use crate::Admin;
+use crate::servers::BrokerAt;
+use crate::servers::outcome::Failure;
+use crate::toolkit::apply::catalog::DEFAULT_ATTRIBUTES;
+use rmq_client::error::Result;
+use rmq_client::session::abilities::ServerKind;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::acl::AclConfig;
+use rmq_protocol::bodies::groups::assignment::{ReceiveMode, ReceiveModeBody};
+use rmq_protocol::bodies::groups::subscription_group::{
     SubscriptionGroupConfig, SubscriptionGroupTable,
 };
-use crate::engine::protocol::bodies::policy::{Attributes, is_set_by_broker};
-use crate::engine::protocol::bodies::survey::{GroupOnBroker, MessageFate};
-use crate::engine::protocol::bodies::topic_config::TopicConfig;
-use crate::engine::protocol::bodies::users::UserTable;
-use crate::engine::protocol::headers::clients::ConsumerGroupHeader;
-use crate::engine::protocol::headers::groups::DeleteSubscriptionGroupHeader;
-use crate::engine::protocol::headers::own::{AcknowledgeLossesHeader, MessageOfGroupHeader};
-use crate::engine::protocol::headers::route::DeleteTopicInNamesrvHeader;
-use crate::engine::protocol::names::{GroupName, MessageQueue, TopicName};
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::remoting::frame::Request;
-use crate::engine::util::properties;
-use crate::engine::util::properties::Property;
+use rmq_protocol::bodies::policy::{Attributes, is_set_by_broker};
+use rmq_protocol::bodies::survey::{GroupOnBroker, MessageFate};
+use rmq_protocol::bodies::topic_config::TopicConfig;
+use rmq_protocol::bodies::users::UserTable;
+use rmq_protocol::frame::Request;
+use rmq_protocol::headers::clients::ConsumerGroupHeader;
+use rmq_protocol::headers::groups::DeleteSubscriptionGroupHeader;
+use rmq_protocol::headers::own::{AcknowledgeLossesHeader, MessageOfGroupHeader};
+use rmq_protocol::headers::route::DeleteTopicInNamesrvHeader;
+use rmq_protocol::names::{GroupName, MessageQueue, TopicName};
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_util::properties;
+use rmq_util::properties::Property;
 
 /// A clause that says how the state differs; `None` if it is the wanted one.
 type Difference = Result<Option<String>, Failure>;
@@ -89,59 +90,63 @@ impl<'s> ServerState<'s> {
         self.users = Table::unread();
     }
 
-    pub(super) async fn difference(&self, effect: &Effect) -> Difference {
-        let address = &self.server.address;
-        match effect {
-            Effect::Topic(wanted) => {
-                Ok(topic_difference(wanted, self.topic(&wanted.topic_name).await?))
-            }
-            Effect::NoTopic(topic) => Ok(self
-                .topic(topic)
-                .await?
-                .map(|_| format!("topic {topic} exists; a client may have created it again"))),
-            Effect::NoRoute(deletion) => self.remaining_route(deletion).await,
-            Effect::Group(wanted) => {
-                Ok(group_difference(wanted, self.group(&wanted.group_name).await?))
-            }
-            Effect::NoGroup(deletion) => self.remaining_group(deletion).await,
-            Effect::ReceiveMode(wanted) => self.other_mode(wanted).await,
-            Effect::Policies { owner, changes } => {
-                let all = self.admin.policies_on(self.server).await?;
-                let found = all.into_iter().flatten().find(|found| found.owner == *owner);
-                let policies = found.map(|found| found.policies).unwrap_or_default();
-                Ok(not_kept(&owner.to_string(), lost_attributes(changes, &policies)))
-            }
+    pub(super) fn difference<'a>(&'a self, effect: &'a Effect) -> BoxFuture<'a, Difference> {
+        Box::pin(async move {
+            let address = &self.server.address;
+            match effect {
+                Effect::Topic(wanted) => {
+                    Ok(topic_difference(wanted, self.topic(&wanted.topic_name).await?))
+                }
+                Effect::NoTopic(topic) => Ok(self
+                    .topic(topic)
+                    .await?
+                    .map(|_| format!("topic {topic} exists; a client may have created it again"))),
+                Effect::NoRoute(deletion) => self.remaining_route(deletion).await,
+                Effect::Group(wanted) => {
+                    Ok(group_difference(wanted, self.group(&wanted.group_name).await?))
+                }
+                Effect::NoGroup(deletion) => self.remaining_group(deletion).await,
+                Effect::ReceiveMode(wanted) => self.other_mode(wanted).await,
+                Effect::Policies { owner, changes } => {
+                    let all = self.admin.policies_on(self.server).await?;
+                    let found = all.into_iter().flatten().find(|found| found.owner == *owner);
+                    let policies = found.map(|found| found.policies).unwrap_or_default();
+                    Ok(not_kept(&owner.to_string(), lost_attributes(changes, &policies)))
+                }
 
-            Effect::Unblocked(message) => self.unfinished(message).await,
-            Effect::Acknowledged(selection) => self.new_losses(selection).await,
-            Effect::Account(wanted) => {
-                let config =
-                    self.accounts.get(self.read(RequestKind::GetBrokerClusterAclConfig)).await?;
-                let files = match wanted {
-                    AccountEffect::WhiteList(_) => self.admin.account_files_at(address).await?,
-                    _ => 1,
-                };
-                Ok(wanted.difference(config, files))
+                Effect::Unblocked(message) => self.unfinished(message).await,
+                Effect::Acknowledged(selection) => self.new_losses(selection).await,
+                Effect::Account(wanted) => {
+                    let config = self
+                        .accounts
+                        .get(self.read(RequestKind::GetBrokerClusterAclConfig))
+                        .await?;
+                    let files = match wanted {
+                        AccountEffect::WhiteList(_) => self.admin.account_files_at(address).await?,
+                        _ => 1,
+                    };
+                    Ok(wanted.difference(config, files))
+                }
+                Effect::User(wanted) => {
+                    Ok(wanted.difference(self.users.get(self.admin.user_table_at(address)).await?))
+                }
+                Effect::Setting { shown_by, setting, is_respelled } => {
+                    self.other_setting(*shown_by, setting, *is_respelled).await
+                }
+                Effect::KeyValue { key, value } => {
+                    let found = self.admin.kv_get_at(address, &key.namespace, &key.key).await?;
+                    Ok((found != *value).then(|| format!("key {} has another value", key.key)))
+                }
+                Effect::Forgotten(label) => {
+                    let survey = self.admin.survey_at(address).await?.unwrap_or_default();
+                    Ok(survey.misses(label).then(|| format!("it still expects {label}")))
+                }
+                Effect::Retired(name) => {
+                    let survey = self.admin.survey_at(address).await?.unwrap_or_default();
+                    Ok((!survey.retired.contains(name)).then(|| format!("it still expects {name}")))
+                }
             }
-            Effect::User(wanted) => {
-                Ok(wanted.difference(self.users.get(self.admin.user_table_at(address)).await?))
-            }
-            Effect::Setting { shown_by, setting, is_respelled } => {
-                self.other_setting(*shown_by, setting, *is_respelled).await
-            }
-            Effect::KeyValue { key, value } => {
-                let found = self.admin.kv_get_at(address, &key.namespace, &key.key).await?;
-                Ok((found != *value).then(|| format!("key {} has another value", key.key)))
-            }
-            Effect::Forgotten(label) => {
-                let survey = self.admin.survey_at(address).await?.unwrap_or_default();
-                Ok(survey.misses(label).then(|| format!("it still expects {label}")))
-            }
-            Effect::Retired(name) => {
-                let survey = self.admin.survey_at(address).await?.unwrap_or_default();
-                Ok((!survey.retired.contains(name)).then(|| format!("it still expects {name}")))
-            }
-        }
+        })
     }
 
     async fn read<B: Body>(&self, code: RequestKind) -> Result<B> {

@@ -4,12 +4,11 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use crate::engine::admin::Admin;
-use crate::engine::admin::servers::Target;
-use crate::engine::admin::view::BrokerConfigRow;
-use crate::engine::client::error::Result;
-use crate::engine::protocol::bodies::route::MASTER_ID;
-use crate::engine::util::generics::CollectSorted;
+use crate::Admin;
+use crate::servers::Target;
+use crate::view::BrokerConfigRow;
+use rmq_client::error::Result;
+use rmq_protocol::bodies::route::MASTER_ID;
 
 /// The exported keys.
 const KEYS: [&str; 16] = [
@@ -69,9 +68,9 @@ impl Admin {
         };
         let configs = masters.iter().map(|broker| {
             let is_wanted = |(key, _): &&(String, String)| KEYS.contains(&key.as_str());
-            let config = broker.config.iter().filter(is_wanted).cloned().collect_sorted();
+            let config = broker.config.iter().filter(is_wanted).cloned().collect();
             (broker.broker_name.to_string(), config)
         });
-        Ok((Configs { broker_configs: configs.collect_sorted(), cluster_scale }, masters))
+        Ok((Configs { broker_configs: configs.collect(), cluster_scale }, masters))
     }
 }

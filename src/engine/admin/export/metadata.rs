@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use crate::engine::admin::Admin;
-use crate::engine::admin::servers::Target;
-use crate::engine::client::error::Result;
-use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
-use crate::engine::protocol::bodies::topic_config::TopicConfig;
-use crate::engine::protocol::names::{GroupName, TopicName};
-use crate::engine::util::clock::TimestampMs;
+use crate::Admin;
+use crate::servers::Target;
+use rmq_client::error::Result;
+use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use rmq_protocol::bodies::topic_config::TopicConfig;
+use rmq_protocol::names::{GroupName, TopicName};
+use rmq_util::clock::TimestampMs;
 
 /// Exported topics and consumer groups of all masters, as in `mqadmin exportMetadata`. Each name
 /// appears once, with the total number of its queues. A part that was not requested is null.

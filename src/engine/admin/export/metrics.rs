@@ -4,15 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 
-use crate::engine::admin::Admin;
-use crate::engine::admin::cluster::DELIVERY_RATE;
-use crate::engine::admin::servers::{BrokerAt, Target};
-use crate::engine::admin::traffic::{TOPIC_PUT_NUMS, day_sum};
-use crate::engine::client::error::Result;
-use crate::engine::protocol::bodies::json::fastjson::on_one_line;
-use crate::engine::protocol::name_rules::{HALF_TOPIC, SCHEDULE_TOPIC};
-use crate::engine::protocol::names::GroupName;
-use crate::engine::protocol::version::{CURRENT_VERSION_NAME, version_name};
+use crate::Admin;
+use crate::cluster::DELIVERY_RATE;
+use crate::servers::{BrokerAt, Target};
+use crate::traffic::{TOPIC_PUT_NUMS, day_sum};
+use rmq_client::error::Result;
+use rmq_protocol::bodies::json::fastjson::on_one_line;
+use rmq_protocol::name_rules::{HALF_TOPIC, SCHEDULE_TOPIC};
+use rmq_protocol::names::GroupName;
+use rmq_protocol::version::{CURRENT_VERSION_NAME, version_name};
 
 /// Load and size of a cluster, as in `mqadmin exportMetrics`.
 #[derive(Clone, Debug, Serialize, schemars::JsonSchema)]

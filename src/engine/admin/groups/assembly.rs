@@ -9,26 +9,23 @@ use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 
 use super::counting::Counting;
-use crate::engine::admin::servers::BrokerAt;
-use crate::engine::admin::traffic::TOPIC_PUT_NUMS;
-use crate::engine::admin::{Admin, for_many};
-use crate::engine::client::error::{ClientError, Result, none_on};
-use crate::engine::protocol::bodies::five::reports::GroupStats;
-use crate::engine::protocol::bodies::groups::heartbeat::MessageModel;
-use crate::engine::protocol::bodies::groups::time_span::ConsumeTimeSpanBody;
-use crate::engine::protocol::bodies::survey::{
-    ConsumedQueue, ConsumedTopic, GroupOnBroker, Loss, LossCause,
-};
-use crate::engine::protocol::headers::groups::QueryConsumeTimeSpanHeader;
-use crate::engine::protocol::light::is_light_queue;
-use crate::engine::protocol::names::{
+use crate::servers::BrokerAt;
+use crate::traffic::TOPIC_PUT_NUMS;
+use crate::{Admin, for_many};
+use rmq_client::error::{ClientError, Result, none_on};
+use rmq_protocol::bodies::five::reports::GroupStats;
+use rmq_protocol::bodies::groups::heartbeat::MessageModel;
+use rmq_protocol::bodies::groups::time_span::ConsumeTimeSpanBody;
+use rmq_protocol::bodies::survey::{ConsumedQueue, ConsumedTopic, GroupOnBroker, Loss, LossCause};
+use rmq_protocol::frame::Request;
+use rmq_protocol::headers::groups::QueryConsumeTimeSpanHeader;
+use rmq_protocol::light::is_light_queue;
+use rmq_protocol::names::{
     GroupName, MessageQueue, QueueId, QueueOffset, RETRY_TOPIC_PREFIX, TopicName,
 };
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::frame::Request;
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::CollectSorted;
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_util::clock::TimestampMs;
 
 /// Asks one broker. Clones share what they have learned about topics.
 #[derive(Clone)]
@@ -230,7 +227,7 @@ impl Assembly {
                 .offset_table
                 .iter()
                 .map(|(queue, ends)| (queue.queue_id, ends.min_offset))
-                .collect_sorted(),
+                .collect(),
             in_tps: puts.map_or(0.0, |puts| puts.stats_minute.tps),
         })
     }

@@ -1,25 +1,26 @@
 //! Shows and changes the settings of consumer groups, and deletes groups.
 
-use crate::engine::admin::servers::maintenance::with_field;
-use crate::engine::admin::servers::outcome::{Failure, Outcome};
-use crate::engine::admin::servers::{BrokerAt, Target};
-use crate::engine::admin::view::GroupConfigRow;
-use crate::engine::admin::{Admin, for_all};
-use crate::engine::client::error::Result;
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::groups::assignment::ReceiveModeBody;
-use crate::engine::protocol::bodies::groups::subscription_group::{
+use crate::servers::maintenance::with_field;
+use crate::servers::outcome::{Failure, Outcome};
+use crate::servers::{BrokerAt, Target};
+use crate::view::GroupConfigRow;
+use crate::{Admin, for_all};
+use rmq_client::error::Result;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::groups::assignment::ReceiveModeBody;
+use rmq_protocol::bodies::groups::subscription_group::{
     SubscriptionGroupConfig, SubscriptionGroupTable,
 };
-use crate::engine::protocol::headers::groups::DeleteSubscriptionGroupHeader;
-use crate::engine::protocol::names::GroupName;
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::remoting::frame::Request;
-use crate::engine::util::generics::join_all;
+use rmq_protocol::frame::Request;
+use rmq_protocol::headers::groups::DeleteSubscriptionGroupHeader;
+use rmq_protocol::names::GroupName;
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_util::tasks::join_all;
 
 impl Admin {
     /// Gives each master its own settings of a group, all at the same time.
-    pub(crate) async fn update_groups(
+    #[doc(hidden)]
+    pub async fn update_groups(
         &self,
         settings: Vec<(BrokerAt, SubscriptionGroupConfig)>,
     ) -> Vec<Outcome> {
@@ -39,7 +40,8 @@ impl Admin {
 
     /// Gives the masters of `target` the settings that `change` makes of their current ones. Returns the
     /// outcome on each master, and the new settings of the first.
-    pub(crate) async fn group_change(
+    #[doc(hidden)]
+    pub async fn group_change(
         &self,
         target: &Target,
         group: &GroupName,
@@ -58,7 +60,8 @@ impl Admin {
     }
 
     /// Reads the settings of `group` on `masters`, see [`Admin::answering`].
-    pub(crate) async fn group_on<'m>(
+    #[doc(hidden)]
+    pub async fn group_on<'m>(
         &self,
         masters: &'m [BrokerAt],
         group: &GroupName,
@@ -71,7 +74,8 @@ impl Admin {
 
     /// Creates or changes the groups in `list`, a JSON array of their settings, on the masters of
     /// `target`.
-    pub(crate) async fn groups_put(&self, target: &Target, list: &str) -> Result<Vec<Outcome>> {
+    #[doc(hidden)]
+    pub async fn groups_put(&self, target: &Target, list: &str) -> Result<Vec<Outcome>> {
         let body = format!(r#"{{"groupConfigList":{list}}}"#);
         let request = Request::of(RequestKind::UpdateAndCreateGroupList).with_body(body);
         Ok(self.change_all(self.view_of_masters(target).await?, request).await)
@@ -79,7 +83,8 @@ impl Admin {
 
     /// Sets how a group receives the messages of a topic on the masters of `target`. With `shared`
     /// above 0, a member that pops also reads the queues of so many other members, and not all queues.
-    pub(crate) async fn set_receive_mode(
+    #[doc(hidden)]
+    pub async fn set_receive_mode(
         &self,
         target: &Target,
         mode: &ReceiveModeBody,
@@ -124,11 +129,8 @@ impl Admin {
 
     /// Fills in the `rows` of [`Admin::group_configs`] for which the account may not list all groups. A broker creates a
     /// group that is asked for by name, so the caller must know that it exists.
-    pub(crate) async fn complete_group_configs(
-        &self,
-        group: &GroupName,
-        rows: &mut [GroupConfigRow],
-    ) {
+    #[doc(hidden)]
+    pub async fn complete_group_configs(&self, group: &GroupName, rows: &mut [GroupConfigRow]) {
         let request = with_field(Request::of(RequestKind::GetGroupConfig), "group", group);
         for row in
             rows.iter_mut().filter(|row| row.error.as_ref().is_some_and(|error| error.refused))
@@ -141,7 +143,8 @@ impl Admin {
     }
 
     /// Reads the whole table, because the request for one group would create it.
-    pub(crate) async fn group_config_at(
+    #[doc(hidden)]
+    pub async fn group_config_at(
         &self,
         address: &str,
         group: &GroupName,
@@ -160,7 +163,7 @@ pub(crate) fn group_update(group: &SubscriptionGroupConfig) -> Request {
     Request::of(RequestKind::UpdateAndCreateSubscriptionGroup).with_body(group.encode())
 }
 
-pub(crate) fn group_deletion(group: &GroupName, remove_offset: bool) -> Request {
+pub fn group_deletion(group: &GroupName, remove_offset: bool) -> Request {
     let header = DeleteSubscriptionGroupHeader { group_name: group.clone(), remove_offset };
     let request = Request::with_header(RequestKind::DeleteSubscriptionGroup, &header);
     // Apache 5 has renamed the field.

@@ -2,17 +2,17 @@
 
 use std::collections::BTreeSet;
 
-use crate::engine::admin::servers::{BrokerAt, one_of_each_name};
-use crate::engine::admin::view::ClientRow;
-use crate::engine::admin::{Admin, for_all, for_many};
-use crate::engine::client::error::Result;
-use crate::engine::protocol::bodies::groups::connections::ConsumerConnection;
-use crate::engine::protocol::bodies::survey::GroupOnBroker;
-use crate::engine::protocol::names::GroupName;
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::protocol::version::version_name;
-use crate::engine::remoting::frame::Request;
-use crate::engine::util::generics::{SortIndirect, join_all};
+use crate::servers::{BrokerAt, one_of_each_name};
+use crate::view::ClientRow;
+use crate::{Admin, for_all, for_many};
+use rmq_client::error::Result;
+use rmq_protocol::bodies::groups::connections::ConsumerConnection;
+use rmq_protocol::bodies::survey::GroupOnBroker;
+use rmq_protocol::frame::Request;
+use rmq_protocol::names::GroupName;
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::version::version_name;
+use rmq_util::tasks::join_all;
 
 impl Admin {
     /// Returns all clients that brokers know, each once for each of its groups.
@@ -64,7 +64,7 @@ impl Admin {
             }));
         }
         // A producer is connected to several brokers.
-        rows.order_by(|a, b| {
+        rows.sort_by(|a, b| {
             (&a.client_id, &a.group, a.kind).cmp(&(&b.client_id, &b.group, b.kind))
         });
         rows.dedup_by(|next, row| {

@@ -9,21 +9,21 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 
-use crate::engine::admin::servers::{BrokerAt, one_of_each_name};
-use crate::engine::admin::toolkit::transfer::deliveries::OpenDeliveries;
-use crate::engine::admin::toolkit::transfer::reading::records;
-use crate::engine::admin::toolkit::transfer::site::Site;
-use crate::engine::admin::{Admin, Gap};
-use crate::engine::client::error::{ClientError, Result};
-use crate::engine::protocol::bodies::five::reports::GroupStats;
-use crate::engine::protocol::bodies::survey::GroupOnBroker;
-use crate::engine::protocol::names::{BrokerName, GroupName, MessageQueue, QueueOffset};
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::join_all;
+use crate::servers::{BrokerAt, one_of_each_name};
+use crate::toolkit::transfer::deliveries::OpenDeliveries;
+use crate::toolkit::transfer::reading::records;
+use crate::toolkit::transfer::site::Site;
+use crate::{Admin, Gap};
+use rmq_client::error::{ClientError, Result};
+use rmq_protocol::bodies::five::reports::GroupStats;
+use rmq_protocol::bodies::survey::GroupOnBroker;
+use rmq_protocol::names::{BrokerName, GroupName, MessageQueue, QueueOffset};
+use rmq_util::clock::TimestampMs;
+use rmq_util::tasks::join_all;
 
 /// How a lag on Apache's brokers is counted.
 #[derive(Clone)]
-pub(crate) enum Counting {
+pub enum Counting {
     /// As the brokers report it. For `rmq mqadmin`, and for callers that use no lag.
     Reported,
     /// As brokers of rmq count it.
@@ -37,23 +37,19 @@ impl Counting {
 }
 
 /// The corrections for one result. The deliveries of each broker are read once, at their first use.
-pub(crate) struct Corrections {
+pub struct Corrections {
     admin: Admin,
     brokers: OnceCell<Vec<BrokerAt>>,
     deliveries: Mutex<BTreeMap<BrokerName, Arc<OnceCell<OpenDeliveries>>>>,
 }
 
 impl Corrections {
-    pub(crate) fn new(admin: &Admin) -> Self {
+    pub fn new(admin: &Admin) -> Self {
         Self { admin: admin.clone(), brokers: OnceCell::new(), deliveries: Mutex::default() }
     }
 
     /// Corrects the queues whose brokers have not counted the lag themselves.
-    pub(crate) async fn correct_stats(
-        &self,
-        group: &GroupName,
-        stats: &mut GroupStats,
-    ) -> Result<()> {
+    pub async fn correct_stats(&self, group: &GroupName, stats: &mut GroupStats) -> Result<()> {
         if stats.is_counted() {
             return Ok(());
         }

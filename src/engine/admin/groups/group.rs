@@ -6,26 +6,23 @@ use std::time::Duration;
 use super::counting::Counting;
 use super::lag::MissingQueues;
 use super::members::RunningReport;
-use crate::engine::admin::servers::outcome::Outcome;
-use crate::engine::admin::topics::reports::{Part, total};
-use crate::engine::admin::view::{GroupProgress, ProgressRow};
-use crate::engine::admin::{Admin, Gap};
-use crate::engine::client::error::{ClientError, Result, none_on, unreadable_body};
-use crate::engine::protocol::bodies::five::reports::GroupStats;
-use crate::engine::protocol::bodies::groups::connections::{
-    ConsumerConnection, ProducerConnection,
-};
-use crate::engine::protocol::bodies::groups::running_info::ConsumerRunningInfo;
-use crate::engine::protocol::bodies::route::{BrokerData, TopicRouteData};
-use crate::engine::protocol::headers::clients::{
+use crate::servers::outcome::Outcome;
+use crate::topics::reports::{Part, total};
+use crate::view::{GroupProgress, ProgressRow};
+use crate::{Admin, Gap};
+use rmq_client::error::{ClientError, Result, none_on, unreadable_body};
+use rmq_protocol::bodies::five::reports::GroupStats;
+use rmq_protocol::bodies::groups::connections::{ConsumerConnection, ProducerConnection};
+use rmq_protocol::bodies::groups::running_info::ConsumerRunningInfo;
+use rmq_protocol::bodies::route::{BrokerData, TopicRouteData};
+use rmq_protocol::frame::Request;
+use rmq_protocol::headers::clients::{
     ConsumerGroupHeader, ConsumerRunningInfoHeader, ProducerGroupHeader,
 };
-use crate::engine::protocol::light::is_light_queue;
-use crate::engine::protocol::names::{BrokerName, ClientId, GroupName, TopicName, retry_topic};
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::frame::Request;
-use crate::engine::util::generics::CollectSorted;
+use rmq_protocol::light::is_light_queue;
+use rmq_protocol::names::{BrokerName, ClientId, GroupName, TopicName, retry_topic};
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::responses::ResponseCode;
 
 impl Admin {
     /// Returns the progress of `group` in the queues of `topic`, or of all its topics.
@@ -40,7 +37,8 @@ impl Admin {
         self.counted_progress(group, topic, &Counting::corrected(self)).await
     }
 
-    pub(crate) async fn counted_progress(
+    #[doc(hidden)]
+    pub async fn counted_progress(
         &self,
         group: &GroupName,
         topic: Option<&TopicName>,
@@ -57,7 +55,8 @@ impl Admin {
     }
 
     /// Like [`Admin::group_progress`], with all figures, and the brokers that failed.
-    pub(crate) async fn group_stats(
+    #[doc(hidden)]
+    pub async fn group_stats(
         &self,
         group: &GroupName,
         topic: Option<&TopicName>,
@@ -102,7 +101,7 @@ impl Admin {
             .present_by_name()
             .into_iter()
             .map(|broker| (broker.broker_name.clone(), broker))
-            .collect_sorted();
+            .collect();
         let queues = parts.iter().flatten().flat_map(|stats| stats.offset_table.keys());
         let light_queues = queues.filter(|queue| is_light_queue(&queue.topic));
         let brokers = light_queues.filter_map(|queue| all.remove(&queue.broker_name)).collect();
@@ -249,7 +248,8 @@ impl Admin {
     }
 
     /// Like [`Admin::running_info`], with the fields of RocketMQ 5 apart.
-    pub(crate) async fn running_report(
+    #[doc(hidden)]
+    pub async fn running_report(
         &self,
         group: &GroupName,
         client: &ClientId,

@@ -9,23 +9,23 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use crate::engine::admin::Admin;
-use crate::engine::admin::servers::maintenance::with_field;
-use crate::engine::admin::topics::reports::Part;
-use crate::engine::client::error::{ClientError, Result};
-use crate::engine::protocol::bodies::five::reports::{AllGroupStats, FIELDS_OF_5, GroupStats};
-use crate::engine::protocol::bodies::groups::connections::ConsumerConnection;
-use crate::engine::protocol::bodies::route::BrokerData;
-use crate::engine::protocol::headers::groups::GetBrokerConsumeStatsHeader;
-use crate::engine::protocol::light::is_light_queue;
-use crate::engine::protocol::names::{GroupName, MessageQueue, TopicName};
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::remoting::frame::Request;
-use crate::engine::util::generics::CollectSorted;
+use crate::Admin;
+use crate::servers::maintenance::with_field;
+use crate::topics::reports::Part;
+use rmq_client::error::{ClientError, Result};
+use rmq_protocol::bodies::five::reports::{AllGroupStats, FIELDS_OF_5, GroupStats};
+use rmq_protocol::bodies::groups::connections::ConsumerConnection;
+use rmq_protocol::bodies::route::BrokerData;
+use rmq_protocol::frame::Request;
+use rmq_protocol::headers::groups::GetBrokerConsumeStatsHeader;
+use rmq_protocol::light::is_light_queue;
+use rmq_protocol::names::{GroupName, MessageQueue, TopicName};
+use rmq_protocol::request::kinds::RequestKind;
 
 impl Admin {
     /// Like [`Admin::consume_stats_of`], with all fields of the answer.
-    pub(crate) async fn all_group_stats_at(
+    #[doc(hidden)]
+    pub async fn all_group_stats_at(
         &self,
         address: &str,
         ordered_only: bool,
@@ -41,7 +41,7 @@ impl Admin {
 
 /// Finds the missing queues of groups. Remembers the routes of their topics.
 #[derive(Clone)]
-pub(crate) struct MissingQueues {
+pub struct MissingQueues {
     admin: Admin,
     /// Number of broker names. A topic that all of them have reported needs no route.
     brokers: usize,
@@ -49,13 +49,13 @@ pub(crate) struct MissingQueues {
 }
 
 impl MissingQueues {
-    pub(crate) fn new(admin: &Admin, brokers: usize) -> Self {
+    pub fn new(admin: &Admin, brokers: usize) -> Self {
         Self { admin: admin.clone(), brokers, routes: Arc::default() }
     }
 
     /// Returns the progress of `group` in the queues that `reported` lacks, for each topic and
     /// broker. `online` has the subscriptions of the group.
-    pub(crate) async fn of(
+    pub async fn of(
         &self,
         group: &GroupName,
         reported: &[MessageQueue],
@@ -66,8 +66,7 @@ impl MissingQueues {
             places.entry(&queue.topic).or_default().insert(&queue.broker_name);
         }
         let subscribed = online.into_iter().flat_map(ConsumerConnection::shared_topics);
-        let topics: BTreeSet<&TopicName> =
-            places.keys().copied().chain(subscribed).collect_sorted();
+        let topics: BTreeSet<&TopicName> = places.keys().copied().chain(subscribed).collect();
         let mut missing = Vec::new();
         for topic in topics {
             let known = places.remove(topic).unwrap_or_default();

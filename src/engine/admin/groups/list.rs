@@ -2,12 +2,12 @@
 
 use super::counting::Counting;
 use super::survey::{GroupState, Survey};
-use crate::engine::admin::topics::tables::is_user_group;
-use crate::engine::admin::view::GroupRow;
-use crate::engine::admin::{Admin, for_all};
-use crate::engine::client::error::{ClientError, Result};
-use crate::engine::protocol::bodies::groups::heartbeat::ConsumeType;
-use crate::engine::protocol::names::GroupName;
+use crate::topics::tables::is_user_group;
+use crate::view::GroupRow;
+use crate::{Admin, for_all};
+use rmq_client::error::{ClientError, Result};
+use rmq_protocol::bodies::groups::heartbeat::ConsumeType;
+use rmq_protocol::names::GroupName;
 
 impl Admin {
     /// Returns all groups that brokers know or that have a retry topic, with their members and their lag.
@@ -15,12 +15,14 @@ impl Admin {
         self.counted_group_list(&Counting::corrected(self)).await
     }
 
-    pub(crate) async fn counted_group_list(&self, counting: &Counting) -> Result<Vec<GroupRow>> {
+    #[doc(hidden)]
+    pub async fn counted_group_list(&self, counting: &Counting) -> Result<Vec<GroupRow>> {
         Ok(self.groups_with(false, counting).await?.into_iter().map(|(row, _)| row).collect())
     }
 
     /// Replaces the rate of finished messages in each row with that of received ones, which mqadmin shows.
-    pub(crate) async fn with_received_rates(&self, rows: Vec<GroupRow>) -> Vec<GroupRow> {
+    #[doc(hidden)]
+    pub async fn with_received_rates(&self, rows: Vec<GroupRow>) -> Vec<GroupRow> {
         let rows = for_all(rows, |row| {
             let admin = self.clone();
             async move {
@@ -66,7 +68,7 @@ impl Admin {
 }
 
 impl GroupState {
-    pub(crate) fn row(&self, group: GroupName) -> GroupRow {
+    pub fn row(&self, group: GroupName) -> GroupRow {
         let online = self.online().map(|(online, _)| online);
         GroupRow {
             group,

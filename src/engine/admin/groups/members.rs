@@ -2,19 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::engine::admin::groups::counting::Counting;
-use crate::engine::admin::view::Backlog;
-use crate::engine::admin::{Admin, for_all};
-use crate::engine::client::error::Result;
-use crate::engine::protocol::bodies::five::reports::RunningInfo5;
-use crate::engine::protocol::bodies::groups::running_info::{
-    ConsumerRunningInfo, ProcessQueueInfo, property,
-};
-use crate::engine::protocol::bodies::{Body, BodyError};
-use crate::engine::protocol::light::is_light_queue;
-use crate::engine::protocol::names::{ClientId, GroupName, MessageQueue, TopicName};
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::CollectSorted;
+use crate::groups::counting::Counting;
+use crate::view::Backlog;
+use crate::{Admin, for_all};
+use rmq_client::error::Result;
+use rmq_protocol::bodies::five::reports::RunningInfo5;
+use rmq_protocol::bodies::groups::running_info::{ConsumerRunningInfo, ProcessQueueInfo, property};
+use rmq_protocol::bodies::{Body, BodyError};
+use rmq_protocol::light::is_light_queue;
+use rmq_protocol::names::{ClientId, GroupName, MessageQueue, TopicName};
+use rmq_util::clock::TimestampMs;
 
 /// Time in milliseconds after the start of a consumer until its subscriptions are compared with
 /// those of other members.
@@ -35,7 +32,7 @@ pub enum Trouble {
 }
 
 /// The answer of a member to the request 307.
-pub(crate) struct RunningReport {
+pub struct RunningReport {
     pub info: ConsumerRunningInfo,
     pub of_5: RunningInfo5,
 }
@@ -78,7 +75,7 @@ pub fn subscriptions_agree(
     }
     let wanted = |info: &ConsumerRunningInfo| -> BTreeSet<(TopicName, String)> {
         let subscriptions = info.subscription_set.iter();
-        subscriptions.map(|data| (data.topic.clone(), data.sub_string.clone())).collect_sorted()
+        subscriptions.map(|data| (data.topic.clone(), data.sub_string.clone())).collect()
     };
     let of_first = wanted(first);
     !of_first.is_empty() && members.values().all(|info| wanted(info) == of_first)
@@ -120,7 +117,8 @@ impl Admin {
     }
 
     /// Like [`Admin::running_infos`], with the fields of RocketMQ 5 apart.
-    pub(crate) async fn running_reports(
+    #[doc(hidden)]
+    pub async fn running_reports(
         &self,
         group: &GroupName,
         members: Vec<ClientId>,
@@ -181,7 +179,7 @@ mod tests {
     use super::{
         ClientId, ConsumerRunningInfo, TimestampMs, Trouble, subscriptions_agree, troubles,
     };
-    use crate::engine::protocol::bodies::Body;
+    use rmq_protocol::bodies::Body;
 
     const NOW: TimestampMs = TimestampMs(1_000_000);
 

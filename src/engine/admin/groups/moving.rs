@@ -2,30 +2,29 @@
 
 use std::collections::BTreeSet;
 
-use crate::engine::admin::servers::maintenance::with_field;
-use crate::engine::admin::servers::outcome::Failure;
-use crate::engine::admin::{Admin, for_all};
-use crate::engine::client::error::{ClientError, Result, none_on, unreadable};
-use crate::engine::client::session::queue_offsets::offset_update;
-use crate::engine::protocol::bodies::groups::offsets::ResetOffsetBody;
-use crate::engine::protocol::headers::offsets::{
-    OffsetReply, QueryConsumerOffsetHeader, ResetOffsetHeader,
-};
-use crate::engine::protocol::names::{GroupName, MessageQueue, QueueOffset};
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::frame::Request;
-use crate::engine::util::clock::TimestampMs;
+use crate::servers::maintenance::with_field;
+use crate::servers::outcome::Failure;
+use crate::{Admin, for_all};
+use rmq_client::error::{ClientError, Result, none_on, unreadable};
+use rmq_client::session::queue_offsets::offset_update;
+use rmq_protocol::bodies::groups::offsets::ResetOffsetBody;
+use rmq_protocol::frame::Request;
+use rmq_protocol::headers::offsets::{OffsetReply, QueryConsumerOffsetHeader, ResetOffsetHeader};
+use rmq_protocol::names::{GroupName, MessageQueue, QueueOffset};
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_util::clock::TimestampMs;
 
 /// The planned offset of a group in one queue.
 #[derive(Clone)]
-pub(crate) struct OffsetChange {
-    pub(crate) queue: MessageQueue,
+pub struct OffsetChange {
+    pub queue: MessageQueue,
     /// `None` if it is unknown, or if the group has no offset.
-    pub(crate) before: Option<QueueOffset>,
-    pub(crate) after: QueueOffset,
+    pub before: Option<QueueOffset>,
+    pub after: QueueOffset,
 }
 
+#[doc(hidden)]
 impl Admin {
     /// The offset of `group` in a queue on the broker at `address`. Apache 4 answers 0 for a young queue without one.
     pub(crate) async fn stored_offset_at(
@@ -50,7 +49,7 @@ impl Admin {
     }
 
     /// Moves a group without members. Returns for each of `changes` why it is not done.
-    pub(crate) async fn move_offsets(
+    pub async fn move_offsets(
         &self,
         group: &GroupName,
         changes: &[OffsetChange],
@@ -78,7 +77,7 @@ impl Admin {
     }
 
     /// Like [`Admin::move_offsets`] for one queue.
-    pub(crate) async fn move_offset(&self, group: &GroupName, change: &OffsetChange) -> Result<()> {
+    pub async fn move_offset(&self, group: &GroupName, change: &OffsetChange) -> Result<()> {
         // A slave would accept the offset, and lose it when its master returns.
         let master = self.session().master_of(&change.queue).await?;
         self.move_offset_at(&master, group, change).await
@@ -139,7 +138,7 @@ impl Admin {
     }
 
     /// Moves `group` with its members in one queue. The broker must be able to reset single queues.
-    pub(crate) async fn reset_queue_at(
+    pub async fn reset_queue_at(
         &self,
         address: &str,
         group: &GroupName,

@@ -6,27 +6,28 @@
 
 use std::collections::BTreeSet;
 
-use crate::engine::admin::{Admin, for_all};
-use crate::engine::client::error::Result;
-use crate::engine::protocol::names::{GroupName, RETRY_TOPIC_PREFIX, TopicName, owner_of};
-use crate::engine::util::generics::CollectSorted;
+use crate::{Admin, for_all};
+use rmq_client::error::Result;
+use rmq_protocol::names::{GroupName, RETRY_TOPIC_PREFIX, TopicName, owner_of};
 
 impl Admin {
     /// Returns the consumer groups that have a retry topic, sorted.
     pub async fn group_names(&self) -> Result<Vec<GroupName>> {
         let owners = self.retry_topics().await?.into_iter().map(|(_, group)| group);
-        Ok(Vec::from_iter::<BTreeSet<_>>(owners.collect_sorted()))
+        Ok(Vec::from_iter::<BTreeSet<_>>(owners.collect()))
     }
 
     /// Like [`Admin::group_names`], with the groups of users that only the brokers know.
-    pub(crate) async fn all_group_names(&self) -> Result<BTreeSet<GroupName>> {
+    #[doc(hidden)]
+    pub async fn all_group_names(&self) -> Result<BTreeSet<GroupName>> {
         let mut groups = self.groups_of_masters().await?;
         groups.extend(self.group_names().await?);
         Ok(groups)
     }
 
     /// Returns all retry topics, each with its group.
-    pub(crate) async fn retry_topics(&self) -> Result<Vec<(TopicName, GroupName)>> {
+    #[doc(hidden)]
+    pub async fn retry_topics(&self) -> Result<Vec<(TopicName, GroupName)>> {
         let topics = self.topic_names().await?;
         let retries = || topics.iter().filter(|topic| topic.starts_with(RETRY_TOPIC_PREFIX));
         let is_ambiguous = retries()
@@ -44,7 +45,7 @@ impl Admin {
             async move { admin.or_gap(admin.user_groups(&master.address).await).unwrap_or_default() }
         });
         let tables = tables.await.into_iter();
-        Ok(tables.flat_map(|table| table.subscription_group_table.into_keys()).collect_sorted())
+        Ok(tables.flat_map(|table| table.subscription_group_table.into_keys()).collect())
     }
 }
 

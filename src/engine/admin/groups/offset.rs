@@ -2,21 +2,20 @@
 
 use std::collections::BTreeMap;
 
-use crate::engine::admin::groups::moving::OffsetChange;
-use crate::engine::admin::servers::BrokerAt;
-use crate::engine::admin::servers::outcome::{Failure, Outcome};
-use crate::engine::admin::{Admin, for_all};
-use crate::engine::client::consume::pull::first_offset_since;
-use crate::engine::client::error::Result;
-use crate::engine::protocol::bodies::route::{BrokerData, MASTER_ID};
-use crate::engine::protocol::headers::offsets::ResetOffsetHeader;
-use crate::engine::protocol::name_rules::TOOLS_GROUP;
-use crate::engine::protocol::names::{BrokerName, GroupName, MessageQueue, QueueOffset, TopicName};
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::remoting::frame::Request;
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::CollectSorted;
-use crate::engine::util::text::INPUT_LOG;
+use crate::groups::moving::OffsetChange;
+use crate::servers::BrokerAt;
+use crate::servers::outcome::{Failure, Outcome};
+use crate::{Admin, for_all};
+use rmq_client::consume::pull::first_offset_since;
+use rmq_client::error::Result;
+use rmq_protocol::bodies::route::{BrokerData, MASTER_ID};
+use rmq_protocol::frame::Request;
+use rmq_protocol::headers::offsets::ResetOffsetHeader;
+use rmq_protocol::name_rules::TOOLS_GROUP;
+use rmq_protocol::names::{BrokerName, GroupName, MessageQueue, QueueOffset, TopicName};
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_util::clock::TimestampMs;
+use rmq_util::text::INPUT_LOG;
 
 /// A time that stands for the end of every queue.
 pub const END_OF_QUEUES: TimestampMs = TimestampMs(-1);
@@ -125,7 +124,7 @@ impl Admin {
                 }
             }
         });
-        asked.await.into_iter().flatten().collect_sorted()
+        asked.await.into_iter().flatten().collect()
     }
 
     async fn place(
@@ -229,7 +228,8 @@ impl Admin {
 
     /// Like [`Admin::tell_members`] for one master. Unless the group `may_skip`, it stays in the queues in which it has not
     /// reached `goal`. A broker that holds resets ignores that.
-    pub(crate) async fn tell_members_on(
+    #[doc(hidden)]
+    pub async fn tell_members_on(
         &self,
         master: &BrokerAt,
         group: &GroupName,
@@ -247,7 +247,7 @@ impl Admin {
 #[cfg(test)]
 mod tests {
     use super::Goal;
-    use crate::engine::protocol::names::QueueOffset;
+    use rmq_protocol::names::QueueOffset;
 
     #[test]
     fn only_moments_can_be_told_to_members() {

@@ -3,14 +3,14 @@
 use serde::Serialize;
 
 use super::survey::{GroupState, Survey};
-use crate::engine::admin::Admin;
-use crate::engine::admin::groups::counting::Counting;
-use crate::engine::admin::rows_are_answers;
-use crate::engine::admin::topics::tables::is_user_group;
-use crate::engine::admin::view::GroupRow;
-use crate::engine::client::error::{ClientError, Result};
-use crate::engine::protocol::light::is_light_queue;
-use crate::engine::protocol::names::{GroupName, RETRY_TOPIC_PREFIX, TopicName, retry_topic};
+use crate::Admin;
+use crate::groups::counting::Counting;
+use crate::rows_are_answers;
+use crate::topics::tables::is_user_group;
+use crate::view::GroupRow;
+use rmq_client::error::{ClientError, Result};
+use rmq_protocol::light::is_light_queue;
+use rmq_protocol::names::{GroupName, RETRY_TOPIC_PREFIX, TopicName, retry_topic};
 
 /// A group counts as up to date if it consumes its lag within this number of seconds. Members commit
 /// their offsets every 5 s, so a busy group always has some lag.
@@ -19,7 +19,7 @@ const UP_TO_DATE_S: f64 = 10.0;
 /// Whether a consumer group keeps up with its topics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, schemars::JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub(crate) enum Pace {
+pub enum Pace {
     /// The group has no lag, or only that of a few seconds.
     UpToDate,
     /// The group consumes faster than messages arrive.
@@ -37,31 +37,32 @@ pub(crate) enum Pace {
 /// A consumer group, and when it catches up.
 #[derive(Clone, Debug, Serialize, schemars::JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct GroupOutlook {
+pub struct GroupOutlook {
     #[serde(flatten)]
-    pub(crate) row: GroupRow,
+    pub row: GroupRow,
     /// Whether brokers or tools use the group for their own purposes.
-    pub(crate) internal: bool,
+    pub internal: bool,
     /// Whether the group keeps up with its topics.
-    pub(crate) pace: Pace,
+    pub pace: Pace,
     /// Messages stored per second in the topics of the group; null unless it is online and behind.
-    pub(crate) in_tps: Option<f64>,
+    pub in_tps: Option<f64>,
     /// Time until the lag is consumed at the current rates, in ms; null unless the group is catching up.
-    pub(crate) catch_up_ms: Option<i64>,
+    pub catch_up_ms: Option<i64>,
 }
 
 rows_are_answers! { GroupOutlook: row.group, row.error; }
 
+#[doc(hidden)]
 impl Admin {
     /// Returns the groups of users and, if `with_internal` is true, all others.
-    pub(crate) async fn group_outlook(&self, with_internal: bool) -> Result<Vec<GroupOutlook>> {
+    pub async fn group_outlook(&self, with_internal: bool) -> Result<Vec<GroupOutlook>> {
         let mut groups = self.groups_with(with_internal, &Counting::corrected(self)).await?;
         groups.retain(|(row, _)| with_internal || is_user_group(&row.group));
         Ok(groups.into_iter().map(|(row, state)| GroupOutlook::new(row, &state)).collect())
     }
 
     /// Asks about `group` alone; `None` if it does not exist. If there are `topics`, only they and the retries count.
-    pub(crate) async fn outlook_of(
+    pub async fn outlook_of(
         &self,
         group: &GroupName,
         topics: &[TopicName],

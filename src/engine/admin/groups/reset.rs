@@ -5,18 +5,18 @@
 //! [`super::offset`] contains the code that this module shares with `rmq offset reset`.
 
 use super::offset::reset_request;
-use crate::engine::admin::Admin;
-use crate::engine::admin::groups::moving::OffsetChange;
-use crate::engine::admin::topics::reports::topic_stats_request;
-use crate::engine::admin::view::{OffsetReset, RollbackRow, TargetRow};
-use crate::engine::client::error::{ClientError, Result};
-use crate::engine::protocol::bodies::five::reports::TopicStats;
-use crate::engine::protocol::bodies::route::BrokerData;
-use crate::engine::protocol::bodies::stats::OffsetWrapper;
-use crate::engine::protocol::names::{GroupName, MessageQueue, QueueId, QueueOffset, TopicName};
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::protocol::version::Language;
-use crate::engine::util::clock::TimestampMs;
+use crate::Admin;
+use crate::groups::moving::OffsetChange;
+use crate::topics::reports::topic_stats_request;
+use crate::view::{OffsetReset, RollbackRow, TargetRow};
+use rmq_client::error::{ClientError, Result};
+use rmq_protocol::bodies::five::reports::TopicStats;
+use rmq_protocol::bodies::route::BrokerData;
+use rmq_protocol::bodies::stats::OffsetWrapper;
+use rmq_protocol::names::{GroupName, MessageQueue, QueueId, QueueOffset, TopicName};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::version::Language;
+use rmq_util::clock::TimestampMs;
 
 /// A reset of a group's offsets.
 #[derive(Clone, Debug)]
@@ -35,7 +35,7 @@ pub struct Reset {
 
 /// Who is asked to move the group.
 #[derive(Clone, Copy)]
-pub(crate) enum Mover {
+pub enum Mover {
     Members,
     /// As in RocketMQ 5, also without members: in `queue` or in all, to `offset` or to the time of the
     /// reset. A broker of RocketMQ 4 tells the members instead.
@@ -57,7 +57,8 @@ impl Admin {
     }
 
     /// Moves a group on `brokers`. If they can only move members and none is online, stores the offsets.
-    pub(crate) async fn reset_on(
+    #[doc(hidden)]
+    pub async fn reset_on(
         &self,
         brokers: &[BrokerData],
         reset: &Reset,
@@ -76,7 +77,8 @@ impl Admin {
     }
 
     /// Moves a group on the broker at `address`.
-    pub(crate) async fn reset_at(
+    #[doc(hidden)]
+    pub async fn reset_at(
         &self,
         address: &str,
         reset: &Reset,

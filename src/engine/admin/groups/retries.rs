@@ -6,25 +6,25 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::engine::admin::Admin;
-use crate::engine::admin::servers::outcome::Outcome;
-use crate::engine::admin::servers::{BrokerAt, Target};
-use crate::engine::admin::topics::change::TopicSpec;
-use crate::engine::client::error::{ClientError, Result};
-use crate::engine::client::produce::outgoing::Message;
-use crate::engine::client::produce::producer::QueueChoice;
-use crate::engine::client::session::abilities::ServerKind;
-use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
-use crate::engine::protocol::message::received::ReceivedMessage;
-use crate::engine::protocol::names::{
+use crate::Admin;
+use crate::servers::outcome::Outcome;
+use crate::servers::{BrokerAt, Target};
+use crate::topics::change::TopicSpec;
+use rmq_client::error::{ClientError, Result};
+use rmq_client::produce::outgoing::Message;
+use rmq_client::produce::producer::QueueChoice;
+use rmq_client::session::abilities::ServerKind;
+use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use rmq_protocol::message::received::ReceivedMessage;
+use rmq_protocol::names::{
     BrokerName, GroupName, MessageQueue, QueueId, QueueOffset, TopicName, pop_retry_topics,
     retry_topic,
 };
-use crate::engine::util::properties;
-use crate::engine::util::text::INPUT_LOG;
+use rmq_util::properties;
+use rmq_util::text::INPUT_LOG;
 
 /// Where the retries of one group go.
-pub(crate) struct Retries {
+pub struct Retries {
     admin: Admin,
     group: GroupName,
     /// By broker and consumed topic.
@@ -43,7 +43,7 @@ struct PopQueue {
 
 impl Retries {
     /// Finds the queues for messages that `group` has consumed from `sources`. Changes nothing.
-    pub(crate) async fn find(
+    pub async fn find(
         admin: &Admin,
         group: &GroupName,
         sources: &BTreeSet<(BrokerName, TopicName)>,
@@ -158,7 +158,7 @@ impl Retries {
     }
 
     /// Creates the missing topics and stand-ins.
-    pub(crate) async fn open(&self) -> Result<()> {
+    pub async fn open(&self) -> Result<()> {
         for PopQueue { queue, address, exists, stand_in } in self.of_pop.values() {
             let master = &Target::Broker(address.clone());
             if !exists {
@@ -182,11 +182,7 @@ impl Retries {
     }
 
     /// The retry of a dead letter on `broker`, and its queue.
-    pub(crate) fn of(
-        &self,
-        broker: &BrokerName,
-        letter: &ReceivedMessage,
-    ) -> (Message, QueueChoice) {
+    pub fn of(&self, broker: &BrokerName, letter: &ReceivedMessage) -> (Message, QueueChoice) {
         if self.is_lite_group {
             return (Message::lite_retry_of(letter, &self.group), QueueChoice::Any);
         }
@@ -200,7 +196,7 @@ impl Retries {
     }
 
     /// Deletes the stand-ins.
-    pub(crate) async fn close(&self) -> Result<()> {
+    pub async fn close(&self) -> Result<()> {
         for PopQueue { address, stand_in, .. } in self.of_pop.values() {
             let Some(name) = stand_in else { continue };
             let master = Target::Broker(address.clone());

@@ -6,54 +6,53 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::assembly::Assembly;
-use crate::engine::admin::Gap;
-use crate::engine::admin::groups::counting::Counting;
-use crate::engine::admin::groups::lag::MissingQueues;
-use crate::engine::admin::servers::outcome::Failure;
-use crate::engine::admin::servers::{BrokerAt, one_of_each_name};
-use crate::engine::admin::{Admin, for_all};
-use crate::engine::client::error::Result;
-use crate::engine::protocol::bodies::groups::connections::ConsumerConnection;
-use crate::engine::protocol::bodies::groups::heartbeat::MessageModel;
-use crate::engine::protocol::bodies::groups::running_info::ConsumerRunningInfo;
-use crate::engine::protocol::bodies::survey::{ConsumedQueue, ConsumedTopic, GroupOnBroker};
-use crate::engine::protocol::headers::clients::ConsumerGroupHeader;
-use crate::engine::protocol::names::{ClientId, GroupName, MessageQueue, RETRY_TOPIC_PREFIX};
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::remoting::frame::Request;
-use crate::engine::util::generics::CollectSorted;
+use crate::Gap;
+use crate::groups::counting::Counting;
+use crate::groups::lag::MissingQueues;
+use crate::servers::outcome::Failure;
+use crate::servers::{BrokerAt, one_of_each_name};
+use crate::{Admin, for_all};
+use rmq_client::error::Result;
+use rmq_protocol::bodies::groups::connections::ConsumerConnection;
+use rmq_protocol::bodies::groups::heartbeat::MessageModel;
+use rmq_protocol::bodies::groups::running_info::ConsumerRunningInfo;
+use rmq_protocol::bodies::survey::{ConsumedQueue, ConsumedTopic, GroupOnBroker};
+use rmq_protocol::frame::Request;
+use rmq_protocol::headers::clients::ConsumerGroupHeader;
+use rmq_protocol::names::{ClientId, GroupName, MessageQueue, RETRY_TOPIC_PREFIX};
+use rmq_protocol::request::kinds::RequestKind;
 
 /// What the members of a group tell about themselves.
 pub(crate) type MemberInfos = BTreeMap<ClientId, Result<ConsumerRunningInfo, Failure>>;
 
 /// A consumer group on all brokers that know it.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct GroupState {
-    pub(crate) parts: Vec<(BrokerAt, GroupOnBroker)>,
+pub struct GroupState {
+    pub parts: Vec<(BrokerAt, GroupOnBroker)>,
     /// Whether a broker counts only deliveries, and keeps no ledger.
-    pub(crate) is_on_apache: bool,
+    pub is_on_apache: bool,
     /// Why queues are missing, apart from [`Survey::gaps`].
-    pub(crate) gap: Option<Gap>,
+    pub gap: Option<Gap>,
     /// Empty unless the members were asked. An error is a member that did not answer in time.
-    pub(crate) answers: MemberInfos,
+    pub answers: MemberInfos,
     /// The members that were not asked, because that could have stalled them.
-    pub(crate) spared: Vec<ClientId>,
+    pub spared: Vec<ClientId>,
 }
 
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Survey {
-    pub(crate) groups: BTreeMap<GroupName, GroupState>,
+pub struct Survey {
+    pub groups: BTreeMap<GroupName, GroupState>,
     /// The brokers that have failed.
-    pub(crate) gaps: Vec<Gap>,
+    pub gaps: Vec<Gap>,
 }
 
 impl GroupState {
-    pub(crate) fn failure(&self) -> Option<&Failure> {
+    pub fn failure(&self) -> Option<&Failure> {
         self.gap.as_ref().map(|gap| &gap.failure)
     }
 
     /// The members, and the address of the broker that knows most of them.
-    pub(crate) fn online(&self) -> Option<(&ConsumerConnection, &str)> {
+    pub fn online(&self) -> Option<(&ConsumerConnection, &str)> {
         let known = self
             .parts
             .iter()
@@ -61,13 +60,13 @@ impl GroupState {
         known.rev().max_by_key(|(online, _)| online.connection_set.len())
     }
 
-    pub(crate) fn topics(&self) -> impl Iterator<Item = (&BrokerAt, &ConsumedTopic)> {
+    pub fn topics(&self) -> impl Iterator<Item = (&BrokerAt, &ConsumedTopic)> {
         self.parts
             .iter()
             .flat_map(|(broker, part)| part.topics.iter().map(move |topic| (broker, topic)))
     }
 
-    pub(crate) fn queues(&self) -> impl Iterator<Item = (MessageQueue, &ConsumedQueue)> {
+    pub fn queues(&self) -> impl Iterator<Item = (MessageQueue, &ConsumedQueue)> {
         self.topics().flat_map(|(broker, topic)| {
             topic.queues.iter().map(move |own| {
                 (
@@ -83,12 +82,12 @@ impl GroupState {
     }
 
     /// The age of the oldest message that the group has not finished.
-    pub(crate) fn behind_ms(&self) -> Option<i64> {
+    pub fn behind_ms(&self) -> Option<i64> {
         self.queues().filter_map(|(_, queue)| queue.behind_ms).max()
     }
 
     /// Whether the group has offsets or subscriptions in a topic that exists. If not, a lag of 0 says nothing.
-    pub(crate) fn has_begun(&self) -> bool {
+    pub fn has_begun(&self) -> bool {
         let broadcasts = self
             .online()
             .is_some_and(|(online, _)| online.message_model != MessageModel::Clustering);
@@ -97,7 +96,7 @@ impl GroupState {
         broadcasts || has_topic || self.lag() > 0
     }
 
-    pub(crate) fn lag(&self) -> i64 {
+    pub fn lag(&self) -> i64 {
         self.topics()
             .flat_map(|(_, topic)| &topic.queues)
             .map(ConsumedQueue::lag)
@@ -105,13 +104,14 @@ impl GroupState {
     }
 }
 
+#[doc(hidden)]
 impl Admin {
     /// The state of all groups, or `only` of one.
-    pub(crate) async fn survey(&self, only: Option<&GroupName>) -> Result<Survey> {
+    pub async fn survey(&self, only: Option<&GroupName>) -> Result<Survey> {
         self.counted_survey(only, &Counting::corrected(self)).await
     }
 
-    pub(crate) async fn counted_survey(
+    pub async fn counted_survey(
         &self,
         only: Option<&GroupName>,
         counting: &Counting,
@@ -124,12 +124,12 @@ impl Admin {
     }
 
     /// The state of one group. A broker that fails is a gap.
-    pub(crate) async fn group_state(&self, group: &GroupName) -> Result<GroupState> {
+    pub async fn group_state(&self, group: &GroupName) -> Result<GroupState> {
         Ok(self.state_in(self.survey(Some(group)).await?, group))
     }
 
     /// Takes the state of `group` out of `survey`, and notes its gaps.
-    pub(crate) fn state_in(&self, survey: Survey, group: &GroupName) -> GroupState {
+    pub fn state_in(&self, survey: Survey, group: &GroupName) -> GroupState {
         let Survey { mut groups, gaps } = survey;
         let mut state = groups.remove(group).unwrap_or_default();
         for gap in gaps.into_iter().chain(state.gap.take()) {
@@ -139,11 +139,7 @@ impl Admin {
         state
     }
 
-    pub(crate) async fn survey_on(
-        &self,
-        brokers: Vec<BrokerAt>,
-        only: Option<&GroupName>,
-    ) -> Survey {
+    pub async fn survey_on(&self, brokers: Vec<BrokerAt>, only: Option<&GroupName>) -> Survey {
         self.counted_survey_on(brokers, only, &Counting::corrected(self)).await
     }
 
@@ -182,7 +178,7 @@ impl Admin {
                 (group, state)
             }
         });
-        Survey { groups: groups.await.into_iter().collect_sorted(), gaps: survey.gaps }
+        Survey { groups: groups.await.into_iter().collect(), gaps: survey.gaps }
     }
 
     async fn add_missing(

@@ -2,17 +2,17 @@
 
 use super::message::KeyQuery;
 use super::store_host::is_same;
-use crate::engine::admin::servers::BrokerAt;
-use crate::engine::admin::{Admin, for_all};
-use crate::engine::client::error::{ClientError, Result};
-use crate::engine::protocol::message::properties::property;
-use crate::engine::protocol::message::received::ReceivedMessage;
-use crate::engine::protocol::message::record::parse_offset_message_id;
-use crate::engine::protocol::name_rules::{
+use crate::servers::BrokerAt;
+use crate::{Admin, for_all};
+use rmq_client::error::{ClientError, Result};
+use rmq_protocol::message::properties::property;
+use rmq_protocol::message::received::ReceivedMessage;
+use rmq_protocol::message::record::parse_offset_message_id;
+use rmq_protocol::name_rules::{
     CHECK_MAX_TIME_TOPIC, HALF_TOPIC, SCHEDULE_TOPIC, TIMER_TOPIC, hides_messages, holds_state,
 };
-use crate::engine::protocol::names::TopicName;
-use crate::engine::util::clock::TimestampMs;
+use rmq_protocol::names::TopicName;
+use rmq_util::clock::TimestampMs;
 
 /// Most messages with the same id that each broker returns.
 const MOST: i32 = 32;
@@ -20,14 +20,15 @@ const MOST: i32 = 32;
 const HIDING: [&str; 4] = [TIMER_TOPIC, SCHEDULE_TOPIC, HALF_TOPIC, CHECK_MAX_TIME_TOPIC];
 
 /// The topic for which a message in an internal topic waits; `None` for other messages.
-pub(crate) fn waits_for(message: &ReceivedMessage) -> Option<&str> {
+pub fn waits_for(message: &ReceivedMessage) -> Option<&str> {
     message.property(property::REAL_TOPIC).filter(|_| hides_messages(&message.topic))
 }
 
+#[doc(hidden)]
 impl Admin {
     /// Returns the message with the offset id `id`. Anybody can write an id, so only `brokers` are
     /// asked, never the address in the id.
-    pub(crate) async fn message_by_offset_id(
+    pub async fn message_by_offset_id(
         &self,
         brokers: &[BrokerAt],
         id: &str,
@@ -41,7 +42,7 @@ impl Admin {
 
     /// Like [`Admin::message_by_offset_id`], for an id with an address under which no broker is
     /// registered: the broker has a host name or an advertised address, or a copy of it remains.
-    pub(crate) async fn message_of_other_address(
+    pub async fn message_of_other_address(
         &self,
         brokers: &[BrokerAt],
         id: &str,
@@ -60,7 +61,7 @@ impl Admin {
     /// # Errors
     /// No message is found, and a broker has failed. Topics that the account may not read are only
     /// an error if the caller has named them.
-    pub(crate) async fn message_by_unique_id(
+    pub async fn message_by_unique_id(
         &self,
         topic: Option<&str>,
         id: &str,

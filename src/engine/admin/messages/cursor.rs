@@ -7,14 +7,14 @@ use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
-use crate::engine::admin::for_all;
-use crate::engine::client::consume::pull::PullConsumer;
-use crate::engine::client::consume::subscription::Filter;
-use crate::engine::client::error::{ClientError, Result};
-use crate::engine::protocol::message::received::ReceivedMessage;
-use crate::engine::protocol::names::{BrokerName, MessageQueue, QueueId, QueueOffset};
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::util::clock::TimestampMs;
+use crate::for_all;
+use rmq_client::consume::pull::PullConsumer;
+use rmq_client::consume::subscription::Filter;
+use rmq_client::error::{ClientError, Result};
+use rmq_protocol::message::received::ReceivedMessage;
+use rmq_protocol::names::{BrokerName, MessageQueue, QueueId, QueueOffset};
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_util::clock::TimestampMs;
 
 /// Messages of the first pull from each queue. Few, because most queues add little to a page.
 const FIRST_PULL: i32 = 4;
@@ -24,7 +24,7 @@ const LARGEST_PULL: i32 = 32;
 const LARGEST_BUFFER: usize = 512 << 10;
 
 /// The error of every reader whose pull makes no progress before the end that the queue had.
-pub(crate) fn ended_early(queue: &MessageQueue, at: QueueOffset) -> ClientError {
+pub fn ended_early(queue: &MessageQueue, at: QueueOffset) -> ClientError {
     let MessageQueue { topic, broker_name, queue_id } = queue;
     let problem = format!(
         "queue {queue_id} of topic {topic} has no message at offset {at}; it was deleted or has \
@@ -35,21 +35,21 @@ pub(crate) fn ended_early(queue: &MessageQueue, at: QueueOffset) -> ClientError 
 
 /// Place of a message among those of all queues. As text: `TIME:BROKER:QUEUE:OFFSET`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Position {
-    pub(crate) time: TimestampMs,
-    pub(crate) broker: BrokerName,
-    pub(crate) queue: QueueId,
-    pub(crate) offset: QueueOffset,
+pub struct Position {
+    pub time: TimestampMs,
+    pub broker: BrokerName,
+    pub queue: QueueId,
+    pub offset: QueueOffset,
 }
 
 impl Position {
-    pub(crate) fn of(queue: &MessageQueue, message: &ReceivedMessage) -> Self {
+    pub fn of(queue: &MessageQueue, message: &ReceivedMessage) -> Self {
         let (time, offset) = (message.store_timestamp, message.queue_offset);
         Self { time, broker: queue.broker_name.clone(), queue: message.queue_id, offset }
     }
 
     /// The position before all messages that were stored at `time`.
-    pub(crate) fn at(time: TimestampMs) -> Self {
+    pub fn at(time: TimestampMs) -> Self {
         Self { time, broker: BrokerName::default(), queue: QueueId(-1), offset: QueueOffset(0) }
     }
 }
@@ -81,12 +81,12 @@ impl FromStr for Position {
 
 /// Where reading begins, and its direction.
 #[derive(Clone, Debug)]
-pub(crate) struct Origin {
+pub struct Origin {
     /// Reading begins next to this position; without one, at an end of the queues.
-    pub(crate) position: Option<Position>,
+    pub position: Option<Position>,
     /// Messages with a lower offset are left out.
-    pub(crate) lowest: QueueOffset,
-    pub(crate) is_forward: bool,
+    pub lowest: QueueOffset,
+    pub is_forward: bool,
 }
 
 /// The unread part of one queue.
@@ -174,7 +174,7 @@ impl Unread {
 }
 
 /// Reads several queues.
-pub(crate) struct Cursor {
+pub struct Cursor {
     consumer: Arc<PullConsumer>,
     queues: Vec<Unread>,
     is_forward: bool,
@@ -182,7 +182,7 @@ pub(crate) struct Cursor {
 
 impl Cursor {
     /// Finds `origin` in each queue. Leaves out the queues that fail, and returns one of their errors.
-    pub(crate) async fn open(
+    pub async fn open(
         consumer: Arc<PullConsumer>,
         queues: Vec<MessageQueue>,
         origin: &Origin,
@@ -199,7 +199,7 @@ impl Cursor {
     }
 
     /// Reads all of `queues` from the offset `lowest` on.
-    pub(crate) async fn forward(
+    pub async fn forward(
         consumer: Arc<PullConsumer>,
         queues: Vec<MessageQueue>,
         lowest: QueueOffset,
@@ -210,7 +210,7 @@ impl Cursor {
     }
 
     /// Returns the next message, or `None` after the last one.
-    pub(crate) async fn next(&mut self) -> Result<Option<(MessageQueue, ReceivedMessage)>> {
+    pub async fn next(&mut self) -> Result<Option<(MessageQueue, ReceivedMessage)>> {
         loop {
             let heads = self.queues.iter().enumerate().filter_map(|(at, unread)| {
                 let MessageQueue { broker_name, queue_id, .. } = &unread.queue;

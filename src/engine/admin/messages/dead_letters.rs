@@ -7,13 +7,13 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use crate::engine::admin::Admin;
-use crate::engine::admin::groups::moving::OffsetChange;
-use crate::engine::admin::servers::outcome::Failure;
-use crate::engine::client::error::Result;
-use crate::engine::protocol::name_rules::TOOLS_GROUP;
-use crate::engine::protocol::names::{GroupName, MessageQueue, QueueOffset};
-use crate::engine::util::clock::TimestampMs;
+use crate::Admin;
+use crate::groups::moving::OffsetChange;
+use crate::servers::outcome::Failure;
+use rmq_client::error::Result;
+use rmq_protocol::name_rules::TOOLS_GROUP;
+use rmq_protocol::names::{GroupName, MessageQueue, QueueOffset};
+use rmq_util::clock::TimestampMs;
 
 /// Namespace of the ranges. A key names a queue. A value is the store time of the newest handled
 /// letter, followed by the ranges, such as `1767225600000 5-8 11-12`.
@@ -21,7 +21,7 @@ const NAMESPACE: &str = "RMQ_HANDLED_DEAD_LETTERS";
 
 /// The handled letters of one queue.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Handled {
+pub struct Handled {
     /// The offset of the first pending letter, or the end of the queue.
     floor: i64,
     /// Start and end of ranges above `floor`. They neither overlap nor touch.
@@ -32,13 +32,13 @@ pub(crate) struct Handled {
 }
 
 impl Handled {
-    pub(crate) fn contains(&self, offset: QueueOffset) -> bool {
+    pub fn contains(&self, offset: QueueOffset) -> bool {
         let before = self.ranges.range(..=offset.0).next_back();
         offset.0 < self.floor || before.is_some_and(|(_, end)| offset.0 < *end)
     }
 
     /// The offset of the first pending letter, or the end of the queue.
-    pub(crate) fn first_pending(&self) -> QueueOffset {
+    pub fn first_pending(&self) -> QueueOffset {
         QueueOffset(self.floor)
     }
 
@@ -49,13 +49,13 @@ impl Handled {
     }
 
     /// Adds the letter at `offset`, which was stored at `stored`.
-    pub(crate) fn add(&mut self, offset: QueueOffset, stored: TimestampMs) {
+    pub fn add(&mut self, offset: QueueOffset, stored: TimestampMs) {
         self.newest = self.newest.max(stored);
         self.add_range(offset.0..offset.0.saturating_add(1));
     }
 
     /// Adds all letters of `other`.
-    pub(crate) fn add_all(&mut self, other: &Self) {
+    pub fn add_all(&mut self, other: &Self) {
         self.newest = self.newest.max(other.newest);
         self.add_range(0..other.floor);
         other.ranges.iter().for_each(|(start, end)| self.add_range(*start..*end));
@@ -101,9 +101,10 @@ fn key(queue: &MessageQueue) -> String {
     format!("{}@{}:{}", queue.topic, queue.broker_name, queue.queue_id)
 }
 
+#[doc(hidden)]
 impl Admin {
     /// Returns the handled letters of `queue`, whose messages are from `min` to before `max`.
-    pub(crate) async fn handled_letters(
+    pub async fn handled_letters(
         &self,
         queue: &MessageQueue,
         (min, max): (QueueOffset, QueueOffset),
@@ -125,7 +126,7 @@ impl Admin {
     }
 
     /// Stores the handled letters of `queue`. Returns the failure of a name server, if there is one.
-    pub(crate) async fn store_handled(
+    pub async fn store_handled(
         &self,
         queue: &MessageQueue,
         handled: &mut Handled,
@@ -146,7 +147,7 @@ impl Admin {
     }
 
     /// Returns the number of pending letters in `queue`.
-    pub(crate) async fn pending_letters(
+    pub async fn pending_letters(
         &self,
         queue: &MessageQueue,
         (min, max): (QueueOffset, QueueOffset),

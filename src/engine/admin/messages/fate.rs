@@ -3,26 +3,24 @@
 use serde::Serialize;
 
 use super::message::takes;
-use crate::engine::admin::Admin;
-use crate::engine::admin::messages::store_host::{broker_at, resolved};
-use crate::engine::admin::view::{MessageTrack, TrackType};
-use crate::engine::client::error::{ClientError, Result, none_on};
-use crate::engine::protocol::bodies::groups::heartbeat::{
-    ConsumeType, MessageModel, SUBSCRIBE_ALL, tags_of,
-};
-use crate::engine::protocol::bodies::survey::{LossCause, MessageFate};
-use crate::engine::protocol::headers::own::MessageOfGroupHeader;
-use crate::engine::protocol::message::received::ReceivedMessage;
-use crate::engine::protocol::names::GroupName;
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::frame::Request;
-use crate::engine::util::clock::TimestampMs;
+use crate::Admin;
+use crate::messages::store_host::{broker_at, resolved};
+use crate::view::{MessageTrack, TrackType};
+use rmq_client::error::{ClientError, Result, none_on};
+use rmq_protocol::bodies::groups::heartbeat::{ConsumeType, MessageModel, SUBSCRIBE_ALL, tags_of};
+use rmq_protocol::bodies::survey::{LossCause, MessageFate};
+use rmq_protocol::frame::Request;
+use rmq_protocol::headers::own::MessageOfGroupHeader;
+use rmq_protocol::message::received::ReceivedMessage;
+use rmq_protocol::names::GroupName;
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_util::clock::TimestampMs;
 
 /// What happened to a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, schemars::JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub(crate) enum StepKind {
+pub enum StepKind {
     /// The producer created the message.
     Sent,
     /// The broker held the message back until its delivery time.
@@ -59,11 +57,11 @@ pub(crate) enum StepKind {
 
 /// What is known about a message in one consumer group.
 #[derive(Serialize, schemars::JsonSchema)]
-pub(crate) struct Verdict {
+pub struct Verdict {
     #[serde(flatten)]
-    pub(crate) track: MessageTrack,
+    pub track: MessageTrack,
     /// State of the message, as in `rmq message timeline`. It tells `passed` from `consumed`; `track` cannot.
-    pub(crate) state: StepKind,
+    pub state: StepKind,
     /// Recent repeated deliveries of which the broker has stored no copy, with the number of earlier ones.
     #[serde(skip)]
     pub(super) retries: Vec<(TimestampMs, i32)>,

@@ -2,28 +2,28 @@
 
 use std::collections::HashSet;
 
-use crate::engine::admin::messages::message::KeyQuery;
-use crate::engine::admin::servers::{BrokerAt, one_of_each_name};
-use crate::engine::admin::view::{Found, FoundKind};
-use crate::engine::admin::{Admin, for_all, for_many};
-use crate::engine::client::error::{ClientError, Result};
-use crate::engine::protocol::headers::own::SurveyKeyHeader;
-use crate::engine::protocol::light::check_lite_name;
-use crate::engine::protocol::message::properties::property;
-use crate::engine::protocol::message::received::ReceivedMessage;
-use crate::engine::protocol::name_rules::is_system_topic;
-use crate::engine::protocol::names::TopicName;
-use crate::engine::protocol::names::is_group_topic;
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::remoting::frame::Request;
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::{SortIndirect, join_all};
+use crate::messages::message::KeyQuery;
+use crate::servers::{BrokerAt, one_of_each_name};
+use crate::view::{Found, FoundKind};
+use crate::{Admin, for_all, for_many};
+use rmq_client::error::{ClientError, Result};
+use rmq_protocol::frame::Request;
+use rmq_protocol::headers::own::SurveyKeyHeader;
+use rmq_protocol::light::check_lite_name;
+use rmq_protocol::message::properties::property;
+use rmq_protocol::message::received::ReceivedMessage;
+use rmq_protocol::name_rules::is_system_topic;
+use rmq_protocol::names::TopicName;
+use rmq_protocol::names::is_group_topic;
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_util::clock::TimestampMs;
+use rmq_util::tasks::join_all;
 
 /// Most messages with the same key from each topic.
 const MAX_PER_TOPIC: i32 = 32;
 
 /// A result of a search, with the message if it is one.
-pub(crate) struct Match {
+pub struct Match {
     pub found: Found,
     pub message: Option<ReceivedMessage>,
     /// The lite topic that was found, or that of the message.
@@ -39,7 +39,8 @@ impl Admin {
     }
 
     /// Like [`Admin::find`], but keeps the messages.
-    pub(crate) async fn matches_of(&self, text: &str) -> Result<(Vec<Match>, Option<ClientError>)> {
+    #[doc(hidden)]
+    pub async fn matches_of(&self, text: &str) -> Result<(Vec<Match>, Option<ClientError>)> {
         let lower = text.to_lowercase();
         let is_named = |name: &str| name.to_lowercase().contains(&lower);
         let (mut found, mut topics) = (Vec::new(), Vec::new());
@@ -73,7 +74,7 @@ impl Admin {
             ..Found::new(FoundKind::Client)
         }));
         let (messages, other_problem) = messages?;
-        found.order_by_key(|found| found.kind);
+        found.sort_by_key(|found| found.kind);
         let mut matches = Vec::from_iter(found.into_iter().map(|found| Match {
             found,
             message: None,
@@ -107,7 +108,7 @@ impl Admin {
                 parents.extend(found);
             }
         }
-        parents.order();
+        parents.sort();
         parents.dedup();
         let matches = parents.into_iter().map(|parent| Match {
             found: Found { topic: Some(parent), ..Found::new(FoundKind::Topic) },
@@ -118,7 +119,8 @@ impl Admin {
     }
 
     /// Returns the messages with `key` in `topic`, or in all topics of users, the oldest first.
-    pub(crate) async fn messages_with_key(
+    #[doc(hidden)]
+    pub async fn messages_with_key(
         &self,
         key: &str,
         topic: Option<&str>,
@@ -189,7 +191,7 @@ impl Admin {
                 Err(error) => problem = Some(error),
             }
         }
-        found.order_by_key(|message: &ReceivedMessage| {
+        found.sort_by_key(|message: &ReceivedMessage| {
             (message.store_timestamp, message.offset_message_id())
         });
         Ok((found, problem))

@@ -4,26 +4,26 @@ use std::collections::HashSet;
 use std::net::SocketAddr;
 
 use super::store_host::{broker_at, resolved};
-use crate::engine::admin::groups::counting::Counting;
-use crate::engine::admin::view::{MessageTrack, TrackType};
-use crate::engine::admin::{Admin, for_all};
-use crate::engine::client::error::{ClientError, Result};
-use crate::engine::protocol::bodies::groups::connections::ConsumerConnection;
-use crate::engine::protocol::bodies::groups::heartbeat::ConsumeType;
-use crate::engine::protocol::bodies::groups::running_info::DirectConsumeResult;
-use crate::engine::protocol::bodies::route::BrokerData;
-use crate::engine::protocol::headers::clients::ConsumeMessageDirectlyHeader;
-use crate::engine::protocol::headers::messages::query::{QueryMessageHeader, ViewMessageHeader};
-use crate::engine::protocol::headers::own::HAS_MORE;
-use crate::engine::protocol::message::received::{
+use crate::groups::counting::Counting;
+use crate::view::{MessageTrack, TrackType};
+use crate::{Admin, for_all};
+use rmq_client::error::{ClientError, Result};
+use rmq_protocol::bodies::groups::connections::ConsumerConnection;
+use rmq_protocol::bodies::groups::heartbeat::ConsumeType;
+use rmq_protocol::bodies::groups::running_info::DirectConsumeResult;
+use rmq_protocol::bodies::route::BrokerData;
+use rmq_protocol::frame::Request;
+use rmq_protocol::headers::clients::ConsumeMessageDirectlyHeader;
+use rmq_protocol::headers::messages::query::{QueryMessageHeader, ViewMessageHeader};
+use rmq_protocol::headers::own::HAS_MORE;
+use rmq_protocol::message::received::{
     MAX_LISTED_LEN, ReceivedMessage, decode_records, decode_some,
 };
-use crate::engine::protocol::name_rules::hides_messages;
-use crate::engine::protocol::names::{ClientId, GroupName, PhysicalOffset, TopicName};
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::frame::Request;
-use crate::engine::util::clock::TimestampMs;
+use rmq_protocol::name_rules::hides_messages;
+use rmq_protocol::names::{ClientId, GroupName, PhysicalOffset, TopicName};
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_util::clock::TimestampMs;
 
 /// Most messages with a key that Apache returns by default (`maxMsgsNumBatch`).
 const MOST_OF_APACHE: i32 = 64;
@@ -57,7 +57,7 @@ impl Admin {
     }
 
     /// Like [`Admin::message_at`], for an address as a broker has registered it.
-    pub(in crate::engine::admin) async fn message_on(
+    pub(crate) async fn message_on(
         &self,
         address: &str,
         offset: PhysicalOffset,

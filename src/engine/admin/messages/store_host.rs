@@ -2,11 +2,11 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use crate::engine::admin::servers::BrokerAt;
-use crate::engine::protocol::names::BrokerName;
+use crate::servers::BrokerAt;
+use rmq_protocol::names::BrokerName;
 
 /// Returns `brokers`, and a copy for each IP address of their host names, for [`broker_at`].
-pub(crate) async fn resolved(brokers: &[BrokerAt]) -> Vec<BrokerAt> {
+pub async fn resolved(brokers: &[BrokerAt]) -> Vec<BrokerAt> {
     let mut all = brokers.to_vec();
     for broker in brokers.iter().filter(|broker| broker.address.parse::<SocketAddr>().is_err()) {
         let addresses = tokio::net::lookup_host(&broker.address).await.into_iter().flatten();
@@ -26,7 +26,7 @@ pub(super) fn is_same(address: &str, host: SocketAddr) -> bool {
 
 /// The name of the broker that writes `host` into its messages, if its address shows that or there
 /// is no other name.
-pub(crate) fn broker_at(brokers: &[BrokerAt], host: SocketAddr) -> Option<&BrokerName> {
+pub fn broker_at(brokers: &[BrokerAt], host: SocketAddr) -> Option<&BrokerName> {
     let only = || brokers.first().filter(|first| brokers.iter().all(|b| b.name == first.name));
     brokers.iter().find(|broker| is_same(&broker.address, host)).or_else(only).map(|b| &b.name)
 }

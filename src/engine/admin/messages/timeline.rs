@@ -4,49 +4,48 @@ use serde::Serialize;
 
 use super::by_id::is_expected;
 use super::by_id::waits_for;
-use crate::engine::admin::Admin;
-use crate::engine::admin::messages::fate::{StepKind, Verdict};
-use crate::engine::admin::messages::message::KeyQuery;
-use crate::engine::admin::topics::tables::is_user_group;
-use crate::engine::client::error::Result;
-use crate::engine::protocol::message::properties::property;
-use crate::engine::protocol::message::received::ReceivedMessage;
-use crate::engine::protocol::name_rules::{HALF_TOPIC, SCHEDULE_TOPIC, TIMER_TOPIC};
-use crate::engine::protocol::names::{
+use crate::Admin;
+use crate::messages::fate::{StepKind, Verdict};
+use crate::messages::message::KeyQuery;
+use crate::topics::tables::is_user_group;
+use rmq_client::error::Result;
+use rmq_protocol::message::properties::property;
+use rmq_protocol::message::received::ReceivedMessage;
+use rmq_protocol::name_rules::{HALF_TOPIC, SCHEDULE_TOPIC, TIMER_TOPIC};
+use rmq_protocol::names::{
     DEAD_LETTER_TOPIC_PREFIX, GroupName, RETRY_TOPIC_PREFIX, TopicName, dead_letter_topic,
     pop_retry_topics, retry_topic,
 };
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::SortIndirect;
+use rmq_util::clock::TimestampMs;
 
 /// A step of a message, or its state in a consumer group.
 #[derive(Clone, Debug, Serialize, schemars::JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct Step {
+pub struct Step {
     /// What happened.
-    pub(crate) step: StepKind,
+    pub step: StepKind,
     /// Time of the step; null for the state in a consumer group.
-    pub(crate) time: Option<TimestampMs>,
+    pub time: Option<TimestampMs>,
     /// The consumer group.
-    pub(crate) group: Option<GroupName>,
+    pub group: Option<GroupName>,
     /// Number of failed attempts of the consumer group so far.
-    pub(crate) attempts: Option<i32>,
+    pub attempts: Option<i32>,
     /// Address of the producer or the broker.
-    pub(crate) host: Option<String>,
+    pub host: Option<String>,
     /// In the step `sent`: the message to which this step and the following ones belong.
-    pub(crate) message: Option<SentMessage>,
+    pub message: Option<SentMessage>,
 }
 
 /// Tells the messages with the same key apart.
 #[derive(Clone, Debug, Serialize, schemars::JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct SentMessage {
+pub struct SentMessage {
     /// Message id that the producer assigned.
-    pub(crate) msg_id: String,
+    pub msg_id: String,
     /// The topic.
-    pub(crate) topic: TopicName,
+    pub topic: TopicName,
     /// The tag.
-    pub(crate) tag: Option<String>,
+    pub tag: Option<String>,
 }
 
 impl Step {
@@ -95,24 +94,25 @@ impl Step {
 }
 
 /// All that is known about a message. Copies in topics that the account may not read are missing.
-pub(crate) struct Story {
+pub struct Story {
     /// In the order of time.
     steps: Vec<Step>,
     /// The state in each consumer group.
-    pub(crate) verdicts: Vec<Verdict>,
+    pub verdicts: Vec<Verdict>,
 }
 
 impl Story {
     /// The steps, followed by the states that they do not show already.
-    pub(crate) fn timeline(self) -> Vec<Step> {
+    pub fn timeline(self) -> Vec<Step> {
         let is_news = |own: &Verdict| !matches!(own.state, StepKind::Failed | StepKind::DeadLetter);
         let states = self.verdicts.into_iter().filter(is_news).map(Step::state);
         self.steps.into_iter().chain(states).collect()
     }
 }
 
+#[doc(hidden)]
 impl Admin {
-    pub(crate) async fn message_story(&self, message: &ReceivedMessage) -> Result<Story> {
+    pub async fn message_story(&self, message: &ReceivedMessage) -> Result<Story> {
         let id = message.message_id();
         let topic = message.property(property::RETRY_TOPIC).or(waits_for(message));
         let topic = TopicName::from(topic.unwrap_or(&message.topic));
@@ -153,11 +153,11 @@ impl Admin {
             message: Some(SentMessage { msg_id: id, topic: topic.clone(), tag }),
         }];
         copies.extend(original.into_iter().chain([message.clone()]));
-        copies.order_by_key(|copy| (copy.store_timestamp, copy.store_host, copy.physical_offset));
+        copies.sort_by_key(|copy| (copy.store_timestamp, copy.store_host, copy.physical_offset));
         copies.dedup_by_key(|copy| (copy.store_host, copy.physical_offset));
         steps.extend(copies.iter().map(step_of));
         steps.extend(verdicts.iter().flat_map(Step::repeats));
-        steps[1..].order_by_key(|step| step.time);
+        steps[1..].sort_by_key(|step| step.time);
         for verdict in &mut verdicts {
             // After a failure, the offset of a group is past the message too. Its last copy decides.
             let group = verdict.track.group.clone();
@@ -192,7 +192,7 @@ impl Admin {
     }
 
     /// The notes that brokers have stored about recalls of the message `id`.
-    pub(crate) async fn recalls_of(&self, id: &str) -> Vec<ReceivedMessage> {
+    pub async fn recalls_of(&self, id: &str) -> Vec<ReceivedMessage> {
         let query = KeyQuery {
             topic: TIMER_TOPIC.into(),
             key: id.to_owned(),

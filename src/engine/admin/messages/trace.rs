@@ -3,13 +3,12 @@
 use std::collections::HashMap;
 
 use super::message::KeyQuery;
-use crate::engine::admin::Admin;
-use crate::engine::admin::view::{TraceKind, TraceRow, TraceStatus};
-use crate::engine::client::error::Result;
-use crate::engine::protocol::message::received::ReceivedMessage;
-use crate::engine::protocol::names::{GroupName, TopicName};
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::SortIndirect;
+use crate::Admin;
+use crate::view::{TraceKind, TraceRow, TraceStatus};
+use rmq_client::error::Result;
+use rmq_protocol::message::received::ReceivedMessage;
+use rmq_protocol::names::{GroupName, TopicName};
+use rmq_util::clock::TimestampMs;
 
 /// Maximum number of messages from each broker.
 const MOST: i32 = 1000;
@@ -153,12 +152,12 @@ pub fn as_way(mut steps: Vec<TraceRow>) -> Vec<TraceRow> {
             None => steps.push(begin),
         }
     }
-    steps.order_by_key(|step| step.time);
+    steps.sort_by_key(|step| step.time);
     let mut first: HashMap<String, usize> = HashMap::new();
     for (at, step) in steps.iter().enumerate() {
         first.entry(step.msg_id.clone()).or_insert(at);
     }
-    steps.order_by_key(|step| first.get(&step.msg_id).copied());
+    steps.sort_by_key(|step| first.get(&step.msg_id).copied());
     steps
 }
 

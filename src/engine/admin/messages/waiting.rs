@@ -2,23 +2,22 @@
 
 use std::collections::BTreeMap;
 
-use crate::engine::admin::servers::BrokerAt;
-use crate::engine::admin::toolkit::transfer::site::Site;
-use crate::engine::admin::{Admin, for_all};
-use crate::engine::client::error::{ClientError, Result};
-use crate::engine::client::session::abilities::ServerKind;
-use crate::engine::protocol::bodies::consume_queue::ConsumeQueueData;
-use crate::engine::protocol::bodies::five::timers::TimerMetrics;
-use crate::engine::protocol::bodies::stats::ConsumeStats;
-use crate::engine::protocol::headers::messages::query::QueryConsumeQueueHeader;
-use crate::engine::protocol::message::properties::property;
-use crate::engine::protocol::message::received::{ReceivedMessage, decode_records};
-use crate::engine::protocol::name_rules::{HALF_TOPIC, SCHEDULE_TOPIC};
-use crate::engine::protocol::names::{GroupName, MessageQueue, QueueId, QueueOffset, TopicName};
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::remoting::frame::Request;
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::CollectSorted;
+use crate::servers::BrokerAt;
+use crate::toolkit::transfer::site::Site;
+use crate::{Admin, for_all};
+use rmq_client::error::{ClientError, Result};
+use rmq_client::session::abilities::ServerKind;
+use rmq_protocol::bodies::consume_queue::ConsumeQueueData;
+use rmq_protocol::bodies::five::timers::TimerMetrics;
+use rmq_protocol::bodies::stats::ConsumeStats;
+use rmq_protocol::frame::Request;
+use rmq_protocol::headers::messages::query::QueryConsumeQueueHeader;
+use rmq_protocol::message::properties::property;
+use rmq_protocol::message::received::{ReceivedMessage, decode_records};
+use rmq_protocol::name_rules::{HALF_TOPIC, SCHEDULE_TOPIC};
+use rmq_protocol::names::{GroupName, MessageQueue, QueueId, QueueOffset, TopicName};
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_util::clock::TimestampMs;
 
 /// The consumer group of transaction checks (Apache's `TransactionalMessageUtil`).
 pub(crate) const CHECKING_GROUP: &str = "CID_RMQ_SYS_TRANS";
@@ -121,22 +120,19 @@ impl Admin {
                 .offset_table
                 .iter()
                 .map(|(queue, ends)| (queue.queue_id.0 + 1, (ends.min_offset, ends.max_offset)));
-            return Ok(levels.collect_sorted());
+            return Ok(levels.collect());
         }
         // Apache before 4.7.1 has the queues without the topic.
         let broker = BrokerAt::at(address);
         let parts = Site::of_broker(self.clone(), &broker).delay_queues(&broker.name).await?;
         let levels = parts.iter().filter(|part| *part.queue.topic == *SCHEDULE_TOPIC);
-        Ok(levels.map(|part| (part.queue.queue_id.0 + 1, part.ends)).collect_sorted())
+        Ok(levels.map(|part| (part.queue.queue_id.0 + 1, part.ends)).collect())
     }
 
     /// Returns the number of waiting timer messages. `figures` is the runtime information of the
     /// broker at `address`.
-    pub(crate) async fn timers(
-        &self,
-        address: &str,
-        figures: &BTreeMap<String, String>,
-    ) -> Result<i64> {
+    #[doc(hidden)]
+    pub async fn timers(&self, address: &str, figures: &BTreeMap<String, String>) -> Result<i64> {
         // This figure of rmq includes recalled messages, so the request is preferred.
         let with_recalled = figures.get("timerMessages").and_then(|count| count.parse().ok());
         // Apache 4 has no timers.
@@ -154,7 +150,7 @@ impl Admin {
     }
 
     /// Returns the entry at `index` of a queue on the broker at `address`.
-    pub(in crate::engine::admin) async fn unit(
+    pub(crate) async fn unit(
         &self,
         address: &str,
         topic: &TopicName,

@@ -10,42 +10,42 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::outcome::{Failure, Outcome};
-use crate::engine::client::error::{ClientError, Result};
-use crate::engine::protocol::bodies::absence::AbsentMaster;
-use crate::engine::protocol::names::BrokerName;
+use rmq_client::error::{ClientError, Result};
+use rmq_protocol::bodies::absence::AbsentMaster;
+use rmq_protocol::names::BrokerName;
 
 #[derive(Debug, Default)]
-pub(crate) struct Answers {
+pub struct Answers {
     /// Number of answers without a gap. An inquiry does not count them.
-    pub(crate) complete: usize,
-    pub(crate) gaps: Vec<Gap>,
+    pub complete: usize,
+    pub gaps: Vec<Gap>,
     /// The masters that may hold a part of the result, or have missed the change.
-    pub(crate) absent: Vec<AbsentMaster>,
+    pub absent: Vec<AbsentMaster>,
     /// Sentences that do not decide how a command ends, such as a search that has reached its limit.
-    pub(crate) warnings: BTreeSet<String>,
+    pub warnings: BTreeSet<String>,
     /// The brokers by their addresses, because the error of a connection has only the address.
-    pub(crate) names: BTreeMap<String, BrokerName>,
+    pub names: BTreeMap<String, BrokerName>,
 }
 
 /// Collects what a result lacks. A command shares one with all its clients.
-pub(crate) type GapLog = Arc<Mutex<Answers>>;
+pub type GapLog = Arc<Mutex<Answers>>;
 
 /// Something that could not be found out or changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Gap {
+pub struct Gap {
     /// What was asked: the address of a server, or a name such as that of a topic. `None` if the cause is
     /// no single one.
-    pub(crate) subject: Option<String>,
-    pub(crate) failure: Failure,
+    pub subject: Option<String>,
+    pub failure: Failure,
 }
 
 impl Gap {
-    pub(crate) fn at(subject: &str, failure: Failure) -> Self {
+    pub fn at(subject: &str, failure: Failure) -> Self {
         Self { subject: Some(subject.to_owned()), failure }
     }
 
     /// A gap that no error of a server explains.
-    pub(crate) fn because(cause: &dyn Display) -> Self {
+    pub fn because(cause: &dyn Display) -> Self {
         Self { subject: None, failure: Failure::because(cause) }
     }
 }
@@ -57,7 +57,7 @@ impl From<&ClientError> for Gap {
 }
 
 /// One of several results.
-pub(crate) trait Answer {
+pub trait Answer {
     /// See [`Gap::subject`].
     fn subject(&self) -> &str;
 
@@ -65,20 +65,20 @@ pub(crate) trait Answer {
 }
 
 /// Implements [`Answer`] for rows: `Type: field with the subject, field with the failure;`.
+#[macro_export]
 macro_rules! rows_are_answers {
     ($($row:ty: $($subject:ident).+, $($failure:ident).+;)+) => {$(
-        impl $crate::engine::admin::Answer for $row {
+        impl $crate::Answer for $row {
             fn subject(&self) -> &str {
                 self.$($subject).+.as_str()
             }
 
-            fn failure(&self) -> Option<&$crate::engine::admin::servers::outcome::Failure> {
+            fn failure(&self) -> Option<&$crate::servers::outcome::Failure> {
                 self.$($failure).+.as_ref()
             }
         }
     )+};
 }
-pub(crate) use rows_are_answers;
 
 rows_are_answers! {
     Outcome: address, error;
@@ -86,7 +86,7 @@ rows_are_answers! {
 
 impl Answers {
     /// A sentence for each absent master and each other gap.
-    pub(crate) fn causes(&self) -> Vec<String> {
+    pub fn causes(&self) -> Vec<String> {
         let mut causes = BTreeSet::new();
         causes.extend(self.absent.iter().map(ToString::to_string));
         causes.extend(self.gaps.iter().map(|gap| gap.failure.message.clone()));
@@ -94,7 +94,7 @@ impl Answers {
     }
 
     /// A sentence for each broker of which `text` has the address, but not the name.
-    pub(crate) fn names_for(&self, text: &str) -> Vec<String> {
+    pub fn names_for(&self, text: &str) -> Vec<String> {
         let has_address = |address: &str| {
             text.split(address)
                 .skip(1)
@@ -108,11 +108,11 @@ impl Answers {
     }
 
     /// Whether a broker is absent, or has not answered.
-    pub(crate) fn lacks_a_broker(&self) -> bool {
+    pub fn lacks_a_broker(&self) -> bool {
         !self.absent.is_empty() || self.gaps.iter().any(|gap| gap.failure.unreachable)
     }
 
-    pub(crate) fn of(rows: &[impl Answer]) -> Self {
+    pub fn of(rows: &[impl Answer]) -> Self {
         let mut answers = Self::default();
         for row in rows {
             answers.add(row.subject(), row.failure());
@@ -120,7 +120,7 @@ impl Answers {
         answers
     }
 
-    pub(crate) fn add(&mut self, subject: &str, failure: Option<&Failure>) {
+    pub fn add(&mut self, subject: &str, failure: Option<&Failure>) {
         match failure {
             Some(failure) => self.gaps.push(Gap::at(subject, failure.clone())),
             None => self.complete += 1,
@@ -128,7 +128,7 @@ impl Answers {
     }
 
     /// Counts `result`, and returns its value.
-    pub(crate) fn take<T>(&mut self, subject: &str, result: Result<T>) -> Option<T> {
+    pub fn take<T>(&mut self, subject: &str, result: Result<T>) -> Option<T> {
         self.add(subject, result.as_ref().err().map(Failure::from).as_ref());
         result.ok()
     }

@@ -9,33 +9,35 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::engine::admin::Admin;
-use crate::engine::admin::servers::outcome::Outcome;
-use crate::engine::admin::servers::{BrokerAt, Target, brokers_in};
-use crate::engine::admin::topics::kind::TopicKind;
-use crate::engine::client::consume::pull::PullConsumer;
-use crate::engine::client::error::{ClientError, Result, unreadable, unreadable_body};
-use crate::engine::client::session::namespace::with_namespace;
-use crate::engine::client::session::route::TopicRoute;
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::absence::{ABSENT_MASTERS, Absence, AbsentMaster};
-use crate::engine::protocol::bodies::five::reports::FullRoute;
-use crate::engine::protocol::bodies::route::{BrokerData, TopicRouteData};
-use crate::engine::protocol::bodies::topic_config::PERM_READ;
-use crate::engine::protocol::light::lite_parent;
-use crate::engine::protocol::names::{
+use futures_util::future::BoxFuture;
+
+use crate::Admin;
+use crate::servers::outcome::Outcome;
+use crate::servers::{BrokerAt, Target, brokers_in};
+use crate::topics::kind::TopicKind;
+use rmq_client::consume::pull::PullConsumer;
+use rmq_client::error::{ClientError, Result, unreadable, unreadable_body};
+use rmq_client::session::namespace::with_namespace;
+use rmq_client::session::route::TopicRoute;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::absence::{ABSENT_MASTERS, Absence, AbsentMaster};
+use rmq_protocol::bodies::five::reports::FullRoute;
+use rmq_protocol::bodies::route::{BrokerData, TopicRouteData};
+use rmq_protocol::bodies::topic_config::PERM_READ;
+use rmq_protocol::frame::{Frame, Request};
+use rmq_protocol::light::lite_parent;
+use rmq_protocol::names::{
     BrokerName, ClusterName, DEAD_LETTER_TOPIC_PREFIX, GroupName, MessageQueue, RETRY_TOPIC_PREFIX,
     TopicName, dead_letter_topic, retry_topic,
 };
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::frame::{Frame, Request};
-use crate::engine::remoting::passing::routes::route_request;
-use crate::engine::util::generics::{CollectSorted, SortIndirect, join_all};
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_remoting::passing::routes::route_request;
+use rmq_util::tasks::join_all;
 
 #[derive(Clone)]
 #[must_use]
-pub(crate) struct ClusterView {
+pub struct ClusterView {
     admin: Admin,
     /// Sorted by cluster, name and id.
     nodes: Vec<BrokerAt>,
@@ -46,7 +48,7 @@ pub(crate) struct ClusterView {
 
 impl ClusterView {
     fn new(admin: &Admin, mut nodes: Vec<BrokerAt>, answer: NamesrvAnswer) -> Self {
-        nodes.order();
+        nodes.sort();
         if let Some(gaps) = &admin.gaps {
             gaps.lock()
                 .names
@@ -60,26 +62,25 @@ impl ClusterView {
             ..AbsentMaster::default()
         }));
         let masters = nodes.iter().filter(|node| node.is_master());
-        let mut seen: BTreeSet<BrokerName> =
-            masters.map(|master| master.name.clone()).collect_sorted();
+        let mut seen: BTreeSet<BrokerName> = masters.map(|master| master.name.clone()).collect();
         absent.retain(|master| seen.insert(master.name.clone()));
-        absent.order_by_key(|master| master.name.clone());
+        absent.sort_by_key(|master| master.name.clone());
         Self { admin: admin.clone(), nodes, absent, remembers_brokers: answer.remembers_brokers }
     }
 
     /// The clusters that have a registered node, sorted.
-    pub(crate) fn clusters(&self) -> Vec<ClusterName> {
+    pub fn clusters(&self) -> Vec<ClusterName> {
         let mut clusters = Vec::from_iter(self.nodes.iter().map(|node| node.cluster.clone()));
         clusters.dedup();
         clusters
     }
 
     /// Whether no node is registered.
-    pub(crate) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.nodes.is_empty()
     }
 
-    pub(crate) fn absent(&self) -> &[AbsentMaster] {
+    pub fn absent(&self) -> &[AbsentMaster] {
         &self.absent
     }
 
@@ -89,7 +90,7 @@ impl ClusterView {
     }
 
     /// Keeps the brokers of `cluster`. Fails if none of them is registered.
-    pub(crate) fn in_cluster(mut self, cluster: &str) -> Result<Self> {
+    pub fn in_cluster(mut self, cluster: &str) -> Result<Self> {
         let known = self.clusters().iter().map(ToString::to_string).collect();
         self.nodes.retain(|node| *node.cluster == *cluster);
         self.absent.retain(|master| *master.cluster == *cluster);
@@ -100,12 +101,12 @@ impl ClusterView {
     }
 
     /// Keeps the nodes of the broker `name`.
-    pub(crate) fn named(self, name: &str) -> Self {
+    pub fn named(self, name: &str) -> Self {
         self.with_names(&|other| **other == *name)
     }
 
     /// Keeps the broker names that `other` has too.
-    pub(crate) fn within(self, other: &Self) -> Self {
+    pub fn within(self, other: &Self) -> Self {
         self.with_names(&|name| other.has(name))
     }
 
@@ -122,13 +123,13 @@ impl ClusterView {
     }
 
     /// Leaves out the slaves.
-    pub(crate) fn masters(mut self) -> Self {
+    pub fn masters(mut self) -> Self {
         self.nodes.retain(BrokerAt::is_master);
         self
     }
 
     /// For a question that a slave can answer in the place of its master. That is only a warning.
-    pub(crate) fn or_slaves(mut self) -> Self {
+    pub fn or_slaves(mut self) -> Self {
         let has_slave =
             |master: &mut AbsentMaster| self.nodes.iter().any(|node| node.name == master.name);
         for AbsentMaster { name, .. } in self.absent.extract_if(.., has_slave) {
@@ -140,35 +141,35 @@ impl ClusterView {
     }
 
     /// For a question about the progress of groups, which a slave can answer, and to which a drained broker adds nothing.
-    pub(crate) fn for_progress(self) -> Self {
+    pub fn for_progress(self) -> Self {
         self.affected_by(&|master| !master.is_drained).or_slaves()
     }
 
     /// Leaves out the absent masters that cannot affect the result.
-    pub(crate) fn affected_by(mut self, can_affect: &dyn Fn(&AbsentMaster) -> bool) -> Self {
+    pub fn affected_by(mut self, can_affect: &dyn Fn(&AbsentMaster) -> bool) -> Self {
         self.absent.retain(can_affect);
         self
     }
 
     /// Returns the registered nodes, and notes the absent masters as gaps.
-    pub(crate) fn present(self) -> Vec<BrokerAt> {
+    pub fn present(self) -> Vec<BrokerAt> {
         self.note_gaps();
         self.nodes
     }
 
     /// Like [`ClusterView::present`], with the nodes of each broker name together.
-    pub(crate) fn present_by_name(self) -> Vec<BrokerData> {
+    pub fn present_by_name(self) -> Vec<BrokerData> {
         let nodes = self.present();
         let brokers = nodes.chunk_by(|a, b| a.name == b.name).map(|nodes| BrokerData {
             cluster: nodes[0].cluster.clone(),
             broker_name: nodes[0].name.clone(),
-            broker_addrs: nodes.iter().map(|node| (node.id, node.address.clone())).collect_sorted(),
+            broker_addrs: nodes.iter().map(|node| (node.id, node.address.clone())).collect(),
         });
         brokers.collect()
     }
 
     /// Returns the nodes. Fails if a master is absent.
-    pub(crate) fn require_all(self) -> Result<Vec<BrokerAt>> {
+    pub fn require_all(self) -> Result<Vec<BrokerAt>> {
         match self.absent.first() {
             Some(master) => {
                 Err(self.explain(ClientError::NoBroker { broker: master.name.clone() }))
@@ -178,27 +179,27 @@ impl ClusterView {
     }
 
     /// Returns `error`, and notes the absent masters as its possible cause.
-    pub(crate) fn explain<E>(&self, error: E) -> E {
+    pub fn explain<E>(&self, error: E) -> E {
         self.note_gaps();
         error
     }
 
-    pub(crate) fn note_gaps(&self) {
+    pub fn note_gaps(&self) {
         self.absent.iter().for_each(|master| self.admin.note_absent(master));
     }
 }
 
 /// The answer of a name server, with the masters that it lacks.
-pub(in crate::engine::admin) struct NamesrvAnswer {
+pub(crate) struct NamesrvAnswer {
     request: RequestKind,
     frame: Frame,
     address: String,
-    pub(in crate::engine::admin) absent: Vec<AbsentMaster>,
+    pub(crate) absent: Vec<AbsentMaster>,
     remembers_brokers: bool,
 }
 
 impl NamesrvAnswer {
-    pub(in crate::engine::admin) fn body<B: Body>(&self) -> Result<B> {
+    pub(crate) fn body<B: Body>(&self) -> Result<B> {
         if self.frame.response_code() != ResponseCode::Success {
             return Err(ClientError::refused(self.request, &self.frame, &self.address, None));
         }
@@ -206,17 +207,21 @@ impl NamesrvAnswer {
     }
 }
 
+#[doc(hidden)]
 impl Admin {
     /// The brokers of all clusters. Through a proxy, those of the topics in [`Admin::about_topics`].
-    pub(crate) async fn view(&self) -> Result<ClusterView> {
-        let answer = self.ask_with_absent(Request::of(RequestKind::GetBrokerClusterInfo)).await?;
-        let nodes = match answer.body() {
-            Err(error) if error.is_from_proxy() && !self.named_topics.is_empty() => {
-                Box::pin(self.nodes_of_named_topics()).await?
-            }
-            info => brokers_in(&info?),
-        };
-        Ok(ClusterView::new(self, nodes, answer))
+    pub fn view(&self) -> BoxFuture<'_, Result<ClusterView>> {
+        Box::pin(async move {
+            let answer =
+                self.ask_with_absent(Request::of(RequestKind::GetBrokerClusterInfo)).await?;
+            let nodes = match answer.body() {
+                Err(error) if error.is_from_proxy() && !self.named_topics.is_empty() => {
+                    Box::pin(self.nodes_of_named_topics()).await?
+                }
+                info => brokers_in(&info?),
+            };
+            Ok(ClusterView::new(self, nodes, answer))
+        })
     }
 
     /// The nodes in the routes of the named topics. A retry topic need not exist.
@@ -232,7 +237,7 @@ impl Admin {
     }
 
     /// The brokers of `target`, including slaves.
-    pub(crate) async fn view_of(&self, target: &Target) -> Result<ClusterView> {
+    pub async fn view_of(&self, target: &Target) -> Result<ClusterView> {
         let address = match target {
             Target::Cluster(cluster) => return self.view().await?.in_cluster(cluster),
             Target::Broker(address) => address,
@@ -245,7 +250,7 @@ impl Admin {
     }
 
     /// The masters of a cluster, or the node that `target` names, which can be a slave.
-    pub(crate) async fn view_of_masters(&self, target: &Target) -> Result<ClusterView> {
+    pub async fn view_of_masters(&self, target: &Target) -> Result<ClusterView> {
         let view = self.view_of(target).await?;
         Ok(match target {
             Target::Cluster(_) => view.masters(),
@@ -254,83 +259,92 @@ impl Admin {
     }
 
     /// The brokers that have `topic`. Fails if none of them is registered.
-    pub(crate) async fn view_of_topic(&self, topic: &TopicName) -> Result<ClusterView> {
+    pub async fn view_of_topic(&self, topic: &TopicName) -> Result<ClusterView> {
         let (_, view) = self.route_and_view(topic).await?;
         Ok(view)
     }
 
     /// The brokers that may have settings, offsets or messages of `group`. An absent master is left out if its cluster
     /// has nothing to do with the group.
-    pub(crate) async fn view_of_group(&self, group: &GroupName) -> Result<ClusterView> {
-        let view = match self.about_topics(&[]).view().await {
-            Err(error) if error.is_from_proxy() => {
-                let topics =
-                    self.topics_through_proxy(error.server().unwrap_or_default(), group).await?;
-                return self.about_topics(&topics).view().await;
+    pub fn view_of_group<'a>(&'a self, group: &'a GroupName) -> BoxFuture<'a, Result<ClusterView>> {
+        Box::pin(async move {
+            let view = match self.about_topics(&[]).view().await {
+                Err(error) if error.is_from_proxy() => {
+                    let topics = self
+                        .topics_through_proxy(error.server().unwrap_or_default(), group)
+                        .await?;
+                    return self.about_topics(&topics).view().await;
+                }
+                view => view?,
+            };
+            if view.absent.is_empty() {
+                return Ok(view);
             }
-            view => view?,
-        };
-        if view.absent.is_empty() {
-            return Ok(view);
-        }
-        let masters = Vec::from_iter(view.nodes.iter().filter(|node| node.is_master()));
-        let settings =
-            join_all(masters.iter().map(|master| self.group_config_at(&master.address, group)))
-                .await;
-        let holders =
-            masters.iter().zip(settings).filter(|(_, settings)| !matches!(settings, Ok(None)));
-        let clusters = Vec::from_iter(holders.map(|(master, _)| master.cluster.clone()));
-        let own_topics = [retry_topic(group), dead_letter_topic(group)];
-        Ok(view.affected_by(&|master| {
-            clusters.is_empty()
-                || clusters.contains(&master.cluster)
-                || master.may_have(&|topic| own_topics.contains(&topic.into()))
-        }))
+            let masters = Vec::from_iter(view.nodes.iter().filter(|node| node.is_master()));
+            let settings =
+                join_all(masters.iter().map(|master| self.group_config_at(&master.address, group)))
+                    .await;
+            let holders =
+                masters.iter().zip(settings).filter(|(_, settings)| !matches!(settings, Ok(None)));
+            let clusters = Vec::from_iter(holders.map(|(master, _)| master.cluster.clone()));
+            let own_topics = [retry_topic(group), dead_letter_topic(group)];
+            Ok(view.affected_by(&|master| {
+                clusters.is_empty()
+                    || clusters.contains(&master.cluster)
+                    || master.may_have(&|topic| own_topics.contains(&topic.into()))
+            }))
+        })
     }
 
     /// The brokers that may add to the lag of `group`. An absent master is left out if the group reads none of its topics.
-    pub(crate) async fn view_of_progress(&self, group: &GroupName) -> Result<ClusterView> {
-        let view = self.view_of_group(group).await?.for_progress();
-        if view.absent.is_empty() {
-            return Ok(view);
-        }
-        let mut read = BTreeSet::new();
-        for stats in
-            join_all(view.nodes.iter().map(|node| self.group_stats_at(&node.address, group))).await
-        {
-            // Without the answer, any topic can be one of the group.
-            let Ok(stats) = stats else { return Ok(view) };
-            read.extend(stats.offset_table.0.into_keys().map(|queue| queue.topic));
-        }
-        if read.is_empty() {
-            return Ok(view);
-        }
-        read.insert(retry_topic(group));
-        let listed = self.for_side_question().topic_names().await?;
-        Ok(view.affected_by(&|master| {
-            master.may_have(&|topic| {
-                // No other broker can tell who reads a topic that only this one has.
-                let is_only_there = listed.binary_search(&topic.into()).is_err()
-                    && TopicKind::given(topic, *topic == *master.name) == TopicKind::User;
-                read.contains(topic) || is_only_there
-            })
-        }))
+    pub(crate) fn view_of_progress<'a>(
+        &'a self,
+        group: &'a GroupName,
+    ) -> BoxFuture<'a, Result<ClusterView>> {
+        Box::pin(async move {
+            let view = self.view_of_group(group).await?.for_progress();
+            if view.absent.is_empty() {
+                return Ok(view);
+            }
+            let mut read = BTreeSet::new();
+            for stats in
+                join_all(view.nodes.iter().map(|node| self.group_stats_at(&node.address, group)))
+                    .await
+            {
+                // Without the answer, any topic can be one of the group.
+                let Ok(stats) = stats else { return Ok(view) };
+                read.extend(stats.offset_table.0.into_keys().map(|queue| queue.topic));
+            }
+            if read.is_empty() {
+                return Ok(view);
+            }
+            read.insert(retry_topic(group));
+            let listed = self.for_side_question().topic_names().await?;
+            Ok(view.affected_by(&|master| {
+                master.may_have(&|topic| {
+                    // No other broker can tell who reads a topic that only this one has.
+                    let is_only_there = listed.binary_search(&topic.into()).is_err()
+                        && TopicKind::given(topic, *topic == *master.name) == TopicKind::User;
+                    read.contains(topic) || is_only_there
+                })
+            }))
+        })
     }
 
     /// The route of `topic`, for reading. An absent master without a slave is a gap.
-    pub(crate) async fn route(&self, topic: &TopicName) -> Result<TopicRouteData> {
+    pub async fn route(&self, topic: &TopicName) -> Result<TopicRouteData> {
         self.full_route(topic).await.map(Into::into)
     }
 
     /// Like [`Admin::route`], with the fields of RocketMQ 5.
-    pub(crate) async fn full_route(&self, topic: &TopicName) -> Result<FullRoute> {
+    pub async fn full_route(&self, topic: &TopicName) -> Result<FullRoute> {
         let (route, view) = self.route_and_view(topic).await?;
         view.or_slaves().note_gaps();
         Ok(route)
     }
 
     /// Like [`Admin::route`], with the queues. The session then knows the addresses of their brokers.
-    pub(crate) async fn route_with_queues(&self, topic: &TopicName) -> Result<Arc<TopicRoute>> {
+    pub async fn route_with_queues(&self, topic: &TopicName) -> Result<Arc<TopicRoute>> {
         let mut route = self.route(&lite_parent(topic).unwrap_or(topic).into()).await?;
         // Old brokers create this topic without the permission to read. Tools then read it by its entries.
         if topic.starts_with(DEAD_LETTER_TOPIC_PREFIX) {
@@ -340,7 +354,7 @@ impl Admin {
     }
 
     /// The queues of `topic` that `consumer` can read, in its namespace. See [`Admin::route`].
-    pub(crate) async fn queues_for(
+    pub async fn queues_for(
         &self,
         consumer: &PullConsumer,
         topic: &TopicName,
@@ -351,53 +365,57 @@ impl Admin {
     }
 
     /// Like [`Admin::view_of_topic`], with the route for its numbers of queues.
-    pub(crate) async fn route_and_view(
-        &self,
-        topic: &TopicName,
-    ) -> Result<(FullRoute, ClusterView)> {
-        let answer = self.ask_with_absent(route_request(topic)).await?;
-        if answer.frame.response_code() == ResponseCode::TopicNotExist {
-            let error =
-                ClientError::NoRoute { topic: topic.clone(), namesrv: answer.address.clone() };
-            return Err(ClusterView::new(self, Vec::new(), answer).explain(error));
-        }
-        let route: FullRoute = answer.body()?;
-        let mut nodes = Vec::new();
-        for broker in &route.broker_datas {
-            for (id, address) in broker.broker_addrs.clone() {
-                nodes.push(BrokerAt {
-                    cluster: broker.cluster.clone(),
-                    name: broker.broker_name.clone(),
-                    id,
-                    address,
-                });
+    pub fn route_and_view<'a>(
+        &'a self,
+        topic: &'a TopicName,
+    ) -> BoxFuture<'a, Result<(FullRoute, ClusterView)>> {
+        Box::pin(async move {
+            let answer = self.ask_with_absent(route_request(topic)).await?;
+            if answer.frame.response_code() == ResponseCode::TopicNotExist {
+                let error =
+                    ClientError::NoRoute { topic: topic.clone(), namesrv: answer.address.clone() };
+                return Err(ClusterView::new(self, Vec::new(), answer).explain(error));
             }
-        }
-        Ok((route, ClusterView::new(self, nodes, answer)))
+            let route: FullRoute = answer.body()?;
+            let mut nodes = Vec::new();
+            for broker in &route.broker_datas {
+                for (id, address) in broker.broker_addrs.clone() {
+                    nodes.push(BrokerAt {
+                        cluster: broker.cluster.clone(),
+                        name: broker.broker_name.clone(),
+                        id,
+                        address,
+                    });
+                }
+            }
+            Ok((route, ClusterView::new(self, nodes, answer)))
+        })
     }
 
     /// Sends a request for brokers or topics to one of the name servers.
-    pub(in crate::engine::admin) async fn ask_with_absent(
+    pub(crate) fn ask_with_absent(
         &self,
         mut request: Request,
-    ) -> Result<NamesrvAnswer> {
-        request.fields.set(ABSENT_MASTERS, true.to_string());
-        let (frame, address) = self.session.namesrv.call(&request).await?;
-        let invalid = |error| ClientError::bad_answer(request.kind(), &address, error);
-        let absent = match frame
-            .fields()
-            .get(ABSENT_MASTERS)
-            .map_err(unreadable(request.kind(), &address))?
-        {
-            Some(list) => Some(serde_json::from_str(&list).map_err(invalid)?),
-            None => self.absent_in_survey(&address).await?,
-        };
-        Ok(NamesrvAnswer {
-            request: request.kind(),
-            frame,
-            address,
-            remembers_brokers: absent.is_some(),
-            absent: absent.unwrap_or_default(),
+    ) -> BoxFuture<'_, Result<NamesrvAnswer>> {
+        Box::pin(async move {
+            request.fields.set(ABSENT_MASTERS, true.to_string());
+            let (frame, address) = self.session.namesrv.call(&request).await?;
+            let invalid = |error| ClientError::bad_answer(request.kind(), &address, error);
+            let absent = match frame
+                .fields()
+                .get(ABSENT_MASTERS)
+                .map_err(unreadable(request.kind(), &address))?
+            {
+                Some(list) => Some(serde_json::from_str(&list).map_err(invalid)?),
+                None => self.absent_in_survey(&address).await?,
+            };
+            Ok(NamesrvAnswer {
+                request: request.kind(),
+                frame,
+                address,
+                remembers_brokers: absent.is_some(),
+                absent: absent.unwrap_or_default(),
+            })
         })
     }
 

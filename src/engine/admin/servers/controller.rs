@@ -1,18 +1,18 @@
 //! Requests to controllers, which know the master of each broker name.
 
 use super::outcome::{Failure, Outcome};
-use crate::engine::admin::Admin;
-use crate::engine::client::error::{ClientError, Result, unreadable};
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::five::controller::{Epochs, SyncStates};
-use crate::engine::protocol::headers::five::{
+use crate::Admin;
+use rmq_client::error::{ClientError, Result, unreadable};
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::five::controller::{Epochs, SyncStates};
+use rmq_protocol::frame::Request;
+use rmq_protocol::headers::five::{
     ControllersReply, ElectMasterHeader, ElectMasterReply, ForgetBrokersHeader,
 };
-use crate::engine::protocol::names::BrokerName;
-use crate::engine::protocol::request::controller;
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::remoting::frame::Request;
-use crate::engine::util::properties;
+use rmq_protocol::names::BrokerName;
+use rmq_protocol::request::controller;
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_util::properties;
 
 const ELECT_MASTER: RequestKind = RequestKind::Other(controller::ELECT_MASTER);
 const GET_CONTROLLERS: RequestKind = RequestKind::Other(controller::GET_CONTROLLERS);
@@ -21,9 +21,10 @@ const UPDATE_CONFIG: RequestKind = RequestKind::Other(controller::UPDATE_CONFIG)
 const GET_CONFIG: RequestKind = RequestKind::Other(controller::GET_CONFIG);
 const FORGET_BROKERS: RequestKind = RequestKind::Other(controller::FORGET_BROKERS);
 
+#[doc(hidden)]
 impl Admin {
     /// Returns the members and the leader of the group of the controller at `address`.
-    pub(crate) async fn controllers(&self, address: &str) -> Result<ControllersReply> {
+    pub async fn controllers(&self, address: &str) -> Result<ControllersReply> {
         let answer = self.session().ask(address, None, &Request::of(GET_CONTROLLERS)).await?;
         answer.header().map_err(unreadable(GET_CONTROLLERS, address))
     }
@@ -35,7 +36,7 @@ impl Admin {
     }
 
     /// Returns the master and the replicas of each of `brokers`.
-    pub(crate) async fn sync_states(
+    pub async fn sync_states(
         &self,
         controller: &str,
         brokers: Vec<BrokerName>,
@@ -46,7 +47,7 @@ impl Admin {
     }
 
     /// Makes a broker the master of its name.
-    pub(crate) async fn elect_master(
+    pub async fn elect_master(
         &self,
         controller: &str,
         header: &ElectMasterHeader,
@@ -58,7 +59,7 @@ impl Admin {
     }
 
     /// Makes the controllers forget brokers.
-    pub(crate) async fn forget_brokers(
+    pub async fn forget_brokers(
         &self,
         controller: &str,
         header: &ForgetBrokersHeader,
@@ -71,19 +72,14 @@ impl Admin {
     }
 
     /// Returns the keys and values of the controller at `address`.
-    pub(crate) async fn controller_config(&self, address: &str) -> Result<Vec<(String, String)>> {
+    pub async fn controller_config(&self, address: &str) -> Result<Vec<(String, String)>> {
         let answer = self.session().ask(address, None, &Request::of(GET_CONFIG)).await?;
         let entries = properties::parse(&String::from_utf8_lossy(answer.body()));
         Ok(entries.into_iter().map(|entry| (entry.key, entry.value)).collect())
     }
 
     /// Sets `key` on the controller at `address`.
-    pub(crate) async fn controller_config_set(
-        &self,
-        address: &str,
-        key: &str,
-        value: &str,
-    ) -> Outcome {
+    pub async fn controller_config_set(&self, address: &str, key: &str, value: &str) -> Outcome {
         let request = Request::of(UPDATE_CONFIG).with_body(properties::line(key, value));
         let error = self.session().ask(address, None, &request).await.err();
         let error = error.as_ref().map(Failure::from);
@@ -91,7 +87,7 @@ impl Admin {
     }
 
     /// Returns which master has written which part of the log of the broker at `address`.
-    pub(crate) async fn epochs_at(&self, address: &str) -> Result<Epochs> {
+    pub async fn epochs_at(&self, address: &str) -> Result<Epochs> {
         self.body_of(address, None, &Request::of(RequestKind::GetEpochs), self.timeout()).await
     }
 }

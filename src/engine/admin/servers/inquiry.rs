@@ -1,37 +1,38 @@
 //! Notes what a result lacks, and asks name servers for the brokers that they remember.
 
-use crate::engine::admin::servers::BrokerAt;
-use crate::engine::admin::servers::outcome::{Failure, Outcome};
-use crate::engine::admin::{Admin, Answers, Gap, GapLog};
-use crate::engine::client::error::{Result, none_on};
-use crate::engine::client::session::config::ClientConfig;
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::absence::AbsentMaster;
-use crate::engine::protocol::bodies::survey::{AbsentBroker, NamesrvSurvey, SurveyPage};
-use crate::engine::protocol::headers::own::{IS_DRAINED, IS_RETIRED};
-use crate::engine::protocol::headers::register::BrokerNameHeader;
-use crate::engine::protocol::names::BrokerName;
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::frame::Request;
-use crate::engine::util::generics::join_all;
+use crate::servers::BrokerAt;
+use crate::servers::outcome::{Failure, Outcome};
+use crate::{Admin, Answers, Gap, GapLog};
+use rmq_client::error::{Result, none_on};
+use rmq_client::session::config::ClientConfig;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::absence::AbsentMaster;
+use rmq_protocol::bodies::survey::{AbsentBroker, NamesrvSurvey, SurveyPage};
+use rmq_protocol::frame::Request;
+use rmq_protocol::headers::own::{IS_DRAINED, IS_RETIRED};
+use rmq_protocol::headers::register::BrokerNameHeader;
+use rmq_protocol::names::BrokerName;
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_util::tasks::join_all;
 
+#[doc(hidden)]
 impl Admin {
     /// Creates a client for one look at a cluster. It waits only once for a silent server.
-    pub(crate) fn for_inquiry(config: ClientConfig) -> Self {
+    pub fn for_inquiry(config: ClientConfig) -> Self {
         let admin = Self::with_config(config).reporting_to(GapLog::default());
         admin.session.client.ask_silent_ones_once(admin.timeout());
         admin
     }
 
     /// The same client, which notes its gaps in `gaps`.
-    pub(crate) fn reporting_to(&self, gaps: GapLog) -> Self {
+    pub fn reporting_to(&self, gaps: GapLog) -> Self {
         Self { gaps: Some(gaps), side_gaps: None, ..self.clone() }
     }
 
     /// The same client for a question whose answer needs no absent broker, such as the name of the broker at
     /// an address. Its gaps do not count for the command, unless the caller adopts them.
-    pub(crate) fn for_side_question(&self) -> Self {
+    pub fn for_side_question(&self) -> Self {
         Self { side_gaps: Some(GapLog::default()), ..self.clone() }
     }
 
@@ -40,7 +41,7 @@ impl Admin {
     }
 
     /// Lets the gaps of a side question count, for example because its search has found nothing.
-    pub(crate) fn adopt_gaps(&self, side: &Self) {
+    pub fn adopt_gaps(&self, side: &Self) {
         let answers = side.take_gaps();
         answers.absent.iter().for_each(|master| self.note_absent(master));
         answers.gaps.into_iter().for_each(|gap| self.add_gap(gap));
@@ -54,7 +55,7 @@ impl Admin {
         }
     }
 
-    pub(crate) fn warn(&self, warning: String) {
+    pub fn warn(&self, warning: String) {
         match self.gap_log() {
             Some(answers) => drop(answers.lock().warnings.insert(warning)),
             None => tracing::warn!("{warning}"),
@@ -62,11 +63,11 @@ impl Admin {
     }
 
     /// Notes that a result lacks something. Outside a command, it is logged.
-    pub(crate) fn note_gap(&self, cause: &dyn std::fmt::Display) {
+    pub fn note_gap(&self, cause: &dyn std::fmt::Display) {
         self.add_gap(Gap::because(cause));
     }
 
-    pub(crate) fn add_gap(&self, gap: Gap) {
+    pub fn add_gap(&self, gap: Gap) {
         match self.gap_log() {
             Some(answers) => answers.lock().gaps.push(gap),
             None => tracing::error!(error = %gap.failure.message, "a result is incomplete"),
@@ -74,7 +75,7 @@ impl Admin {
     }
 
     /// The value of a part without which the rest is still of use. Notes its error as a gap.
-    pub(crate) fn or_gap<T>(&self, part: Result<T>) -> Option<T> {
+    pub fn or_gap<T>(&self, part: Result<T>) -> Option<T> {
         match part {
             Ok(value) => Some(value),
             Err(error) => {
@@ -85,7 +86,7 @@ impl Admin {
     }
 
     /// The answer to a side question. If the account or the server cannot give it, warns that the result lacks `what`.
-    pub(crate) fn if_available<T>(&self, what: &str, answer: Result<T>) -> Result<Option<T>> {
+    pub fn if_available<T>(&self, what: &str, answer: Result<T>) -> Result<Option<T>> {
         match answer {
             Err(error) if error.is_refused() => {
                 self.warn(format!("this account cannot read {what}"))
@@ -102,7 +103,7 @@ impl Admin {
     ///
     /// # Errors
     /// No broker has answered.
-    pub(crate) fn answering<'b, T>(
+    pub fn answering<'b, T>(
         &self,
         brokers: &'b [BrokerAt],
         mut answers: Vec<Result<T>>,
@@ -122,19 +123,19 @@ impl Admin {
         Ok(answering)
     }
 
-    pub(crate) fn take_gaps(&self) -> Answers {
+    pub fn take_gaps(&self) -> Answers {
         self.gap_log().map(|gaps| std::mem::take(&mut *gaps.lock())).unwrap_or_default()
     }
 
     /// The nodes that have vanished without unregistering, slaves included, as far as a name server remembers them.
-    pub(crate) async fn vanished_nodes(&self) -> Result<Vec<AbsentBroker>> {
+    pub async fn vanished_nodes(&self) -> Result<Vec<AbsentBroker>> {
         let (_, address) =
             self.session.namesrv.call(&Request::of(RequestKind::GetNamesrvConfig)).await?;
         Ok(self.survey_at(&address).await?.unwrap_or_default().vanished)
     }
 
     /// What each name server remembers; `None` for one that remembers no brokers.
-    pub(crate) async fn survey_name_servers(&self) -> Vec<(String, Result<Option<NamesrvSurvey>>)> {
+    pub async fn survey_name_servers(&self) -> Vec<(String, Result<Option<NamesrvSurvey>>)> {
         let addresses = match self.name_servers().await {
             Ok(addresses) => addresses,
             Err(error) => return vec![(self.session.config.namesrv.to_string(), Err(error))],
@@ -147,17 +148,14 @@ impl Admin {
     }
 
     /// What the name server at `address` remembers; `None` if it remembers no brokers, like Apache's.
-    pub(in crate::engine::admin) async fn survey_at(
-        &self,
-        address: &str,
-    ) -> Result<Option<NamesrvSurvey>> {
+    pub(crate) async fn survey_at(&self, address: &str) -> Result<Option<NamesrvSurvey>> {
         let request = Request::of(RequestKind::SurveyNamesrv);
         let survey = self.body_of(address, None, &request, self.timeout()).await;
         none_on(ResponseCode::RequestCodeNotSupported, survey)
     }
 
     /// Makes the name server at `address` forget the vanished broker with this [`AbsentBroker::label`].
-    pub(crate) async fn forget_broker(&self, address: &str, label: &str) -> Outcome {
+    pub async fn forget_broker(&self, address: &str, label: &str) -> Outcome {
         let request = Request::with_header(
             RequestKind::ForgetBroker,
             &BrokerNameHeader { broker_name: label.into() },
@@ -166,14 +164,14 @@ impl Admin {
     }
 
     /// Tells the name servers that the drained broker `name` can stop without being missed.
-    pub(crate) async fn mark_retired(&self, name: &BrokerName) -> Result<Vec<Outcome>> {
+    pub async fn mark_retired(&self, name: &BrokerName) -> Result<Vec<Outcome>> {
         let mut outcomes = self.mark_broker(name, IS_RETIRED).await;
         outcomes.extend(self.forget_missed(&|broker, _| broker == name).await?);
         Ok(outcomes)
     }
 
     /// Tells the name servers that the read-only broker `name` adds nothing to the lag of any group.
-    pub(crate) async fn mark_drained(&self, name: &BrokerName) -> Vec<Outcome> {
+    pub async fn mark_drained(&self, name: &BrokerName) -> Vec<Outcome> {
         self.mark_broker(name, IS_DRAINED).await
     }
 
@@ -198,7 +196,7 @@ impl Admin {
 
     /// Like [`Admin::survey_of`], for a survey that other requests can replace. Also returns `None` if the account may
     /// not send it.
-    pub(in crate::engine::admin) async fn optional_survey<T>(
+    pub(crate) async fn optional_survey<T>(
         &self,
         broker: &BrokerAt,
         request: Request,
@@ -213,7 +211,7 @@ impl Admin {
     }
 
     /// All parts of the survey that `request` begins. `None` if the broker has no surveys.
-    pub(in crate::engine::admin) async fn survey_of<T>(
+    pub(crate) async fn survey_of<T>(
         &self,
         broker: &BrokerAt,
         mut request: Request,

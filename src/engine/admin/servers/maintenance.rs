@@ -5,19 +5,19 @@ use serde_json::Value;
 
 use super::BrokerAt;
 use super::outcome::Outcome;
-use crate::engine::admin::Admin;
-use crate::engine::client::error::{ClientError, Result};
-use crate::engine::protocol::bodies::five::replication::ReplicationStatus;
-use crate::engine::protocol::bodies::five::reports::QueueCheck;
-use crate::engine::protocol::bodies::json::fastjson::read;
-use crate::engine::protocol::headers::five::{CheckQueuesHeader, RemoveBrokerHeader};
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::frame::Request;
-use crate::engine::util::properties;
+use crate::Admin;
+use rmq_client::error::{ClientError, Result};
+use rmq_protocol::bodies::five::replication::ReplicationStatus;
+use rmq_protocol::bodies::five::reports::QueueCheck;
+use rmq_protocol::bodies::json::fastjson::read;
+use rmq_protocol::frame::Request;
+use rmq_protocol::headers::five::{CheckQueuesHeader, RemoveBrokerHeader};
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_util::properties;
 
 /// A change of a broker whose answer has no content.
-pub(crate) enum Maintenance<'m> {
+pub enum Maintenance<'m> {
     /// Starts a broker in a broker container. The path is that of its configuration file there.
     AddBroker(&'m str),
     /// Stops a broker in a broker container.
@@ -57,38 +57,31 @@ impl Maintenance<'_> {
 }
 
 /// Adds a header field to `request`.
-pub(in crate::engine::admin) fn with_field(
-    mut request: Request,
-    key: &'static str,
-    value: impl ToString,
-) -> Request {
+pub(crate) fn with_field(mut request: Request, key: &'static str, value: impl ToString) -> Request {
     request.fields.set(key, value.to_string());
     request
 }
 
+#[doc(hidden)]
 impl Admin {
     /// Makes `change` on each of `brokers`.
-    pub(crate) async fn maintain(
-        &self,
-        brokers: &[BrokerAt],
-        change: &Maintenance<'_>,
-    ) -> Vec<Outcome> {
+    pub async fn maintain(&self, brokers: &[BrokerAt], change: &Maintenance<'_>) -> Vec<Outcome> {
         self.change_each(brokers, change.request()).await
     }
 
     /// Makes `change` on the server at `address`.
-    pub(crate) async fn maintain_at(&self, address: &str, change: &Maintenance<'_>) -> Result<()> {
+    pub async fn maintain_at(&self, address: &str, change: &Maintenance<'_>) -> Result<()> {
         self.session().ask(address, None, &change.request()).await.map(drop)
     }
 
     /// Returns the state of the replication at the broker at `address`.
-    pub(crate) async fn replication_at(&self, address: &str) -> Result<ReplicationStatus> {
+    pub async fn replication_at(&self, address: &str) -> Result<ReplicationStatus> {
         let request = Request::of(RequestKind::GetReplicationStatus);
         self.body_of(address, None, &request, self.timeout()).await
     }
 
     /// Returns the limits for cold reads and their use (request code 2003), if the broker has any.
-    pub(crate) async fn cold_reads_at(&self, address: &str) -> Result<Option<Value>> {
+    pub async fn cold_reads_at(&self, address: &str) -> Result<Option<Value>> {
         let code = RequestKind::from(2003);
         let answer = self.session().ask(address, None, &Request::of(code)).await?;
         let body = Some(answer.body()).filter(|body| !body.is_empty());
@@ -96,7 +89,7 @@ impl Admin {
     }
 
     /// Switches the read-ahead in the commit log on (`0`) or off (`1`). Returns the broker's remark.
-    pub(crate) async fn set_read_ahead(&self, address: &str, mode: &str) -> Result<Option<String>> {
+    pub async fn set_read_ahead(&self, address: &str, mode: &str) -> Result<Option<String>> {
         let request = with_field(Request::of(RequestKind::from(2004)), "READ_AHEAD_MODE", mode);
         let answer = self.session().ask(address, None, &request).await?;
         Ok(answer.remark.as_deref().map(str::to_owned))
@@ -104,7 +97,7 @@ impl Admin {
 
     /// Makes a broker compare its consume queues in RocksDB with those in files (request code 354). The
     /// broker writes the result into its log.
-    pub(crate) async fn check_rocksdb_queues(
+    pub async fn check_rocksdb_queues(
         &self,
         address: &str,
         header: &CheckQueuesHeader,

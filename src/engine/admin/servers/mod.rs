@@ -1,23 +1,22 @@
 //! Selects the servers for an operation, and sends them a request.
 
 pub(super) mod answers;
-pub(crate) mod cluster_view;
+pub mod cluster_view;
 mod controller;
 mod inquiry;
-pub(crate) mod maintenance;
+pub mod maintenance;
 pub mod one_server;
 pub mod outcome;
 pub(super) mod pages;
-pub(crate) mod policies;
+pub mod policies;
 mod proxy;
 
 use self::outcome::{Failure, Outcome};
 use super::{Admin, for_all};
-use crate::engine::client::error::{ClientError, Result};
-use crate::engine::protocol::bodies::route::{ClusterInfo, MASTER_ID};
-use crate::engine::protocol::names::{BrokerName, ClusterName, TopicName};
-use crate::engine::remoting::frame::{Frame, Request};
-use crate::engine::util::generics::SortIndirect;
+use rmq_client::error::{ClientError, Result};
+use rmq_protocol::bodies::route::{ClusterInfo, MASTER_ID};
+use rmq_protocol::frame::{Frame, Request};
+use rmq_protocol::names::{BrokerName, ClusterName, TopicName};
 
 /// The brokers to which an operation applies.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,7 +48,8 @@ impl BrokerAt {
     }
 
     /// A broker of which only the address is known.
-    pub(crate) fn at(address: &str) -> Self {
+    #[doc(hidden)]
+    pub fn at(address: &str) -> Self {
         Self {
             cluster: ClusterName::default(),
             name: BrokerName::default(),
@@ -58,7 +58,8 @@ impl BrokerAt {
         }
     }
 
-    pub(crate) fn outcome(&self, error: Option<Failure>) -> Outcome {
+    #[doc(hidden)]
+    pub fn outcome(&self, error: Option<Failure>) -> Outcome {
         Outcome { address: self.address.clone(), broker_name: self.named().cloned(), error }
     }
 
@@ -81,13 +82,13 @@ pub fn brokers_in(info: &ClusterInfo) -> Vec<BrokerAt> {
             }));
         }
     }
-    brokers.order();
+    brokers.sort();
     brokers
 }
 
 /// The master of each broker name, or a slave in its place.
 pub(crate) fn one_of_each_name(mut brokers: Vec<BrokerAt>) -> Vec<BrokerAt> {
-    brokers.order_by_key(|broker| (broker.name.clone(), broker.id));
+    brokers.sort_by_key(|broker| (broker.name.clone(), broker.id));
     brokers.dedup_by(|next, first| next.name == first.name);
     brokers
 }

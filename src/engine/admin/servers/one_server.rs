@@ -1,18 +1,18 @@
 //! Requests to a particular name server or broker.
 
 use super::{BrokerAt, brokers_in};
-use crate::engine::admin::Admin;
-use crate::engine::admin::topics::reports::{group_stats_request, topic_stats_request};
-use crate::engine::client::error::{Result, none_on};
-use crate::engine::protocol::bodies::five::reports::{FullRoute, GroupStats, TopicStats};
-use crate::engine::protocol::bodies::lists::TopicList;
-use crate::engine::protocol::bodies::route::{ClusterInfo, TopicRouteData};
-use crate::engine::protocol::bodies::stats::{ConsumeStats, TopicStatsTable};
-use crate::engine::protocol::names::{GroupName, TopicName};
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::frame::Request;
-use crate::engine::remoting::passing::routes::route_request;
+use crate::Admin;
+use crate::topics::reports::{group_stats_request, topic_stats_request};
+use rmq_client::error::{Result, none_on};
+use rmq_protocol::bodies::five::reports::{FullRoute, GroupStats, TopicStats};
+use rmq_protocol::bodies::lists::TopicList;
+use rmq_protocol::bodies::route::{ClusterInfo, TopicRouteData};
+use rmq_protocol::bodies::stats::{ConsumeStats, TopicStatsTable};
+use rmq_protocol::frame::Request;
+use rmq_protocol::names::{GroupName, TopicName};
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_remoting::passing::routes::route_request;
 
 impl Admin {
     /// Returns the addresses of the name servers: the configured ones, or those from the address

@@ -3,10 +3,10 @@
 
 use serde::Serialize;
 
-use crate::engine::client::error::ClientError;
-use crate::engine::protocol::bodies::absence::AbsentMaster;
-use crate::engine::protocol::names::BrokerName;
-use crate::engine::protocol::request::responses::ResponseCode;
+use rmq_client::error::ClientError;
+use rmq_protocol::bodies::absence::AbsentMaster;
+use rmq_protocol::names::BrokerName;
+use rmq_protocol::request::responses::ResponseCode;
 
 /// Error of one server.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, schemars::JsonSchema)]
@@ -22,9 +22,10 @@ pub struct Failure {
     pub refused: bool,
 }
 
+#[doc(hidden)]
 impl Failure {
     /// A failure that no error of a server explains.
-    pub(crate) fn because(cause: impl std::fmt::Display) -> Self {
+    pub fn because(cause: impl std::fmt::Display) -> Self {
         Self { message: cause.to_string(), code: None, unreachable: false, refused: false }
     }
 
@@ -33,12 +34,12 @@ impl Failure {
         self.refused || self.is_unsupported()
     }
 
-    pub(crate) fn is_unsupported(&self) -> bool {
+    pub fn is_unsupported(&self) -> bool {
         self.code == Some(ResponseCode::RequestCodeNotSupported.code())
     }
 
     /// Whether a restart, a failover or less load can end it.
-    pub(crate) fn is_temporary(&self) -> bool {
+    pub fn is_temporary(&self) -> bool {
         let busy = [ResponseCode::SystemBusy, ResponseCode::ServiceNotAvailable];
         self.unreachable || busy.iter().any(|code| self.code == Some(code.code()))
     }

@@ -5,11 +5,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde_json::{Map, Value};
 
-use crate::engine::admin::Admin;
-use crate::engine::client::error::{ClientError, Result, unreadable};
-use crate::engine::protocol::bodies::json::fastjson;
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::remoting::frame::Request;
+use crate::Admin;
+use rmq_client::error::{ClientError, Result, unreadable};
+use rmq_protocol::bodies::json::fastjson;
+use rmq_protocol::frame::Request;
+use rmq_protocol::request::kinds::RequestKind;
 
 /// Entries that are requested at a time. A broker can return fewer.
 const PAGE_SIZE: usize = 2000;
@@ -17,7 +17,7 @@ const PAGE_SIZE: usize = 2000;
 const MOST_PAGES: usize = 1000;
 
 /// The names with which a request and its answer describe a page.
-pub(in crate::engine::admin) struct Paging {
+pub(crate) struct Paging {
     request: RequestKind,
     start: &'static str,
     size: &'static str,
@@ -26,7 +26,7 @@ pub(in crate::engine::admin) struct Paging {
 }
 
 impl Paging {
-    pub(in crate::engine::admin) fn of(request: RequestKind) -> Option<Self> {
+    pub(crate) fn of(request: RequestKind) -> Option<Self> {
         match request {
             RequestKind::GetAllTopicConfig => Some(Self {
                 request,
@@ -49,7 +49,7 @@ impl Paging {
 
 impl Admin {
     /// Returns the body that the broker would send without pages.
-    pub(in crate::engine::admin) async fn joined_pages(
+    pub(crate) async fn joined_pages(
         &self,
         address: &str,
         paging: Paging,

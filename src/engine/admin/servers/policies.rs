@@ -2,25 +2,25 @@
 
 use std::time::Duration;
 
-use crate::engine::admin::Admin;
-use crate::engine::admin::servers::BrokerAt;
-use crate::engine::admin::servers::outcome::{Failure, Outcome};
-use crate::engine::client::error::Result;
-use crate::engine::protocol::bodies::policy::space::{PurgeEffect, TopicSpace};
-use crate::engine::protocol::bodies::policy::{Attributes, Owner, PoliciesOnBroker};
-use crate::engine::protocol::headers::own::{PurgeHeader, SetPolicyHeader};
-use crate::engine::protocol::names::QueueOffset;
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::remoting::frame::Request;
-use crate::engine::util::generics::join_all;
+use crate::Admin;
+use crate::servers::BrokerAt;
+use crate::servers::outcome::{Failure, Outcome};
+use rmq_client::error::Result;
+use rmq_protocol::bodies::policy::space::{PurgeEffect, TopicSpace};
+use rmq_protocol::bodies::policy::{Attributes, Owner, PoliciesOnBroker};
+use rmq_protocol::frame::Request;
+use rmq_protocol::headers::own::{PurgeHeader, SetPolicyHeader};
+use rmq_protocol::names::QueueOffset;
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_util::tasks::join_all;
 
 /// A purge reads all waiting messages of its broker.
 const PURGE_PATIENCE: Duration = Duration::from_secs(60);
 
 /// Attributes with their new values; `None` removes one.
-pub(crate) type PolicyChanges = Vec<(&'static str, Option<String>)>;
+pub type PolicyChanges = Vec<(&'static str, Option<String>)>;
 
-pub(crate) fn with_changes(mut policies: Attributes, changes: &PolicyChanges) -> Attributes {
+pub fn with_changes(mut policies: Attributes, changes: &PolicyChanges) -> Attributes {
     for (name, value) in changes {
         policies.remove(*name);
         policies.extend(value.clone().map(|value| ((*name).to_owned(), value)));
@@ -40,17 +40,15 @@ pub(crate) fn policy_change(owner: &Owner, changes: &PolicyChanges) -> Request {
     Request::with_header(RequestKind::SetPolicy, &header)
 }
 
+#[doc(hidden)]
 impl Admin {
     /// `None` for a broker that has no policies, such as Apache's.
-    pub(crate) async fn policies_on(
-        &self,
-        broker: &BrokerAt,
-    ) -> Result<Option<Vec<PoliciesOnBroker>>> {
+    pub async fn policies_on(&self, broker: &BrokerAt) -> Result<Option<Vec<PoliciesOnBroker>>> {
         self.survey_of(broker, Request::of(RequestKind::SurveyPolicies)).await
     }
 
     /// The policies on those of `brokers` that answer. The others are gaps.
-    pub(crate) async fn policies(&self, brokers: &[BrokerAt]) -> Vec<(BrokerAt, PoliciesOnBroker)> {
+    pub async fn policies(&self, brokers: &[BrokerAt]) -> Vec<(BrokerAt, PoliciesOnBroker)> {
         let answers = join_all(brokers.iter().map(|broker| self.policies_on(broker))).await;
         let found =
             answers.into_iter().map(|answer| self.or_gap(answer).flatten().unwrap_or_default());
@@ -61,7 +59,7 @@ impl Admin {
             .collect()
     }
 
-    pub(crate) async fn set_policies(
+    pub async fn set_policies(
         &self,
         masters: &[BrokerAt],
         owner: &Owner,
@@ -71,7 +69,7 @@ impl Admin {
     }
 
     /// `None` for a broker that does not tell it, such as Apache's.
-    pub(crate) async fn space_on(
+    pub async fn space_on(
         &self,
         broker: &BrokerAt,
         topic: Option<&str>,
@@ -82,7 +80,7 @@ impl Admin {
     }
 
     /// Returns what a purge would take on `master`.
-    pub(crate) async fn preview_purge(
+    pub async fn preview_purge(
         &self,
         master: &BrokerAt,
         header: &PurgeHeader,
@@ -91,7 +89,7 @@ impl Admin {
     }
 
     /// Purges messages on `master`, and checks that they are gone.
-    pub(crate) async fn purge(
+    pub async fn purge(
         &self,
         master: &BrokerAt,
         header: &PurgeHeader,

@@ -4,19 +4,20 @@
 
 use futures_util::future::try_join_all;
 
-use crate::engine::admin::servers::outcome::Failure;
-use crate::engine::admin::{Admin, for_all};
-use crate::engine::client::error::{ClientError, Result};
-use crate::engine::client::session::abilities::Abilities;
-use crate::engine::protocol::bodies::five::reports::{GroupStats, QueueProgress, TopicStats};
-use crate::engine::protocol::bodies::stats::TopicOffset;
-use crate::engine::protocol::names::{BrokerName, GroupName, MessageQueue, TopicName, retry_topic};
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::protocol::request::responses::ResponseCode;
+use crate::servers::outcome::Failure;
+use crate::{Admin, for_all};
+use rmq_client::error::{ClientError, Result};
+use rmq_client::session::abilities::Abilities;
+use rmq_protocol::bodies::five::reports::{GroupStats, QueueProgress, TopicStats};
+use rmq_protocol::bodies::stats::TopicOffset;
+use rmq_protocol::names::{BrokerName, GroupName, MessageQueue, TopicName, retry_topic};
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::responses::ResponseCode;
 
+#[doc(hidden)]
 impl Admin {
     /// The same client for a command about `topics`.
-    pub(crate) fn about_topics(&self, topics: &[TopicName]) -> Self {
+    pub fn about_topics(&self, topics: &[TopicName]) -> Self {
         Self { named_topics: topics.into(), ..self.clone() }
     }
 
@@ -46,7 +47,7 @@ impl Admin {
     }
 
     /// Why a group can have members that the server at `address` does not list.
-    pub(crate) async fn hidden_members(&self, address: &str) -> Option<Failure> {
+    pub async fn hidden_members(&self, address: &str) -> Option<Failure> {
         if !self.abilities(address).await.is_ok_and(Abilities::is_proxy_of_apache) {
             return None;
         }
@@ -67,7 +68,7 @@ impl Admin {
     }
 
     /// The ends of the queues of `topic` on `broker`, without times.
-    pub(in crate::engine::admin) async fn ends_through_proxy(
+    pub(crate) async fn ends_through_proxy(
         &self,
         broker: &BrokerName,
         topic: &TopicName,
@@ -86,7 +87,7 @@ impl Admin {
     }
 
     /// The progress of `group` on `broker` in `only`, or in those of its topics in which it has an offset.
-    pub(in crate::engine::admin) async fn progress_through_proxy(
+    pub(crate) async fn progress_through_proxy(
         &self,
         address: &str,
         broker: &BrokerName,

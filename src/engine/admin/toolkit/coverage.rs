@@ -5,36 +5,36 @@ use std::time::{Duration, Instant};
 use super::copy::catalog::matches;
 use super::transfer::error::{CopyError, Result};
 use super::transfer::site::RETRY_PAUSE;
-use crate::engine::admin::servers::cluster_view::ClusterView;
-use crate::engine::admin::servers::outcome::Failure;
-use crate::engine::admin::toolkit::transfer::site::Site;
-use crate::engine::admin::{Admin, Gap};
-use crate::engine::client::error::ClientError;
-use crate::engine::protocol::bodies::absence::{Absence, AbsentMaster};
-use crate::engine::protocol::names::{BrokerName, ClusterName, TopicName};
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::util::text::INPUT_LOG;
+use crate::servers::cluster_view::ClusterView;
+use crate::servers::outcome::Failure;
+use crate::toolkit::transfer::site::Site;
+use crate::{Admin, Gap};
+use rmq_client::error::ClientError;
+use rmq_protocol::bodies::absence::{Absence, AbsentMaster};
+use rmq_protocol::names::{BrokerName, ClusterName, TopicName};
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_util::text::INPUT_LOG;
 
 /// The part of a cluster that a job promises.
 #[derive(Default)]
-pub(crate) struct Coverage {
+pub struct Coverage {
     /// `None` for all clusters of the name servers.
-    pub(crate) cluster: Option<ClusterName>,
+    pub cluster: Option<ClusterName>,
     /// Names of topics, in which `*` is any text; none for all.
-    pub(crate) patterns: Vec<String>,
+    pub patterns: Vec<String>,
     /// Longest wait for a broker.
-    pub(crate) patience: Duration,
+    pub patience: Duration,
     /// Whether the job leaves out the masters that are absent or silent at its start.
-    pub(crate) allows_partial: bool,
+    pub allows_partial: bool,
     /// The number of masters that the operator expects. It outranks `earlier`.
-    pub(crate) expected_masters: Option<usize>,
+    pub expected_masters: Option<usize>,
     /// The brokers of an earlier run, for name servers that remember none.
-    pub(crate) earlier: Vec<BrokerName>,
+    pub earlier: Vec<BrokerName>,
 }
 
 impl Coverage {
     /// Returns the site as soon as it has all masters that can affect the result.
-    pub(crate) async fn connect(&self, admin: Admin) -> Result<Site> {
+    pub async fn connect(&self, admin: Admin) -> Result<Site> {
         let site = match Site::connect(admin.clone(), self.cluster.clone(), self.patience).await {
             Err(error @ ClientError::NoCluster { .. }) => {
                 return Err(self.view(&admin).await?.explain(error).into());

@@ -4,12 +4,12 @@
 //! `backup/` and `mirror/` read with `transfer/`, and write with `copy/`. When in doubt, they repeat a message
 //! and never skip one.
 
-pub(crate) mod apply;
-pub(crate) mod backup;
-pub(crate) mod compare;
-pub(crate) mod copy;
-pub(crate) mod coverage;
-pub(crate) mod masters;
-pub(crate) mod mirror;
-pub(crate) mod retire;
-pub(crate) mod transfer;
+pub mod apply;
+pub mod backup;
+pub mod compare;
+pub mod copy;
+pub mod coverage;
+pub mod masters;
+pub mod mirror;
+pub mod retire;
+pub mod transfer;

@@ -2,27 +2,28 @@
 
 use std::collections::BTreeMap;
 
-use crate::engine::admin::groups::survey::Survey;
-use crate::engine::admin::servers::{BrokerAt, one_of_each_name};
-use crate::engine::admin::topics::kind::TopicKind;
-use crate::engine::admin::traffic::{GROUP_GET_NUMS, TOPIC_PUT_NUMS};
-use crate::engine::admin::view::{GroupTraffic, TopicTraffic};
-use crate::engine::admin::{Admin, Gap, for_all, for_many};
-use crate::engine::client::error::Result;
-use crate::engine::protocol::bodies::lists::GroupList;
-use crate::engine::protocol::bodies::survey::{ConsumedQueue, MessageFlow, TrafficOnBroker};
-use crate::engine::protocol::headers::topics::TopicHeader;
-use crate::engine::protocol::names::{GroupName, TopicName, is_group_topic};
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::remoting::frame::Request;
-use crate::engine::util::generics::{CollectSorted, join_all};
+use crate::groups::survey::Survey;
+use crate::servers::{BrokerAt, one_of_each_name};
+use crate::topics::kind::TopicKind;
+use crate::traffic::{GROUP_GET_NUMS, TOPIC_PUT_NUMS};
+use crate::view::{GroupTraffic, TopicTraffic};
+use crate::{Admin, Gap, for_all, for_many};
+use rmq_client::error::Result;
+use rmq_protocol::bodies::lists::GroupList;
+use rmq_protocol::bodies::survey::{ConsumedQueue, MessageFlow, TrafficOnBroker};
+use rmq_protocol::frame::Request;
+use rmq_protocol::headers::topics::TopicHeader;
+use rmq_protocol::names::{GroupName, TopicName, is_group_topic};
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_util::tasks::join_all;
 
 type ByTopic<T> = Vec<(TopicName, Result<T>)>;
 
 impl Admin {
     /// Like [`Admin::traffic`] for the topics of users and, if `with_internal` is true, of the system.
     /// A broker that fails is a gap, unless all fail.
-    pub(crate) async fn all_traffic(&self, with_internal: bool) -> Result<ByTopic<TopicTraffic>> {
+    #[doc(hidden)]
+    pub async fn all_traffic(&self, with_internal: bool) -> Result<ByTopic<TopicTraffic>> {
         let (view, mut topics) = tokio::try_join!(self.view(), self.topic_names())?;
         let nodes = view.present();
         topics.retain(|topic| {
@@ -109,7 +110,7 @@ impl Admin {
         Ok(TrafficOnBroker {
             topic: topic.clone(),
             stored: MessageFlow::of(stored.as_ref()),
-            delivered: delivered.into_iter().collect_sorted(),
+            delivered: delivered.into_iter().collect(),
         })
     }
 }

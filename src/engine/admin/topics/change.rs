@@ -5,23 +5,21 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::engine::admin::servers::outcome::Outcome;
-use crate::engine::admin::servers::{BrokerAt, Target};
-use crate::engine::admin::view::{TopicCreated, TopicDeleted};
-use crate::engine::admin::{Admin, Answers};
-use crate::engine::client::error::{ClientError, Result};
-use crate::engine::protocol::bodies::policy::is_set_by_broker;
-use crate::engine::protocol::bodies::route::QueueData;
-use crate::engine::protocol::bodies::topic_config::{
-    PERM_READ, PERM_WRITE, TopicConfig, TopicFilterType,
-};
-use crate::engine::protocol::headers::route::DeleteTopicInNamesrvHeader;
-use crate::engine::protocol::headers::topics::{TopicHeader, UpdateTopicHeader};
-use crate::engine::protocol::name_rules::{AUTO_CREATE_TOPIC, check_topic};
-use crate::engine::protocol::names::{ClusterName, TopicName};
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::remoting::frame::Request;
-use crate::engine::util::generics::{SortIndirect, join_all};
+use crate::servers::outcome::Outcome;
+use crate::servers::{BrokerAt, Target};
+use crate::view::{TopicCreated, TopicDeleted};
+use crate::{Admin, Answers};
+use rmq_client::error::{ClientError, Result};
+use rmq_protocol::bodies::policy::is_set_by_broker;
+use rmq_protocol::bodies::route::QueueData;
+use rmq_protocol::bodies::topic_config::{PERM_READ, PERM_WRITE, TopicConfig, TopicFilterType};
+use rmq_protocol::frame::Request;
+use rmq_protocol::headers::route::DeleteTopicInNamesrvHeader;
+use rmq_protocol::headers::topics::{TopicHeader, UpdateTopicHeader};
+use rmq_protocol::name_rules::{AUTO_CREATE_TOPIC, check_topic};
+use rmq_protocol::names::{ClusterName, TopicName};
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_util::tasks::join_all;
 
 /// Maximum time to wait until the route shows a new or changed topic.
 const ROUTE_PATIENCE: Duration = Duration::from_secs(10);
@@ -99,17 +97,17 @@ impl TopicSpec {
 }
 
 /// The change of a topic on one master. It begins with the master's own settings, so what is not changed stays.
-pub(crate) struct TopicUpdate {
-    pub(crate) master: BrokerAt,
+pub struct TopicUpdate {
+    pub master: BrokerAt,
     /// `None` if the master does not have the topic.
-    pub(crate) old: Option<TopicConfig>,
-    pub(crate) new: TopicSpec,
+    pub old: Option<TopicConfig>,
+    pub new: TopicSpec,
     filter: TopicFilterType,
 }
 
 impl TopicUpdate {
     /// Takes all settings of `source`, which is the topic on another broker.
-    pub(crate) fn copy(&mut self, source: &TopicConfig) {
+    pub fn copy(&mut self, source: &TopicConfig) {
         let settings = source.attributes.iter().filter(|(name, _)| !is_set_by_broker(name));
         let changes = Vec::from_iter(settings.map(|(name, value)| format!("+{name}={value}")));
         let attributes = (!changes.is_empty()).then(|| changes.join(","));
@@ -139,7 +137,8 @@ impl Admin {
     ///
     /// # Errors
     /// None of the masters can be read.
-    pub(crate) async fn topic_updates(
+    #[doc(hidden)]
+    pub async fn topic_updates(
         &self,
         masters: &[BrokerAt],
         topics: &[TopicName],
@@ -155,7 +154,7 @@ impl Admin {
                 updates.push(TopicUpdate { master: master.clone(), old, new, filter });
             }
         }
-        updates.order_by_key(|update| (update.new.topic.clone(), update.master.clone()));
+        updates.sort_by_key(|update| (update.new.topic.clone(), update.master.clone()));
         Ok(updates)
     }
 
@@ -201,7 +200,8 @@ impl Admin {
     }
 
     /// Makes `updates`, and waits until the routes show them. Returns their outcomes in the same order.
-    pub(crate) async fn update_topics(&self, updates: &[&TopicUpdate]) -> Vec<Outcome> {
+    #[doc(hidden)]
+    pub async fn update_topics(&self, updates: &[&TopicUpdate]) -> Vec<Outcome> {
         let changes = updates
             .iter()
             .map(|update| (update.master.clone(), vec![update.new.request(update.filter)]));
@@ -218,7 +218,8 @@ impl Admin {
 
     /// Creates or changes the topics in `list`, a JSON array of their settings, on the masters of
     /// `target`.
-    pub(crate) async fn topics_put(&self, target: &Target, list: &str) -> Result<Vec<Outcome>> {
+    #[doc(hidden)]
+    pub async fn topics_put(&self, target: &Target, list: &str) -> Result<Vec<Outcome>> {
         let body = format!(r#"{{"topicConfigList":{list}}}"#);
         let request = Request::of(RequestKind::UpdateAndCreateTopicList).with_body(body);
         Ok(self.change_all(self.view_of_masters(target).await?, request).await)
@@ -266,7 +267,8 @@ impl Admin {
     }
 
     /// Deletes `topic` on `masters`, and removes them from its route.
-    pub(crate) async fn delete_topic_on(
+    #[doc(hidden)]
+    pub async fn delete_topic_on(
         &self,
         masters: &[BrokerAt],
         topic: &TopicName,
@@ -310,7 +312,8 @@ impl Admin {
     }
 
     /// The registered masters in the route of `topic`; none if it has no route.
-    pub(crate) async fn routed_masters(&self, topic: &TopicName) -> Result<Vec<BrokerAt>> {
+    #[doc(hidden)]
+    pub async fn routed_masters(&self, topic: &TopicName) -> Result<Vec<BrokerAt>> {
         match self.for_side_question().view_of_topic(topic).await {
             Err(ClientError::NoRoute { .. }) => Ok(Vec::new()),
             view => Ok(view?.masters().present()),
@@ -357,7 +360,7 @@ impl Admin {
 }
 
 /// Splits `+name=value,-name` into the names, with their signs, and the values.
-pub(crate) fn attribute_changes(text: &str) -> impl Iterator<Item = (&str, &str)> {
+pub fn attribute_changes(text: &str) -> impl Iterator<Item = (&str, &str)> {
     let changes = text.split(',').map(str::trim).filter(|change| !change.is_empty());
     changes.map(|change| change.split_once('=').unwrap_or((change, "")))
 }

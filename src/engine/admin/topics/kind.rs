@@ -1,12 +1,12 @@
 //! Tells the topics of users from those that brokers create for themselves.
 
-use crate::engine::admin::servers::BrokerAt;
-use crate::engine::protocol::name_rules::{is_system_topic, reply_topic};
-use crate::engine::protocol::names::{DEAD_LETTER_TOPIC_PREFIX, RETRY_TOPIC_PREFIX};
+use crate::servers::BrokerAt;
+use rmq_protocol::name_rules::{is_system_topic, reply_topic};
+use rmq_protocol::names::{DEAD_LETTER_TOPIC_PREFIX, RETRY_TOPIC_PREFIX};
 
 /// Whom a topic belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum TopicKind {
+pub enum TopicKind {
     User,
     System,
     Retry,
@@ -15,7 +15,7 @@ pub(crate) enum TopicKind {
 
 impl TopicKind {
     /// The kind of `topic` on `brokers`, which name three topics after themselves and their cluster.
-    pub(crate) fn of(topic: &str, brokers: &[BrokerAt]) -> Self {
+    pub fn of(topic: &str, brokers: &[BrokerAt]) -> Self {
         let reserves = |broker: &BrokerAt| {
             [&*broker.name, &*broker.cluster, &*reply_topic(&broker.cluster)].contains(&topic)
         };

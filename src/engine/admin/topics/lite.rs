@@ -1,18 +1,16 @@
 //! Requests about the lite topics of a broker.
 
-use crate::engine::admin::Admin;
-use crate::engine::client::error::Result;
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::five::lite::{
-    LiteBroker, LiteClient, LiteGroup, LiteTopic, ParentTopic,
-};
-use crate::engine::protocol::headers::five::LiteHeader;
-use crate::engine::protocol::names::TopicName;
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::remoting::frame::Request;
+use crate::Admin;
+use rmq_client::error::Result;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::five::lite::{LiteBroker, LiteClient, LiteGroup, LiteTopic, ParentTopic};
+use rmq_protocol::frame::Request;
+use rmq_protocol::headers::five::LiteHeader;
+use rmq_protocol::names::TopicName;
+use rmq_protocol::request::kinds::RequestKind;
 
 /// The answer to a question about lite topics.
-pub(crate) trait LiteReport: Body {
+pub trait LiteReport: Body {
     /// Code of the request.
     const CODE: i32;
 }
@@ -37,9 +35,10 @@ impl LiteReport for LiteGroup {
     const CODE: i32 = 200_078;
 }
 
+#[doc(hidden)]
 impl Admin {
     /// Asks the broker at `address` for a report.
-    pub(crate) async fn lite_report<R: LiteReport>(
+    pub async fn lite_report<R: LiteReport>(
         &self,
         address: &str,
         header: &LiteHeader,
@@ -76,7 +75,7 @@ impl Admin {
     }
 
     /// A report that adds to another result. A missing right is a warning, and another failure a gap.
-    pub(crate) async fn lite_details<R: LiteReport>(
+    pub async fn lite_details<R: LiteReport>(
         &self,
         address: &str,
         header: &LiteHeader,
@@ -86,11 +85,7 @@ impl Admin {
     }
 
     /// Makes the broker at `address` offer all waiting lite topics to a group, or to one of its members.
-    pub(crate) async fn dispatch_lite_topics(
-        &self,
-        address: &str,
-        header: &LiteHeader,
-    ) -> Result<()> {
+    pub async fn dispatch_lite_topics(&self, address: &str, header: &LiteHeader) -> Result<()> {
         self.session()
             .ask(address, None, &Request::with_header(RequestKind::TriggerLiteDispatch, header))
             .await

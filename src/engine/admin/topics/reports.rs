@@ -3,26 +3,27 @@
 use futures_util::future::BoxFuture;
 
 use super::topic::failed;
-use crate::engine::admin::Admin;
-use crate::engine::admin::servers::cluster_view::ClusterView;
-use crate::engine::admin::servers::maintenance::with_field;
-use crate::engine::admin::servers::outcome::Outcome;
-use crate::engine::client::error::{ClientError, Result};
-use crate::engine::protocol::bodies::five::reports::{FIELDS_OF_5, GroupStats, TopicStats};
-use crate::engine::protocol::bodies::route::BrokerData;
-use crate::engine::protocol::headers::groups::GetConsumeStatsHeader;
-use crate::engine::protocol::headers::topics::TopicHeader;
-use crate::engine::protocol::light::LIGHT_QUEUE_PREFIX;
-use crate::engine::protocol::name_rules::hides_messages;
-use crate::engine::protocol::names::{BrokerName, GroupName, TopicName};
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::remoting::frame::Request;
-use crate::engine::util::generics::join_all;
+use crate::Admin;
+use crate::servers::cluster_view::ClusterView;
+use crate::servers::maintenance::with_field;
+use crate::servers::outcome::Outcome;
+use rmq_client::error::{ClientError, Result};
+use rmq_protocol::bodies::five::reports::{FIELDS_OF_5, GroupStats, TopicStats};
+use rmq_protocol::bodies::route::BrokerData;
+use rmq_protocol::frame::Request;
+use rmq_protocol::headers::groups::GetConsumeStatsHeader;
+use rmq_protocol::headers::topics::TopicHeader;
+use rmq_protocol::name_rules::LIGHT_QUEUE_PREFIX;
+use rmq_protocol::name_rules::hides_messages;
+use rmq_protocol::names::{BrokerName, GroupName, TopicName};
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_util::tasks::join_all;
 
+#[doc(hidden)]
 impl Admin {
     /// Returns the brokers that have `topic`. `place` is a cluster to which they must belong. For a
     /// topic without a route of its own, such as a light queue, it can also be the parent topic.
-    pub(crate) async fn brokers_with(
+    pub async fn brokers_with(
         &self,
         topic: &TopicName,
         place: Option<&str>,
@@ -36,7 +37,7 @@ impl Admin {
     }
 
     /// Returns the ends of the queues of `topic` on `brokers`, and the brokers that failed.
-    pub(crate) async fn topic_stats_on(
+    pub async fn topic_stats_on(
         &self,
         brokers: Vec<BrokerData>,
         topic: &TopicName,
@@ -62,7 +63,7 @@ impl Admin {
     }
 
     /// Returns the progress of `group` on each of `brokers`, in `topic` or in all its topics.
-    pub(crate) async fn group_stats_on(
+    pub async fn group_stats_on(
         &self,
         brokers: Vec<BrokerData>,
         group: &GroupName,
@@ -75,7 +76,7 @@ impl Admin {
     }
 
     /// Like [`Admin::group_stats_on`] for one broker.
-    pub(in crate::engine::admin) async fn group_stats_of(
+    pub(crate) async fn group_stats_of(
         &self,
         address: &str,
         broker: &BrokerName,
@@ -120,7 +121,7 @@ async fn parts_from<'b, B: Send>(
 pub(crate) type Part<B = GroupStats> = Result<B, Outcome>;
 
 /// The progress of a group on all brokers, and the brokers that failed.
-pub(crate) fn total(parts: Vec<Part>) -> (GroupStats, Vec<Outcome>) {
+pub fn total(parts: Vec<Part>) -> (GroupStats, Vec<Outcome>) {
     summed(parts, |sum, part| {
         sum.consume_tps += part.consume_tps;
         sum.offset_table.extend(part.offset_table);

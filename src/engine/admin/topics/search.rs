@@ -1,22 +1,22 @@
 //! Searches the index of a topic with the options of RocketMQ 5: by tag, in one cluster, page by page.
 
 use super::topic::failed;
-use crate::engine::admin::messages::message::KeyQuery;
-use crate::engine::admin::servers::maintenance::with_field;
-use crate::engine::admin::servers::outcome::Outcome;
-use crate::engine::admin::{Admin, for_all};
-use crate::engine::client::error::{ClientError, Result, none_on};
-use crate::engine::protocol::headers::messages::query::QueryMessageHeader;
-use crate::engine::protocol::light::LIGHT_QUEUE_PREFIX;
-use crate::engine::protocol::message::received::{MAX_LISTED_LEN, ReceivedMessage, decode_some};
-use crate::engine::protocol::name_rules::hides_messages;
-use crate::engine::protocol::names::TopicName;
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::frame::Request;
+use crate::messages::message::KeyQuery;
+use crate::servers::maintenance::with_field;
+use crate::servers::outcome::Outcome;
+use crate::{Admin, for_all};
+use rmq_client::error::{ClientError, Result, none_on};
+use rmq_protocol::frame::Request;
+use rmq_protocol::headers::messages::query::QueryMessageHeader;
+use rmq_protocol::message::received::{MAX_LISTED_LEN, ReceivedMessage, decode_some};
+use rmq_protocol::name_rules::LIGHT_QUEUE_PREFIX;
+use rmq_protocol::name_rules::hides_messages;
+use rmq_protocol::names::TopicName;
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::responses::ResponseCode;
 
 /// A search in the index of some brokers.
-pub(crate) struct Search<'s> {
+pub struct Search<'s> {
     pub query: KeyQuery,
     /// Whether the key of the query is a tag.
     pub by_tag: bool,
@@ -28,7 +28,7 @@ pub(crate) struct Search<'s> {
 
 impl Search<'_> {
     /// The letter of the index type.
-    pub(crate) fn index_type(&self) -> &'static str {
+    pub fn index_type(&self) -> &'static str {
         match (self.by_tag, self.query.unique) {
             (true, _) => "T",
             (false, true) => "U",
@@ -69,7 +69,8 @@ impl Search<'_> {
 
 impl Admin {
     /// Returns the messages that `search` finds, and the brokers that failed.
-    pub(crate) async fn search(
+    #[doc(hidden)]
+    pub async fn search(
         &self,
         search: &Search<'_>,
     ) -> Result<(Vec<ReceivedMessage>, Vec<Outcome>)> {

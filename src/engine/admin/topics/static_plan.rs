@@ -3,16 +3,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::engine::protocol::bodies::five::reports::QueueProgress;
-use crate::engine::protocol::bodies::five::static_topic::{
-    ChangeKind, GLOBAL_SCOPE, MappedTopic, Mapping, Segment, StaticTopic, UNDECIDED,
+use serde::{Deserialize, Serialize};
+
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::five::reports::QueueProgress;
+use rmq_protocol::bodies::five::static_topic::{
+    ChangeKind, GLOBAL_SCOPE, MappedTopic, Mapping, Segment, UNDECIDED,
 };
-use crate::engine::protocol::bodies::json::queue_map::QueueMap;
-use crate::engine::protocol::bodies::stats::TopicOffset;
-use crate::engine::protocol::bodies::topic_config::{MAX_QUEUES, TopicConfig};
-use crate::engine::protocol::names::{BrokerName, MessageQueue, QueueId, QueueOffset};
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::{CollectSorted, SortIndirect};
+use rmq_protocol::bodies::json::queue_map::QueueMap;
+use rmq_protocol::bodies::stats::TopicOffset;
+use rmq_protocol::bodies::topic_config::{MAX_QUEUES, TopicConfig};
+use rmq_protocol::names::{BrokerName, MessageQueue, QueueId, QueueOffset, TopicName};
+use rmq_util::clock::TimestampMs;
 
 /// A new segment begins at a multiple of this logical offset.
 const BLOCK: i64 = 10_000;
@@ -21,7 +23,7 @@ const LOGICAL_BROKER: &str = "__syslo__";
 
 /// Why a static topic cannot be changed as requested.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum PlanError {
+pub enum PlanError {
     #[error("it is an ordinary topic on {0}")]
     Ordinary(BrokerName),
     #[error("the mapping of {0} differs from that of the other brokers")]
@@ -35,6 +37,23 @@ pub(crate) enum PlanError {
     #[error("no broker has it")]
     Missing,
 }
+
+/// A static topic on all its brokers, as in the files of `mqadmin updateStaticTopic`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct StaticTopic {
+    pub broker_config_map: BTreeMap<BrokerName, MappedTopic>,
+    /// Brokers that take over a logical queue.
+    pub broker_to_map_in: BTreeSet<BrokerName>,
+    /// Brokers that give up a logical queue.
+    pub broker_to_map_out: BTreeSet<BrokerName>,
+    pub epoch: i64,
+    pub topic: TopicName,
+    #[serde(rename = "type")]
+    pub kind: ChangeKind,
+}
+
+impl Body for StaticTopic {}
 
 impl StaticTopic {
     fn mappings(&self) -> impl Iterator<Item = &Mapping> {
@@ -55,7 +74,7 @@ impl StaticTopic {
     }
 
     /// Checks that the brokers agree, and that each logical queue ends on one of them.
-    pub(crate) fn check(&self) -> Result<(), PlanError> {
+    pub fn check(&self) -> Result<(), PlanError> {
         let total = self.total_queues();
         let scope = self.mappings().next().map(|mapping| &mapping.scope);
         for (name, MappedTopic { config, mapping_detail: mapping }) in &self.broker_config_map {
@@ -83,7 +102,7 @@ impl StaticTopic {
 
     /// Returns the topic with `total` queues. Each new queue goes to the broker that has the fewest,
     /// among `brokers` and those that know the topic.
-    pub(crate) fn grown(
+    pub fn grown(
         &self,
         total: i32,
         brokers: &BTreeSet<BrokerName>,
@@ -105,18 +124,18 @@ impl StaticTopic {
     }
 
     /// Returns the topic with its queues spread evenly over `brokers`. As few queues as possible move.
-    pub(crate) fn moved(
+    pub fn moved(
         &self,
         brokers: &BTreeSet<BrokerName>,
         now: TimestampMs,
     ) -> Result<Self, PlanError> {
         let mut plan = self.next(ChangeKind::Remapping, self.total_queues(), brokers, now)?;
-        let mut moving: BTreeMap<i32, &[Segment]> = self.chains().collect_sorted();
+        let mut moving: BTreeMap<i32, &[Segment]> = self.chains().collect();
         let mut shares = Vec::from_iter(self.queues_of(brokers.iter()));
         if moving.is_empty() || shares.is_empty() {
             return Err(PlanError::Missing);
         }
-        shares.order_by_key(|(_, ids)| std::cmp::Reverse(ids.len()));
+        shares.sort_by_key(|(_, ids)| std::cmp::Reverse(ids.len()));
         let (each, more) = (moving.len() / shares.len(), moving.len() % shares.len());
         let mut vacancies = Vec::new();
         for (at, (broker, ids)) in shares.iter().enumerate() {
@@ -139,8 +158,7 @@ impl StaticTopic {
         &self,
         brokers: impl Iterator<Item = &'b BrokerName>,
     ) -> BTreeMap<BrokerName, Vec<i32>> {
-        let mut queues: BTreeMap<_, _> =
-            brokers.map(|name| (name.clone(), Vec::new())).collect_sorted();
+        let mut queues: BTreeMap<_, _> = brokers.map(|name| (name.clone(), Vec::new())).collect();
         for (id, chain) in self.chains() {
             if let Some(ids) = chain.last().and_then(|last| queues.get_mut(&last.bname)) {
                 ids.push(id);
@@ -247,7 +265,7 @@ impl StaticTopic {
     }
 
     /// Returns the ends of the logical queues, given those of the segments.
-    pub(crate) fn logical_ends(&self, ends: &QueueMap<TopicOffset>) -> QueueMap<TopicOffset> {
+    pub fn logical_ends(&self, ends: &QueueMap<TopicOffset>) -> QueueMap<TopicOffset> {
         let of_chain = |(id, chain): (i32, &[Segment])| {
             let mut begun = chain.iter().filter(|segment| segment.logic_offset >= 0);
             let first = begun.next()?;
@@ -265,10 +283,7 @@ impl StaticTopic {
 
     /// Returns the progress of a group in the logical queues, given that in the segments. Brokers store
     /// the logical offset of a group, and report -1 for segments that it has not read.
-    pub(crate) fn logical_progress(
-        &self,
-        progress: &QueueMap<QueueProgress>,
-    ) -> QueueMap<QueueProgress> {
+    pub fn logical_progress(&self, progress: &QueueMap<QueueProgress>) -> QueueMap<QueueProgress> {
         let of_chain = |(id, chain): (i32, &[Segment])| {
             let newest_first = || {
                 let segments = chain.iter().rev();
@@ -289,7 +304,7 @@ mod tests {
     use super::{
         BTreeSet, BrokerName, PlanError, QueueOffset, StaticTopic, TimestampMs, TopicOffset,
     };
-    use crate::engine::protocol::bodies::Body;
+    use rmq_protocol::bodies::Body;
 
     const NOW: TimestampMs = TimestampMs(5000);
 

@@ -3,20 +3,22 @@
 use std::collections::{BTreeMap, HashMap};
 
 use super::change::TopicSpec;
-use crate::engine::admin::Admin;
-use crate::engine::admin::servers::maintenance::with_field;
-use crate::engine::client::error::{ClientError, Result, none_on};
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::five::static_topic::{MappedTopic, StaticTopic};
-use crate::engine::protocol::headers::topics::TopicHeader;
-use crate::engine::protocol::names::{BrokerName, TopicName};
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::frame::Request;
+use super::static_plan::StaticTopic;
+use crate::Admin;
+use crate::servers::maintenance::with_field;
+use rmq_client::error::{ClientError, Result, none_on};
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::five::static_topic::MappedTopic;
+use rmq_protocol::frame::Request;
+use rmq_protocol::headers::topics::TopicHeader;
+use rmq_protocol::names::{BrokerName, TopicName};
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::responses::ResponseCode;
 
+#[doc(hidden)]
 impl Admin {
     /// Returns what all masters know about `topic`.
-    pub(crate) async fn static_topic(&self, topic: &TopicName) -> Result<StaticTopic> {
+    pub async fn static_topic(&self, topic: &TopicName) -> Result<StaticTopic> {
         let header = TopicHeader { topic: topic.clone() };
         let request =
             with_field(Request::with_header(RequestKind::GetTopicConfig, &header), "lo", true);
@@ -32,7 +34,7 @@ impl Admin {
     }
 
     /// Like [`Admin::static_topic`]; `None` if the route is not that of a static topic.
-    pub(crate) async fn topic_if_static(&self, topic: &TopicName) -> Result<Option<StaticTopic>> {
+    pub async fn topic_if_static(&self, topic: &TopicName) -> Result<Option<StaticTopic>> {
         let mappings =
             self.full_route(topic).await.map(|route| route.topic_queue_mapping_by_broker);
         match mappings {
@@ -43,7 +45,7 @@ impl Admin {
 
     /// Writes `plan` to its brokers, and to the other brokers of their clusters. With `force`, they
     /// accept it even if it contradicts their mapping. A plan that was interrupted can be written again.
-    pub(crate) async fn put_static_topic(&self, mut plan: StaticTopic, force: bool) -> Result<()> {
+    pub async fn put_static_topic(&self, mut plan: StaticTopic, force: bool) -> Result<()> {
         let view = self.view().await?.masters();
         let mut present = Vec::new();
         for cluster in view.clusters() {

@@ -1,22 +1,22 @@
 //! Finds the messages that a change of a topic would put out of the reach of consumers.
 
 use super::change::TopicSpec;
-use crate::engine::admin::Admin;
-use crate::engine::admin::servers::BrokerAt;
-use crate::engine::admin::toolkit::transfer::site::Site;
-use crate::engine::protocol::bodies::topic_config::{PERM_READ, TopicType};
+use crate::Admin;
+use crate::servers::BrokerAt;
+use crate::toolkit::transfer::site::Site;
+use rmq_protocol::bodies::topic_config::{PERM_READ, TopicType};
 
 /// Sentences about the harm that changes of topics can do.
 #[derive(Default)]
-pub(crate) struct Stranding {
+pub struct Stranding {
     /// Stored messages are affected, so the changes need a confirmation.
-    pub(crate) losses: Vec<String>,
-    pub(crate) risks: Vec<String>,
+    pub losses: Vec<String>,
+    pub risks: Vec<String>,
 }
 
 impl Stranding {
     /// Examines the change to `new` on `master`. `old` has the read queues and the permission so far.
-    pub(crate) async fn add(
+    pub async fn add(
         &mut self,
         admin: &Admin,
         master: &BrokerAt,

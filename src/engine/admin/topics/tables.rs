@@ -2,16 +2,16 @@
 
 use std::time::Duration;
 
-use crate::engine::admin::Admin;
-use crate::engine::admin::topics::kind::TopicKind;
-use crate::engine::client::error::Result;
-use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupTable;
-use crate::engine::protocol::bodies::lists::TopicList;
-use crate::engine::protocol::bodies::topic_config::TopicConfigTable;
-use crate::engine::protocol::name_rules::{BUILT_IN_GROUPS, is_system_group};
-use crate::engine::protocol::names::TopicName;
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::remoting::frame::Request;
+use crate::Admin;
+use crate::topics::kind::TopicKind;
+use rmq_client::error::Result;
+use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupTable;
+use rmq_protocol::bodies::lists::TopicList;
+use rmq_protocol::bodies::topic_config::TopicConfigTable;
+use rmq_protocol::frame::Request;
+use rmq_protocol::name_rules::{BUILT_IN_GROUPS, is_system_group};
+use rmq_protocol::names::TopicName;
+use rmq_protocol::request::kinds::RequestKind;
 
 /// Maximum time to wait for a whole table (`ExportMetadataCommand`).
 pub(crate) const PATIENCE: Duration = Duration::from_secs(10);

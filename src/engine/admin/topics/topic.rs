@@ -3,23 +3,22 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::tables::PATIENCE;
-use crate::engine::admin::servers::outcome::{Failure, Outcome};
-use crate::engine::admin::view::{QueueRow, TopicRow, TopicStatus};
-use crate::engine::admin::{Admin, for_all};
-use crate::engine::client::error::{ClientError, Result, unreadable_body};
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::consume_queue::ConsumeQueueBody;
-use crate::engine::protocol::bodies::lists::{GroupList, TopicList};
-use crate::engine::protocol::bodies::route::{BrokerData, TopicRouteData};
-use crate::engine::protocol::bodies::topic_config::{TopicConfig, TopicConfigTable, TopicType};
-use crate::engine::protocol::headers::messages::query::QueryConsumeQueueHeader;
-use crate::engine::protocol::headers::route::GetTopicsByClusterHeader;
-use crate::engine::protocol::headers::topics::TopicHeader;
-use crate::engine::protocol::names::{ClusterName, GroupName, TopicName, is_group_topic};
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::frame::Request;
-use crate::engine::util::generics::{CollectSorted, SortIndirect};
+use crate::servers::outcome::{Failure, Outcome};
+use crate::view::{QueueRow, TopicRow, TopicStatus};
+use crate::{Admin, for_all};
+use rmq_client::error::{ClientError, Result, unreadable_body};
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::consume_queue::ConsumeQueueBody;
+use rmq_protocol::bodies::lists::{GroupList, TopicList};
+use rmq_protocol::bodies::route::{BrokerData, TopicRouteData};
+use rmq_protocol::bodies::topic_config::{TopicConfig, TopicConfigTable, TopicType};
+use rmq_protocol::frame::Request;
+use rmq_protocol::headers::messages::query::QueryConsumeQueueHeader;
+use rmq_protocol::headers::route::GetTopicsByClusterHeader;
+use rmq_protocol::headers::topics::TopicHeader;
+use rmq_protocol::names::{ClusterName, GroupName, TopicName, is_group_topic};
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::responses::ResponseCode;
 
 impl Admin {
     /// Returns the type of the messages that `topic` accepts on the broker at `address`; `None` if it
@@ -38,7 +37,8 @@ impl Admin {
     }
 
     /// Returns the settings of those of `topics` that the broker at `address` has, and possibly of others.
-    pub(crate) async fn topic_configs_at(
+    #[doc(hidden)]
+    pub async fn topic_configs_at(
         &self,
         address: &str,
         topics: &[TopicName],
@@ -51,7 +51,7 @@ impl Admin {
                 &TopicHeader { topic: topic.clone() },
             );
             match self.body_of(address, None, &request, self.timeout()).await {
-                Ok(config) => return Ok([(topic.clone(), config)].collect_sorted()),
+                Ok(config) => return Ok([(topic.clone(), config)].into_iter().collect()),
                 Err(ClientError::Broker { code: ResponseCode::TopicNotExist, .. }) => {
                     return Ok(BTreeMap::new());
                 }
@@ -67,7 +67,8 @@ impl Admin {
     }
 
     /// Like [`Admin::topic_config_at`], for a caller that only shows attributes. Returns `None` if they cannot be read.
-    pub(crate) async fn topic_with_attributes(
+    #[doc(hidden)]
+    pub async fn topic_with_attributes(
         &self,
         address: &str,
         topic: &TopicName,
@@ -84,7 +85,7 @@ impl Admin {
         let request = Request::of(RequestKind::GetAllTopicListFromNameserver);
         let answer = self.ask_with_absent(request).await?;
         let mut topics = answer.body::<TopicList>()?.topic_list;
-        topics.order();
+        topics.sort();
         topics.dedup();
         let is_listed =
             |topic: &str| topics.binary_search_by(|listed| listed.as_str().cmp(topic)).is_ok();
@@ -96,7 +97,8 @@ impl Admin {
     }
 
     /// Returns the topics of the registered brokers of `cluster`.
-    pub(crate) async fn topics_in(&self, cluster: &str) -> Result<Vec<TopicName>> {
+    #[doc(hidden)]
+    pub async fn topics_in(&self, cluster: &str) -> Result<Vec<TopicName>> {
         let request = Request::with_header(
             RequestKind::GetTopicsByCluster,
             &GetTopicsByClusterHeader { cluster: cluster.into() },
@@ -187,7 +189,7 @@ impl Admin {
                 max_offset: ends.max_offset,
                 last_updated: Some(ends.last_update_timestamp).filter(|at| at.0 > 0),
             }));
-        queues.order_by(|a, b| (&a.broker_name, a.queue_id).cmp(&(&b.broker_name, b.queue_id)));
+        queues.sort_by(|a, b| (&a.broker_name, a.queue_id).cmp(&(&b.broker_name, b.queue_id)));
         Ok(TopicStatus { topic: topic.clone(), queues, failures })
     }
 
@@ -211,7 +213,7 @@ impl Admin {
 
 fn clusters(route: &TopicRouteData) -> Vec<ClusterName> {
     let names: BTreeSet<ClusterName> =
-        route.broker_datas.iter().map(|broker| broker.cluster.clone()).collect_sorted();
+        route.broker_datas.iter().map(|broker| broker.cluster.clone()).collect();
     names.into_iter().collect()
 }
 

@@ -5,49 +5,50 @@ use std::sync::Arc;
 
 use serde::Serialize;
 
-use crate::engine::admin::groups::survey::GroupState;
-use crate::engine::admin::rows_are_answers;
-use crate::engine::admin::servers::outcome::Failure;
-use crate::engine::admin::servers::{BrokerAt, one_of_each_name};
-use crate::engine::admin::topics::kind::TopicKind;
-use crate::engine::admin::traffic::TOPIC_PUT_NUMS;
-use crate::engine::admin::{Admin, for_all, for_many};
-use crate::engine::client::error::Result;
-use crate::engine::protocol::bodies::survey::{ConsumedQueue, TopicOnBroker};
-use crate::engine::protocol::names::{GroupName, TopicName};
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::remoting::frame::Request;
-use crate::engine::util::generics::{CollectSorted, join_all};
+use crate::groups::survey::GroupState;
+use crate::rows_are_answers;
+use crate::servers::outcome::Failure;
+use crate::servers::{BrokerAt, one_of_each_name};
+use crate::topics::kind::TopicKind;
+use crate::traffic::TOPIC_PUT_NUMS;
+use crate::{Admin, for_all, for_many};
+use rmq_client::error::Result;
+use rmq_protocol::bodies::survey::{ConsumedQueue, TopicOnBroker};
+use rmq_protocol::frame::Request;
+use rmq_protocol::names::{GroupName, TopicName};
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_util::tasks::join_all;
 
 /// Size, rate and lag of a topic.
 #[derive(Clone, Debug, Default, Serialize, schemars::JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct TopicUsage {
+pub struct TopicUsage {
     /// Name of the topic.
-    pub(crate) topic: TopicName,
+    pub topic: TopicName,
     /// Whether brokers have created the topic for their own purposes.
-    pub(crate) internal: bool,
+    pub internal: bool,
     /// Number of queues on all brokers.
-    pub(crate) queues: usize,
+    pub queues: usize,
     /// Number of stored messages.
-    pub(crate) messages: i64,
+    pub messages: i64,
     /// Messages stored per second, over the last minute.
-    pub(crate) in_tps: f64,
+    pub in_tps: f64,
     /// Number of consumer groups.
-    pub(crate) groups: usize,
+    pub groups: usize,
     /// Largest lag of a consumer group, in messages.
-    pub(crate) largest_lag: i64,
+    pub largest_lag: i64,
     /// The consumer group with this lag; null if no group has a lag.
-    pub(crate) slowest_group: Option<GroupName>,
+    pub slowest_group: Option<GroupName>,
     /// Why figures are missing.
     pub(crate) error: Option<Failure>,
 }
 
 rows_are_answers! { TopicUsage: topic, error; }
 
+#[doc(hidden)]
 impl Admin {
     /// Returns the usage of the topics of users and, if `with_internal` is true, of all others.
-    pub(crate) async fn topic_usage(&self, with_internal: bool) -> Result<Vec<TopicUsage>> {
+    pub async fn topic_usage(&self, with_internal: bool) -> Result<Vec<TopicUsage>> {
         let brokers = self.view().await?.or_slaves().present();
 
         let rows = self.topic_names().await?.into_iter().map(|topic| TopicUsage {
@@ -58,7 +59,7 @@ impl Admin {
         let mut rows: BTreeMap<_, _> = rows
             .filter(|row| with_internal || !row.internal)
             .map(|row| (row.topic.clone(), row))
-            .collect_sorted();
+            .collect();
         let wanted: Arc<[TopicName]> = rows.keys().cloned().collect();
         let parts = for_all(one_of_each_name(brokers.clone()), |broker| {
             let (admin, wanted) = (self.clone(), wanted.clone());
@@ -85,7 +86,7 @@ impl Admin {
     }
 
     /// Messages stored per second in each topic of users that has messages. A broker that fails is a gap.
-    pub(crate) async fn topic_rates(&self) -> Result<BTreeMap<TopicName, f64>> {
+    pub async fn topic_rates(&self) -> Result<BTreeMap<TopicName, f64>> {
         let masters = self.view().await?.masters().present();
         let mut wanted = self.topic_names().await?;
         wanted.retain(|topic| TopicKind::of(topic, &masters) == TopicKind::User);

@@ -5,15 +5,15 @@ use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 
 use super::permission::{Permission, split};
-use crate::engine::protocol::bodies::acl::PlainAccessConfig;
-use crate::engine::protocol::bodies::data_version::DataVersion;
-use crate::engine::protocol::name_rules::holds_state;
-use crate::engine::protocol::names::retry_topic;
-use crate::engine::protocol::request::signature::Credentials;
-use crate::engine::util::addresses::Addresses;
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::nearest::nearest;
-use crate::engine::util::yaml::tree::{Node, Value};
+use rmq_protocol::bodies::acl::PlainAccessConfig;
+use rmq_protocol::bodies::data_version::DataVersion;
+use rmq_protocol::name_rules::holds_state;
+use rmq_protocol::names::retry_topic;
+use rmq_protocol::request::signature::Credentials;
+use rmq_util::addresses::Addresses;
+use rmq_util::clock::TimestampMs;
+use rmq_util::nearest::nearest;
+use rmq_util::yaml::tree::{Node, Value};
 
 /// Access keys and secret keys must be longer than this, in characters.
 const SHORT: usize = 6;

@@ -20,13 +20,13 @@ use serde::{Deserialize, Serialize};
 
 use super::account::AclFile;
 use super::{Acl, AclError, Rules, edit, read_files_with};
-use crate::engine::broker::parts::catalog::seal::History;
-use crate::engine::broker::parts::catalog::table_file::TableFile;
-use crate::engine::protocol::request::signature::Credentials;
-use crate::engine::util::platform;
-use crate::engine::util::text::reading::{MAX_FILE_LEN, read_text};
-use crate::engine::util::text::versioned;
-use crate::engine::util::text_file::set_aside;
+use crate::parts::catalog::seal::History;
+use crate::parts::catalog::table_file::TableFile;
+use rmq_protocol::request::signature::Credentials;
+use rmq_util::platform;
+use rmq_util::text::reading::{MAX_FILE_LEN, read_text};
+use rmq_util::text::versioned;
+use rmq_util::text_file::set_aside;
 
 /// Time in which a tool has sent a request to all members.
 const REPETITION: Duration = Duration::from_secs(30);
@@ -76,10 +76,7 @@ pub(super) struct Editing {
 
 impl Acl {
     /// Like [`Acl::open`] for a member of a group. A new member begins with the files in `home`.
-    pub(in crate::engine::broker) fn open_confirmed(
-        home: &Path,
-        mut file: TableFile,
-    ) -> Result<Self, AclError> {
+    pub(crate) fn open_confirmed(home: &Path, mut file: TableFile) -> Result<Self, AclError> {
         // The error of the decoder could quote a secret.
         let saved = file.load(|text| versioned::from_text::<Saved>(text).or(Err("it is invalid")));
         let saved = saved.map_err(|source| AclError::Read { path: file.path().into(), source })?;
@@ -116,39 +113,39 @@ impl Acl {
         Ok(Self { confirmed, editing: editing.into(), ..acl })
     }
 
-    pub(in crate::engine::broker) fn follow_role(&self, leading: Leading) {
+    pub(crate) fn follow_role(&self, leading: Leading) {
         self.confirmed.as_ref().inspect(|member| drop(member.leading.set(leading)));
     }
 
     /// The broker's account according to the files of the start. A member that has missed a change of this
     /// account reaches its group only with the files that an operator has copied to it.
-    pub(in crate::engine::broker) fn credentials_at_start(&self) -> Option<Credentials> {
+    pub(crate) fn credentials_at_start(&self) -> Option<Credentials> {
         let member = self.confirmed.as_ref().filter(|_| self.guard.is_none());
         member.and_then(|member| member.account_at_start.clone()).or_else(|| self.own_credentials())
     }
 
-    pub(in crate::engine::broker) fn confirmed_file(&self) -> Option<&TableFile> {
+    pub(crate) fn confirmed_file(&self) -> Option<&TableFile> {
         Some(&self.confirmed.as_ref()?.file)
     }
 
-    pub(in crate::engine::broker) fn save_if_failed(&self) {
+    pub(crate) fn save_if_failed(&self) {
         if let Some(member) = self.confirmed.as_ref().filter(|member| !member.file.is_saved()) {
             member.save(&self.editing.lock().saved);
         }
     }
 
     /// Whether a request to delete `account` repeats one that the group has carried out.
-    pub(in crate::engine::broker) fn has_just_deleted(&self, account: &str) -> bool {
+    pub(crate) fn has_just_deleted(&self, account: &str) -> bool {
         self.editing.lock().deleted.get(account).is_some_and(|at| at.elapsed() < REPETITION)
     }
 
     /// The offer that the leader has not accepted yet. Blocks.
-    pub(in crate::engine::broker) fn offer(&self) -> Option<Offer> {
+    pub(crate) fn offer(&self) -> Option<Offer> {
         self.editing.lock().offer.clone()
     }
 
     /// On the leader: considers the offer of the member `from`. Blocks.
-    pub(in crate::engine::broker) fn consider(&self, from: Option<u64>, offer: &Offer) {
+    pub(crate) fn consider(&self, from: Option<u64>, offer: &Offer) {
         let Some(voters) = self.confirmed.as_ref().and_then(Confirmed::voters) else { return };
         let mut editing = self.editing.lock();
         let offered = checksum(&offer.files);

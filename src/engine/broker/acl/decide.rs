@@ -11,11 +11,11 @@ use super::users::needs::{for_each_need, is_about_others};
 use super::users::policy::{Actions, Need, User};
 use super::users::settings::Checks;
 use super::{Acl, Rules};
-use crate::engine::protocol::name_rules::TRACE_TOPIC;
-use crate::engine::protocol::names::RETRY_TOPIC_PREFIX;
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::protocol::request::signature::{ACCESS_KEY, BROWSER, Credentials, SIGNATURE};
-use crate::engine::remoting::frame::Frame;
+use rmq_protocol::frame::Frame;
+use rmq_protocol::name_rules::TRACE_TOPIC;
+use rmq_protocol::names::RETRY_TOPIC_PREFIX;
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::signature::{ACCESS_KEY, BROWSER, Credentials, SIGNATURE};
 
 /// Header field that marks a query by unique key.
 const UNIQUE_KEY_QUERY: &str = "_UNIQUE_KEY_QUERY";
@@ -53,7 +53,7 @@ impl Holder<'_> {
 
 /// A client whose signature is verified, as far as that is demanded.
 #[derive(Clone, Copy)]
-pub(in crate::engine::broker) struct Asker<'a> {
+pub(crate) struct Asker<'a> {
     pub access_key: Option<&'a str>,
     pub peer: IpAddr,
     pub checks: Checks,
@@ -77,7 +77,7 @@ impl Acl {
     }
 
     /// Like [`Acl::verify`]. Only accounts must pass if `checks` demands no signature.
-    pub(in crate::engine::broker) fn verify_with(
+    pub(crate) fn verify_with(
         &self,
         checks: Checks,
         access_key: &str,
@@ -94,12 +94,12 @@ impl Acl {
     }
 
     /// Whether ACL 2.0 is on.
-    pub(in crate::engine::broker) fn has_users(&self) -> bool {
+    pub(crate) fn has_users(&self) -> bool {
         self.guard.is_some()
     }
 
     /// The checks for a request. `request` returns its code, or the full name of a gRPC request.
-    pub(in crate::engine::broker) fn checks(&self, request: &dyn Fn() -> String) -> Checks {
+    pub(crate) fn checks(&self, request: &dyn Fn() -> String) -> Checks {
         self.guard.as_ref().map_or(Checks::ALL, |guard| guard.checks(request))
     }
 
@@ -143,11 +143,7 @@ impl Acl {
 
     /// The addresses from which a request must be allowed. A console names that of its `browser`. Anybody can
     /// do that, so it replaces the address of the sender only if the sender is trusted.
-    pub(in crate::engine::broker) fn sources(
-        &self,
-        peer: IpAddr,
-        browser: Option<&str>,
-    ) -> (IpAddr, Option<IpAddr>) {
+    pub(crate) fn sources(&self, peer: IpAddr, browser: Option<&str>) -> (IpAddr, Option<IpAddr>) {
         match browser.map(|text| text.parse().unwrap_or(Ipv4Addr::UNSPECIFIED.into())) {
             Some(browser) if self.trusted.as_ref().is_some_and(|list| list.contains(peer)) => {
                 (browser, None)
@@ -193,7 +189,7 @@ impl Acl {
 
     /// Checks that `asker` may do one of `actions` with a topic, or with the group whose retry topic it
     /// is. An account needs `PUB` for [`Actions::PUB`], and `SUB` for all others.
-    pub(in crate::engine::broker) fn check_topic(
+    pub(crate) fn check_topic(
         &self,
         asker: Asker<'_>,
         topic: &str,
@@ -209,7 +205,7 @@ impl Acl {
     }
 
     /// Like [`Acl::check_topic`], for something that needs no right without ACL 2.0.
-    pub(in crate::engine::broker) fn check_policy(
+    pub(crate) fn check_policy(
         &self,
         asker: Asker<'_>,
         topic: &str,
@@ -222,18 +218,18 @@ impl Acl {
     }
 
     /// Checks that `asker` has an account or needs none.
-    pub(in crate::engine::broker) fn check_known(&self, asker: Asker<'_>) -> Result<(), String> {
+    pub(crate) fn check_known(&self, asker: Asker<'_>) -> Result<(), String> {
         self.check_holder(asker, None, |_| Ok(()))
     }
 
     /// Whether there is an account or an enabled user with this name.
-    pub(in crate::engine::broker) fn knows(&self, name: &str) -> bool {
+    pub(crate) fn knows(&self, name: &str) -> bool {
         let rules = self.rules.read().clone();
         self.holder(&rules, Some(name)).is_ok()
     }
 
     /// Whether `asker` may see and change super users.
-    pub(in crate::engine::broker) fn is_super(&self, asker: Asker<'_>) -> bool {
+    pub(crate) fn is_super(&self, asker: Asker<'_>) -> bool {
         let rules = self.rules.read().clone();
         rules.is_white(asker.peer)
             || self.holder(&rules, asker.access_key).is_ok_and(|holder| holder.is_admin())

@@ -9,14 +9,14 @@ use std::path::{Path, PathBuf};
 use super::account::{ACCESS_KEY, ACCOUNTS, DATA_VERSION, SECRET_KEY, WHITE_LIST, check_keys};
 use super::permission::check_all;
 use super::{Acl, AclError, Rules, default_file, read_files};
-use crate::engine::protocol::bodies::acl::PlainAccessConfig;
-use crate::engine::protocol::bodies::data_version::DataVersion;
-use crate::engine::util::addresses::Addresses;
-use crate::engine::util::platform;
-use crate::engine::util::text::reading::{MAX_FILE_LEN, Text};
-use crate::engine::util::text_file::Replacement;
-use crate::engine::util::yaml::rewriting::rewritten;
-use crate::engine::util::yaml::tree::{Node, Value};
+use rmq_protocol::bodies::acl::PlainAccessConfig;
+use rmq_protocol::bodies::data_version::DataVersion;
+use rmq_util::addresses::Addresses;
+use rmq_util::platform;
+use rmq_util::text::reading::{MAX_FILE_LEN, Text};
+use rmq_util::text_file::Replacement;
+use rmq_util::yaml::rewriting::rewritten;
+use rmq_util::yaml::tree::{Node, Value};
 
 /// Why a change failed.
 #[derive(Debug, thiserror::Error)]

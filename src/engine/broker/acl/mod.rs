@@ -39,14 +39,14 @@ use tokio::sync::watch;
 use self::account::{Account, AclFile};
 use self::confirmed::{Confirmed, Editing};
 use self::users::settings::Guard;
-use crate::engine::broker::config::keys::BrokerConfig;
-use crate::engine::protocol::bodies::acl::AclConfig;
-use crate::engine::protocol::bodies::data_version::DataVersion;
-use crate::engine::protocol::request::signature::Credentials;
-use crate::engine::util::addresses::AddressList;
-use crate::engine::util::addresses::Addresses;
-use crate::engine::util::generics::{SortIndirect, spawn_blocking};
-use crate::engine::util::text::reading::{MAX_FILE_LEN, read_text};
+use crate::config::keys::BrokerConfig;
+use rmq_protocol::bodies::acl::AclConfig;
+use rmq_protocol::bodies::data_version::DataVersion;
+use rmq_protocol::request::signature::Credentials;
+use rmq_util::addresses::AddressList;
+use rmq_util::addresses::Addresses;
+use rmq_util::tasks::spawn_blocking;
+use rmq_util::text::reading::{MAX_FILE_LEN, read_text};
 
 pub(super) use self::confirmed::Offer;
 pub(super) use self::decide::Asker;
@@ -152,7 +152,8 @@ impl Acl {
     }
 
     /// Checks the text of one account file, as a start does.
-    pub(crate) fn check_file(path: &Path, text: &str) -> Result<(), AclError> {
+    #[doc(hidden)]
+    pub fn check_file(path: &Path, text: &str) -> Result<(), AclError> {
         Rules::new(vec![(path.to_owned(), text.to_owned())]).map(drop)
     }
 
@@ -237,7 +238,7 @@ impl Acl {
         let mut all = self.files();
         all.retain(|(own, _)| files.iter().all(|(path, _)| path != own));
         all.extend_from_slice(files);
-        all.order();
+        all.sort();
         if let Err(error) = self.adopt_all(&all) {
             tracing::error!(%error, "the account files of another broker are invalid");
         }
@@ -346,7 +347,7 @@ fn read_files_with(
 ) -> Result<Vec<(PathBuf, String)>, AclError> {
     let mut paths = Vec::new();
     collect(&home.join("conf").join("acl"), MAX_DEPTH, &mut paths)?;
-    paths.order();
+    paths.sort();
     paths.push(default_file(home));
     let mut files = Vec::with_capacity(paths.len());
     for path in paths {

@@ -5,17 +5,17 @@ use std::borrow::Cow;
 use std::collections::HashMap;
 
 use super::permission::Permission;
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::groups::batch_ack::BatchAckBody;
-use crate::engine::protocol::bodies::groups::heartbeat::HeartbeatData;
-use crate::engine::protocol::bodies::groups::lock_batch::LockBatchBody;
-use crate::engine::protocol::headers::messages::send::SendMessageHeader;
-use crate::engine::protocol::light::lite_parent;
-use crate::engine::protocol::name_rules::is_reply_topic;
-use crate::engine::protocol::names::{RETRY_TOPIC_PREFIX, retry_topic, topic_of_pop_retries};
-use crate::engine::protocol::request::acl_rule::AclRule;
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::remoting::frame::Frame;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::groups::batch_ack::BatchAckBody;
+use rmq_protocol::bodies::groups::heartbeat::HeartbeatData;
+use rmq_protocol::bodies::groups::lock_batch::LockBatchBody;
+use rmq_protocol::frame::Frame;
+use rmq_protocol::headers::messages::send::SendMessageHeader;
+use rmq_protocol::light::lite_parent;
+use rmq_protocol::name_rules::is_reply_topic;
+use rmq_protocol::names::{RETRY_TOPIC_PREFIX, retry_topic, topic_of_pop_retries};
+use rmq_protocol::request::acl_rule::AclRule;
+use rmq_protocol::request::kinds::RequestKind;
 
 /// Header fields of a request. If a field is repeated, the last one counts, as in the handlers.
 pub(super) type Fields<'f> = HashMap<String, Cow<'f, str>>;

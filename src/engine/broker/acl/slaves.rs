@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use super::Acl;
 use super::decide::Holder;
-use crate::engine::replication::admission::Signature;
+use rmq_replication::admission::Signature;
 
 impl Acl {
     /// Whether `peer` is in the global white list, and so needs no signature.
@@ -13,18 +13,18 @@ impl Acl {
     }
 
     /// Whether `access_key` is the account that brokers use, or another administrator.
-    pub(in crate::engine::broker) fn may_act_as_broker(&self, access_key: &str) -> bool {
+    pub(crate) fn may_act_as_broker(&self, access_key: &str) -> bool {
         self.is_admin(access_key)
             || self.own_credentials().is_some_and(|own| own.access_key == access_key)
     }
 
-    pub(in crate::engine::broker) fn is_admin(&self, access_key: &str) -> bool {
+    pub(crate) fn is_admin(&self, access_key: &str) -> bool {
         let rules = self.rules.read().clone();
         self.holder(&rules, Some(access_key)).is_ok_and(|known| known.is_admin())
     }
 
     /// Whether an account that [may act as a broker](Acl::may_act_as_broker) has signed `text`.
-    pub(in crate::engine::broker) fn is_signed_by_admin(
+    pub(crate) fn is_signed_by_admin(
         &self,
         access_key: &str,
         text: &[u8],

@@ -4,11 +4,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::addresses;
-use crate::engine::broker::config::keys::BrokerConfig;
+use crate::config::keys::BrokerConfig;
 
 impl BrokerConfig {
     /// Checks the keys of controller mode as they are written. The error says what is wrong.
-    pub(crate) fn check_controller_mode(&self) -> Result<(), String> {
+    pub fn check_controller_mode(&self) -> Result<(), String> {
         if !self.enable_controller_mode {
             return Ok(());
         }
@@ -67,8 +67,8 @@ impl BrokerConfig {
 
 #[cfg(test)]
 mod tests {
-    use crate::engine::broker::config::keys::BrokerConfig;
-    use crate::engine::util::properties::parse;
+    use crate::config::keys::BrokerConfig;
+    use rmq_util::properties::parse;
 
     fn settings(text: &str) -> BrokerConfig {
         let mut settings = BrokerConfig::default();

@@ -6,9 +6,9 @@ use std::io;
 use std::path::PathBuf;
 
 use super::start_error::StartError;
-use crate::engine::broker::config::keys::BrokerConfig;
-use crate::engine::protocol::bodies::topic_config::PERM_WRITE;
-use crate::engine::util::text_file::sync_directory_of;
+use crate::config::keys::BrokerConfig;
+use rmq_protocol::bodies::topic_config::PERM_WRITE;
+use rmq_util::text_file::sync_directory_of;
 
 pub(super) const FILE: &str = "config/drained";
 

@@ -8,19 +8,19 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::{BrokerRole, FlushDiskType, HourList};
-use crate::engine::protocol::delay_level::DEFAULT_DELAY_LEVELS;
-use crate::engine::remoting::exporter::Exporter;
-use crate::engine::remoting::tls::TlsSettings;
-use crate::engine::util::addresses::AddressList;
-use crate::engine::util::addresses::advertised::Advertised;
-use crate::engine::util::config_keys::config_keys;
-use crate::engine::util::config_keys::values::Secret;
-use crate::engine::util::monitor::ConfiguredLabels;
-use crate::engine::util::platform;
+use rmq_protocol::delay_level::DEFAULT_DELAY_LEVELS;
+use rmq_remoting::exporter::Exporter;
+use rmq_remoting::tls::TlsSettings;
+use rmq_util::addresses::AddressList;
+use rmq_util::addresses::advertised::Advertised;
+use rmq_util::config_keys;
+use rmq_util::config_keys::values::Secret;
+use rmq_util::monitor::ConfiguredLabels;
+use rmq_util::platform;
 
 config_keys! {
     /// The configuration of a broker, with one field per key.
-    pub(crate) struct BrokerConfig with tls: TlsSettings;
+    pub struct BrokerConfig with tls: TlsSettings;
 
     // Identity and addresses
     "brokerClusterName" broker_cluster_name: String = "DefaultCluster".to_owned(), None, Start, "Cluster this broker belongs to.";

@@ -15,15 +15,13 @@ use tokio::sync::watch;
 use super::ports::{MainPort, NeededPorts};
 use super::rules::{ConfigError, Overruled};
 use super::start_error::StartError;
-use crate::engine::broker::config::keys::BrokerConfig;
+use crate::config::keys::BrokerConfig;
 
 use super::{BrokerRole, drained};
-use crate::engine::protocol::bodies::data_version::DataVersion;
-use crate::engine::util::config_keys::running::{ChangedKeys, Current, RunningConfig};
-use crate::engine::util::config_keys::{SetError, apache};
-use crate::engine::util::properties::{self, Property};
-
-pub use super::released::CurrentConfig;
+use rmq_protocol::bodies::data_version::DataVersion;
+use rmq_util::config_keys::running::{ChangedKeys, Current, RunningConfig};
+use rmq_util::config_keys::{SetError, apache};
+use rmq_util::properties::{self, Property};
 
 /// Keys that requests cannot change: those that protect the configuration or create super users, paths,
 /// and sizes of existing store files. `configBlackList` adds further keys.

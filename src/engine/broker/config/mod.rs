@@ -3,16 +3,16 @@
 
 mod controller_mode;
 pub(crate) mod drained;
-pub(crate) mod keys;
+pub mod keys;
 pub mod live;
-pub(crate) mod ports;
-mod released;
+pub mod ports;
+pub mod released;
 pub mod rules;
-pub(crate) mod start_error;
-pub(crate) mod startable;
+pub mod start_error;
+pub mod startable;
 
-use crate::engine::util::config_keys::ConfigValue;
-use crate::engine::util::config_keys::values::named_value;
+use rmq_util::config_keys::ConfigValue;
+use rmq_util::config_keys::values::named_value;
 
 pub use self::released::{BrokerConfig, added};
 

@@ -7,13 +7,13 @@ use super::start_error::{
     CLIENT_PORT, REPLICATION_PORT, SECOND_CLIENT_PORT, STABLE_PORT, StartError, check_address,
     listen_address,
 };
-use crate::engine::broker::config::keys::BrokerConfig;
-use crate::engine::remoting::exporter::Exporter;
-use crate::engine::util::addresses::listening::overlap;
+use crate::config::keys::BrokerConfig;
+use rmq_remoting::exporter::Exporter;
+use rmq_util::addresses::listening::overlap;
 
 /// Who answers on `listenPort`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum MainPort {
+pub enum MainPort {
     /// Only the broker.
     Own,
     /// Also a name server. Such a broker has no second client port and no port for slaves.
@@ -26,10 +26,10 @@ struct NeededPort {
 }
 
 /// The ports that a broker opens with one configuration.
-pub(crate) struct NeededPorts(Vec<NeededPort>);
+pub struct NeededPorts(Vec<NeededPort>);
 
 impl NeededPorts {
-    pub(crate) fn of(config: &BrokerConfig, main_port: MainPort) -> Result<Self, StartError> {
+    pub fn of(config: &BrokerConfig, main_port: MainPort) -> Result<Self, StartError> {
         let mut ports = Vec::new();
         let mut add = |name, port: i32| {
             listen_address(config, port).map(|address| ports.push(NeededPort { name, address }))
@@ -60,7 +60,7 @@ impl NeededPorts {
     }
 
     /// Fails if the broker would need one port for two purposes.
-    pub(crate) fn check_distinct(&self) -> Result<(), StartError> {
+    pub fn check_distinct(&self) -> Result<(), StartError> {
         for (at, &NeededPort { name, address }) in self.0.iter().enumerate() {
             if let Some(other) = self.0[..at].iter().find(|other| overlap(other.address, address)) {
                 let problem = format!("{name} and {} must differ", other.name);
@@ -91,8 +91,8 @@ pub(crate) fn exporter_address(config: &BrokerConfig) -> Result<Option<SocketAdd
 #[cfg(test)]
 mod tests {
     use super::{MainPort, NeededPorts};
-    use crate::engine::broker::config::keys::BrokerConfig;
-    use crate::engine::util::properties::parse;
+    use crate::config::keys::BrokerConfig;
+    use rmq_util::properties::parse;
 
     const GROUP: &str = "enableDLegerCommitLog=true\ndLegerSelfId=n0\ndLegerPeers=n0-a:40911";
 

@@ -10,17 +10,17 @@ use super::ports::MainPort;
 use super::rules::{ConfigError, GroupMember, Overruled};
 use super::start_error::StartError;
 use super::{BrokerRole, FlushDiskType, HourList};
-use crate::engine::protocol::delay_level::DelayLevels;
-use crate::engine::remoting::exporter::Exporter;
-use crate::engine::remoting::tls::TlsSettings;
-use crate::engine::store::{CleaningRules, StoreConfig};
-use crate::engine::util::addresses::AddressList;
-use crate::engine::util::addresses::advertised::Advertised;
-use crate::engine::util::config_keys::running::Current;
-use crate::engine::util::config_keys::values::Secret;
-use crate::engine::util::monitor::ConfiguredLabels;
-use crate::engine::util::properties::Property;
-use crate::engine::util::released::config_view;
+use rmq_protocol::delay_level::DelayLevels;
+use rmq_remoting::exporter::Exporter;
+use rmq_remoting::tls::TlsSettings;
+use rmq_store::{CleaningRules, StoreConfig};
+use rmq_util::addresses::AddressList;
+use rmq_util::addresses::advertised::Advertised;
+use rmq_util::config_keys::running::Current;
+use rmq_util::config_keys::values::Secret;
+use rmq_util::monitor::ConfiguredLabels;
+use rmq_util::properties::Property;
+use rmq_util::released::config_view;
 
 config_view! {
     /// The configuration of a broker, with one field per key.
@@ -267,7 +267,8 @@ config_view! {
 
 impl BrokerConfig {
     /// The other keys have their defaults.
-    pub(crate) fn whole(&self) -> WholeConfig {
+    #[doc(hidden)]
+    pub fn whole(&self) -> WholeConfig {
         // Some defaults take several system calls.
         static DEFAULTS: LazyLock<WholeConfig> = LazyLock::new(WholeConfig::default);
         let mut whole = DEFAULTS.clone();
@@ -385,7 +386,7 @@ pub mod added {
     use std::path::PathBuf;
 
     use super::{AddressList, BrokerConfig, WholeConfig, config_view};
-    use crate::engine::util::config_keys::{Key, SetError};
+    use rmq_util::config_keys::{Key, SetError};
 
     config_view! {
         /// Further keys of a broker.

@@ -8,13 +8,13 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::{BrokerRole, FlushDiskType};
-use crate::engine::broker::config::keys::BrokerConfig;
-use crate::engine::consensus::pair::is_witness;
-use crate::engine::protocol::delay_level::{DelayLevelError, DelayLevels};
-use crate::engine::remoting::frame::MAX_FRAME_LEN;
-use crate::engine::store::{CleaningRules, FlushMode, StoreConfig, share_of_memory};
-use crate::engine::util::addresses::listening::bindable;
-use crate::engine::util::text::INPUT_LOG;
+use crate::config::keys::BrokerConfig;
+use rmq_consensus::pair::is_witness;
+use rmq_protocol::delay_level::{DelayLevelError, DelayLevels};
+use rmq_protocol::frame::MAX_FRAME_LEN;
+use rmq_store::{CleaningRules, FlushMode, StoreConfig, share_of_memory};
+use rmq_util::addresses::listening::bindable;
+use rmq_util::text::INPUT_LOG;
 
 /// A value that has no effect because of another key. The broker starts anyway.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -118,7 +118,7 @@ impl BrokerConfig {
     }
 
     /// `bindAddress` with `port`, as `IP:PORT`.
-    pub(crate) fn listens_at(&self, port: i32) -> String {
+    pub fn listens_at(&self, port: i32) -> String {
         match (self.bind_address.parse(), u16::try_from(port)) {
             (Ok(ip), Ok(port)) => SocketAddr::new(bindable(ip), port).to_string(),
             _ => format!("{}:{port}", self.bind_address),
@@ -127,7 +127,7 @@ impl BrokerConfig {
 
     /// Bits in a bit map of filters, and bits for each group, from `maxErrorRateOfBloomFilter` and
     /// `expectConsumerNumUseFilter`. Values out of range are replaced by the nearest valid ones.
-    pub(in crate::engine::broker) fn bloom_filter_size(&self) -> (i32, i32) {
+    pub fn bloom_filter_size(&self) -> (i32, i32) {
         let error_rate = f64::from(self.max_error_rate_of_bloom_filter.clamp(1, 99)) / 100.0;
         let groups = f64::from(self.expect_consumer_num_use_filter.max(1));
         let hashes = (error_rate.ln() / 0.5_f64.ln()).ceil() as i32;
@@ -138,7 +138,7 @@ impl BrokerConfig {
 
     /// Applies the rules between keys. Call it after all keys are set. `has_ha_port` says whether
     /// `haListenPort` was among them. Returns the values that have no effect.
-    pub(crate) fn settle(&mut self, has_ha_port: bool) -> Result<Vec<Overruled>, ConfigError> {
+    pub fn settle(&mut self, has_ha_port: bool) -> Result<Vec<Overruled>, ConfigError> {
         let mut findings = Vec::new();
         let port = self.listen_port;
         if !(LOWEST_PORT..=HIGHEST_PORT).contains(&port) {
@@ -325,8 +325,8 @@ fn ratio(percent: i32, lowest: i32, highest: i32) -> f64 {
 #[cfg(test)]
 mod tests {
     use super::{BrokerConfig, ConfigError, Overruled};
-    use crate::engine::util::config_keys::SetError;
-    use crate::engine::util::properties::parse;
+    use rmq_util::config_keys::SetError;
+    use rmq_util::properties::parse;
 
     fn settled(text: &str) -> Result<(BrokerConfig, Vec<Overruled>), ConfigError> {
         let mut config = BrokerConfig::default();
@@ -378,7 +378,7 @@ mod tests {
         assert_eq!(findings, []);
         let store = config.store_config();
         assert_eq!(store.commit_log_dirs, [std::path::Path::new("/r/commitlog")]);
-        assert_eq!(store.flush, crate::engine::store::FlushMode::Sync);
+        assert_eq!(store.flush, rmq_store::FlushMode::Sync);
         assert_eq!(store.delay_levels_ms, [1000, 120_000, 10_800_000, 345_600_000]);
         let text = "storePathCommitLog=/a/log, /b/log\nreadOnlyCommitLogStorePaths=/b/log,\n";
         let (config, findings) = settled(text).expect("starts");

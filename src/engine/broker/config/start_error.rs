@@ -5,17 +5,17 @@ use std::io;
 use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::path::PathBuf;
 
-use crate::engine::broker::acl::AclError;
-use crate::engine::broker::config::keys::BrokerConfig;
-use crate::engine::remoting::tls::TlsError;
-use crate::engine::store::StoreError;
-use crate::engine::util::addresses::listening::bindable;
-use crate::engine::util::holder::port_holder;
+use crate::acl::AclError;
+use crate::config::keys::BrokerConfig;
+use rmq_remoting::tls::TlsError;
+use rmq_store::StoreError;
+use rmq_util::addresses::listening::bindable;
+use rmq_util::holder::port_holder;
 
 /// Names of the broker's ports, for error messages.
 pub const CLIENT_PORT: &str = "client port";
 pub const SECOND_CLIENT_PORT: &str = "second client port";
-pub(in crate::engine::broker) const STABLE_PORT: &str = "groupListenPort";
+pub(crate) const STABLE_PORT: &str = "groupListenPort";
 pub const REPLICATION_PORT: &str = "replication port";
 
 /// Why a broker could not start.
@@ -101,7 +101,7 @@ pub fn listen_address(config: &BrokerConfig, port: i32) -> Result<SocketAddr, St
 }
 
 /// Like [`check_port`], for an address that need not be `bindAddress`.
-pub(crate) fn check_address(what: &'static str, address: SocketAddr) -> Result<(), StartError> {
+pub fn check_address(what: &'static str, address: SocketAddr) -> Result<(), StartError> {
     match TcpListener::bind(address) {
         Err(source) if source.kind() != io::ErrorKind::AddrInUse => {
             Err(not_bound(what, address, source))

@@ -7,11 +7,11 @@ use std::sync::Arc;
 
 use super::ports::{MainPort, NeededPorts};
 use super::start_error::StartError;
-use crate::engine::broker::acl::{Acl, NO_SUPER_USER, Users, initial_users};
-use crate::engine::broker::config::keys::BrokerConfig;
-use crate::engine::broker::parts::catalog::table_file::TableFolder;
-use crate::engine::remoting::tls::{ClientTls, ServerTls};
-use crate::engine::store::was_served;
+use crate::acl::{Acl, NO_SUPER_USER, Users, initial_users};
+use crate::config::keys::BrokerConfig;
+use crate::parts::catalog::table_file::TableFolder;
+use rmq_remoting::tls::{ClientTls, ServerTls};
+use rmq_store::was_served;
 
 /// Checks whether a broker could start with `config`, except for the store and the tables. Blocks.
 pub fn check(config: &BrokerConfig) -> Result<(), StartError> {
@@ -21,7 +21,7 @@ pub fn check(config: &BrokerConfig) -> Result<(), StartError> {
 }
 
 /// Checks the accounts, users and certificates that `config` names. Changes no file. Blocks.
-pub(crate) fn check_files(config: &BrokerConfig) -> Result<(), StartError> {
+pub fn check_files(config: &BrokerConfig) -> Result<(), StartError> {
     if config.acl_enable {
         Acl::open(Path::new(config.rocketmq_home.as_deref().ok_or(StartError::NoHome)?))?;
     }
@@ -52,7 +52,7 @@ fn accounts(folder: &TableFolder, config: &BrokerConfig) -> Result<Option<Acl>, 
 }
 
 /// Access control, with the accounts and with `users`; `None` if it is off.
-pub(in crate::engine::broker) fn access_control(
+pub(crate) fn access_control(
     folder: &TableFolder,
     config: &BrokerConfig,
 

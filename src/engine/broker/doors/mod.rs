@@ -12,6 +12,6 @@ pub mod peers;
 pub mod pop;
 pub(crate) mod pull;
 pub mod requests;
-pub(crate) mod send;
+pub mod send;
 pub mod timers;
 pub mod transactions;

@@ -2,8 +2,8 @@
 //! groups may want a message (`store.md` 5.3, Apache's `BloomFilter`). The bits depend only on the
 //! name of the group, the name of the topic and two configuration keys.
 
-use crate::engine::broker::config::keys::BrokerConfig;
-use crate::engine::protocol::bodies::groups::consumer_filter::BloomFilterData;
+use crate::config::keys::BrokerConfig;
+use rmq_protocol::bodies::groups::consumer_filter::BloomFilterData;
 
 /// Size of the bit maps, and number of bits per group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

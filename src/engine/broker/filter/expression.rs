@@ -7,7 +7,7 @@
 use std::cmp::Ordering;
 
 use super::java_number::java_double;
-use crate::engine::protocol::message::properties::property_value;
+use rmq_protocol::message::properties::property_value;
 
 /// A value during evaluation, named after its Java class.
 #[derive(Clone, Copy, Debug, PartialEq)]

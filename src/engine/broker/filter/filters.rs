@@ -17,18 +17,15 @@ use parking_lot::{Mutex, RwLock};
 
 use super::bloom::Bloom;
 use super::{Expression, SyntaxError};
-use crate::engine::broker::config::keys::BrokerConfig;
-use crate::engine::broker::parts::catalog::table_file::{TableFile, TableFolder};
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::groups::consumer_filter::{
-    ConsumerFilterData, ConsumerFilterFile,
-};
-use crate::engine::protocol::bodies::groups::heartbeat::{EXPRESSION_SQL92, SubscriptionData};
-use crate::engine::protocol::bodies::json::fastjson::Form;
-use crate::engine::protocol::names::{GroupName, TopicName, check_len};
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::SortIndirect;
-use crate::engine::util::text::unknown_keys::UnknownKeys;
+use crate::config::keys::BrokerConfig;
+use crate::parts::catalog::table_file::{TableFile, TableFolder};
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::groups::consumer_filter::{ConsumerFilterData, ConsumerFilterFile};
+use rmq_protocol::bodies::groups::heartbeat::{EXPRESSION_SQL92, SubscriptionData};
+use rmq_protocol::bodies::json::fastjson::Form;
+use rmq_protocol::names::{GroupName, TopicName, check_len};
+use rmq_util::clock::TimestampMs;
+use rmq_util::text::unknown_keys::UnknownKeys;
 
 /// At startup, the groups in the file count as offline since this many milliseconds.
 const DEAD_AT_START_MS: i64 = 30_000;
@@ -56,7 +53,7 @@ type Table = HashMap<GroupName, HashMap<TopicName, Arc<GroupFilter>>>;
 
 /// The filters of all groups.
 pub struct Filters {
-    pub(in crate::engine::broker) file: TableFile,
+    pub(crate) file: TableFile,
     unknown_keys: UnknownKeys,
     bloom: Bloom,
     table: RwLock<Table>,
@@ -91,7 +88,7 @@ pub fn compile(kind: &str, text: &str) -> Result<Arc<Expression>, FilterError> {
 }
 
 impl Filters {
-    pub(in crate::engine::broker) fn open_in(
+    pub(crate) fn open_in(
         folder: &TableFolder,
         config: &BrokerConfig,
         now: TimestampMs,
@@ -269,7 +266,7 @@ impl Filters {
         self.save_if_changed();
     }
 
-    pub(in crate::engine::broker) fn save_if_changed(&self) {
+    pub(crate) fn save_if_changed(&self) {
         let _saving = self.saving.lock();
         if !self.changed.swap(false, Ordering::AcqRel) && self.file.is_saved() {
             return;
@@ -325,7 +322,7 @@ impl<P> Dead<P> {
 
 /// The oldest of `all` that must be dropped so that the others count as at most `most`.
 fn oldest_beyond<P: Ord>(most: usize, mut all: Vec<Dead<P>>) -> Vec<P> {
-    all.order();
+    all.sort();
     let mut weight = 0;
     let youngest_gone = all.iter().rposition(|dead| {
         weight += dead.weight;

@@ -7,11 +7,11 @@ use std::sync::Arc;
 use super::Expression;
 use super::filters::{Filters, compile};
 use super::subscription::Subscription;
-use crate::engine::protocol::bodies::groups::heartbeat::{EXPRESSION_TAG, SUBSCRIBE_ALL, tags_of};
-use crate::engine::protocol::message::properties::{property, property_value};
-use crate::engine::protocol::message::record::Record;
-use crate::engine::protocol::names::RETRY_TOPIC_PREFIX;
-use crate::engine::store::Wanted;
+use rmq_protocol::bodies::groups::heartbeat::{EXPRESSION_TAG, SUBSCRIBE_ALL, tags_of};
+use rmq_protocol::message::properties::{property, property_value};
+use rmq_protocol::message::record::Record;
+use rmq_protocol::names::RETRY_TOPIC_PREFIX;
+use rmq_store::Wanted;
 
 /// The filter of a pull.
 #[derive(Clone)]
@@ -36,7 +36,7 @@ enum By {
 
 /// A filter as a client has written it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(in crate::engine::broker) struct FilterText<'a> {
+pub(crate) struct FilterText<'a> {
     /// `TAG` or `SQL92`.
     pub kind: &'a str,
     pub expression: &'a str,
@@ -51,7 +51,7 @@ impl MessageFilter {
     }
 
     /// Compiles a filter for `topic`; `None` if it is invalid.
-    pub(in crate::engine::broker) fn of_text(topic: &str, text: FilterText<'_>) -> Option<Self> {
+    pub(crate) fn of_text(topic: &str, text: FilterText<'_>) -> Option<Self> {
         let subscription = Subscription::from_header(topic, text.kind, Some(text.expression), 0)?;
         let expression = match subscription.data.is_tag() {
             true => None,
@@ -61,33 +61,33 @@ impl MessageFilter {
     }
 
     /// A filter that selects what this one or one of `others` selects.
-    pub(in crate::engine::broker) fn or(&self, others: Arc<[Self]>) -> Self {
+    pub(crate) fn or(&self, others: Arc<[Self]>) -> Self {
         let by = By::Either { own: Arc::new(self.clone()), others };
         Self { subscription: self.subscription.clone(), by }
     }
 
-    pub(in crate::engine::broker) fn text(&self) -> FilterText<'_> {
+    pub(crate) fn text(&self) -> FilterText<'_> {
         let data = &self.subscription.data;
         let kind = if data.is_tag() { EXPRESSION_TAG } else { &data.expression_type };
         FilterText { kind, expression: &data.sub_string }
     }
 
-    pub(in crate::engine::broker) fn is_same(&self, other: &Self) -> bool {
+    pub(crate) fn is_same(&self, other: &Self) -> bool {
         self.text() == other.text()
     }
 
     /// Whether a heartbeat on `connection` has brought the filter.
-    pub(in crate::engine::broker) fn is_from(&self, connection: u64) -> bool {
+    pub(crate) fn is_from(&self, connection: u64) -> bool {
         self.subscription.connection == Some(connection)
     }
 
     /// Whether the expression is the name of a Java class, which the broker does not evaluate.
-    pub(in crate::engine::broker) fn is_by_class(&self) -> bool {
+    pub(crate) fn is_by_class(&self) -> bool {
         self.subscription.data.class_filter_mode
     }
 
     /// Whether a record is selected, by its exact tag and its properties.
-    pub(in crate::engine::broker) fn selects(&self, record: &[u8]) -> bool {
+    pub(crate) fn selects(&self, record: &[u8]) -> bool {
         if let By::Either { own, others } = &self.by {
             return own.selects(record) || others.iter().any(|one| one.selects(record));
         }
@@ -116,7 +116,7 @@ impl MessageFilter {
 
     /// Whether this single filter may select a message with `tag`. Unlike the tags code, this tells
     /// tags with the same hash apart.
-    pub(in crate::engine::broker) fn wants_tag(&self, tag: Option<&str>) -> bool {
+    pub(crate) fn wants_tag(&self, tag: Option<&str>) -> bool {
         let Subscription { data, .. } = &*self.subscription;
         !data.is_tag()
             || self.subscription.wants_all()
@@ -124,7 +124,7 @@ impl MessageFilter {
     }
 
     /// The tag expression, if it alone decides which messages are selected.
-    pub(in crate::engine::broker) fn tags(&self) -> Option<&str> {
+    pub(crate) fn tags(&self) -> Option<&str> {
         match &*self.subscription {
             _ if self.needs_record() || matches!(self.by, By::Either { .. }) => None,
             subscription if subscription.wants_all() => Some(SUBSCRIBE_ALL),

@@ -18,13 +18,11 @@ mod java_number;
 mod lexer;
 
 mod parser;
-pub(super) mod subscription;
+pub mod subscription;
 
 use self::expression::Node;
 
 pub use self::parser::SyntaxError;
-
-pub use super::released::configured::bit_map_len;
 
 /// A compiled condition over message properties.
 #[derive(Clone, Debug, PartialEq)]

@@ -7,7 +7,6 @@ use std::cmp::Ordering;
 
 use super::expression::{Constant, Node, Order, Position, compare};
 use super::lexer::{Keyword, Lexer, Token};
-use crate::engine::util::generics::SortIndirect;
 
 /// Longest expression, in bytes.
 const MAX_LEN: usize = 64 * 1024;
@@ -228,7 +227,7 @@ impl<'t> Parser<'t> {
         let Node::Property(property) = left else {
             return self.problem("IN needs the name of a property on its left");
         };
-        list.order();
+        list.sort();
         list.dedup();
         Ok(Node::In { property, list: list.into(), negated })
     }

@@ -4,11 +4,8 @@ use std::sync::Arc;
 
 use tokio::sync::OwnedSemaphorePermit;
 
-use crate::engine::protocol::bodies::groups::heartbeat::{
-    EXPRESSION_TAG, SUBSCRIBE_ALL, SubscriptionData,
-};
-use crate::engine::protocol::names::TopicName;
-use crate::engine::util::generics::SortIndirect;
+use rmq_protocol::bodies::groups::heartbeat::{EXPRESSION_TAG, SUBSCRIBE_ALL, SubscriptionData};
+use rmq_protocol::names::TopicName;
 
 /// Subscription of a group to a topic, prepared for pulls.
 #[derive(Clone, Debug)]
@@ -18,17 +15,17 @@ pub struct Subscription {
     /// Java hash codes of the subscribed tags, sorted.
     pub codes: Vec<i32>,
     /// Id of the connection whose heartbeat had the subscription.
-    pub(in crate::engine::broker) connection: Option<u64>,
+    pub(crate) connection: Option<u64>,
     /// Memory reserved for all subscriptions of the same heartbeat. `None` for the subscription of a
     /// single pull.
-    pub(in crate::engine::broker) _room: Option<Arc<OwnedSemaphorePermit>>,
+    pub(crate) _room: Option<Arc<OwnedSemaphorePermit>>,
 }
 
 impl Subscription {
     /// Prepares a subscription for pulls.
     pub fn new(data: SubscriptionData) -> Self {
         let mut codes = data.code_set.clone();
-        codes.order();
+        codes.sort();
         codes.dedup();
         Self { data, codes, connection: None, _room: None }
     }

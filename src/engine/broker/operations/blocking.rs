@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use super::caller::Refusal;
-use crate::engine::broker::Broker;
-use crate::engine::broker::parts::waiting::busy::{OVERLOAD, busy};
-use crate::engine::remoting::connection::Connection;
-use crate::engine::remoting::frame::Frame;
+use crate::Broker;
+use crate::parts::waiting::busy::{OVERLOAD, busy};
+use rmq_protocol::frame::Frame;
+use rmq_remoting::connection::Connection;
 
 /// Queues `job` for a blocking thread, which may access files. If too many requests wait, answers
 /// `request` with SYSTEM_BUSY instead. Call it on a task or thread of the broker's runtime.

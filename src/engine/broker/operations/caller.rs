@@ -4,15 +4,15 @@ use std::borrow::Cow;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use crate::engine::broker::acl::{Acl, Actions, Asker, Checks};
-use crate::engine::broker::parts::appends::hidden_messages::real_topic;
-use crate::engine::protocol::message::record::Record;
-use crate::engine::protocol::names::retry_topic;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::protocol::request::signature::{ACCESS_KEY, BROWSER};
-use crate::engine::remoting::connection::Connection;
-use crate::engine::remoting::frame::{Frame, Reply};
-use crate::engine::store::StoreError;
+use crate::acl::{Acl, Actions, Asker, Checks};
+use crate::parts::appends::hidden_messages::real_topic;
+use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::message::record::Record;
+use rmq_protocol::names::retry_topic;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::signature::{ACCESS_KEY, BROWSER};
+use rmq_remoting::connection::Connection;
+use rmq_store::StoreError;
 
 /// Why an operation was not carried out. Each protocol encodes it in its own way.
 pub enum Refusal {
@@ -33,12 +33,6 @@ impl Refusal {
             true => Self::new(ResponseCode::NoPermission, reason),
             false => Self::Forbidden(reason),
         }
-    }
-}
-
-impl From<StoreError> for Reply {
-    fn from(error: StoreError) -> Self {
-        Self::refuse(ResponseCode::SystemError, error.without_paths())
     }
 }
 

@@ -4,31 +4,31 @@
 
 use std::ops::Range;
 
-use crate::engine::broker::Broker;
-use crate::engine::broker::filter::message_filter::MessageFilter;
-use crate::engine::broker::operations::journals;
-use crate::engine::broker::operations::lite::standing::Standing;
-use crate::engine::broker::operations::policies::keeping::{kept_topics, readers_of};
-use crate::engine::broker::operations::progress::{is_of_users, oldest_unfinished};
-use crate::engine::broker::parts::appends::hidden_messages::is_withdrawn;
-use crate::engine::broker::parts::catalog::losses::GroupQueue;
-use crate::engine::broker::parts::lite::Reading;
-use crate::engine::broker::parts::pop::cursor::Cursor;
-use crate::engine::protocol::bodies::policy::retention_of;
-use crate::engine::protocol::bodies::survey::{Loss, LossCause};
-use crate::engine::protocol::message::record::Record;
-use crate::engine::protocol::name_rules::{TOOLS_GROUP, hides_messages};
-use crate::engine::protocol::names::{
+use crate::Broker;
+use crate::filter::message_filter::MessageFilter;
+use crate::operations::journals;
+use crate::operations::lite::standing::Standing;
+use crate::operations::policies::keeping::{kept_topics, readers_of};
+use crate::operations::progress::{is_of_users, oldest_unfinished};
+use crate::parts::appends::hidden_messages::is_withdrawn;
+use crate::parts::catalog::losses::GroupQueue;
+use crate::parts::lite::Reading;
+use crate::parts::pop::cursor::Cursor;
+use rmq_protocol::bodies::policy::retention_of;
+use rmq_protocol::bodies::survey::{Loss, LossCause};
+use rmq_protocol::message::record::Record;
+use rmq_protocol::name_rules::{TOOLS_GROUP, hides_messages};
+use rmq_protocol::names::{
     DEAD_LETTER_TOPIC_PREFIX, PhysicalOffset, QueueId, QueueOffset, RETRY_TOPIC_PREFIX,
 };
-use crate::engine::store::{Purge, Purger, Wanted};
+use rmq_store::{Purge, Purger, Wanted};
 
 /// Counts losses.
 #[derive(Clone, Copy)]
 pub struct Bookkeeper<'b>(&'b Broker);
 
 impl Broker {
-    pub(in crate::engine::broker) fn bookkeeper(&self) -> Bookkeeper<'_> {
+    pub(crate) fn bookkeeper(&self) -> Bookkeeper<'_> {
         Bookkeeper(self)
     }
 }

@@ -6,21 +6,21 @@
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
 
-use crate::engine::broker::Broker;
-use crate::engine::broker::operations::light::read::OpenQueue;
-use crate::engine::broker::operations::progress::is_built_in;
-use crate::engine::broker::parts::catalog::light_offsets::Reader;
-use crate::engine::broker::parts::catalog::losses::GroupQueue;
-use crate::engine::broker::parts::catalog::move_guards::{Pull, Stage};
-use crate::engine::broker::parts::catalog::positions::{Asker, Claim, History, Unexplained};
-use crate::engine::broker::parts::catalog::reading_modes::ReadingMode;
-use crate::engine::protocol::headers::messages::pull::PullMessageHeader;
-use crate::engine::protocol::light::is_light_queue;
-use crate::engine::protocol::message::sys_flag;
-use crate::engine::protocol::names::{QueueId, QueueOffset};
-use crate::engine::remoting::connection::Connection;
-use crate::engine::store::StoreError;
-use crate::engine::util::clock::TimestampMs;
+use crate::Broker;
+use crate::operations::light::read::OpenQueue;
+use crate::operations::progress::is_built_in;
+use crate::parts::catalog::light_offsets::Reader;
+use crate::parts::catalog::losses::GroupQueue;
+use crate::parts::catalog::move_guards::{Pull, Stage};
+use crate::parts::catalog::positions::{Asker, Claim, History, Unexplained};
+use crate::parts::catalog::reading_modes::ReadingMode;
+use rmq_protocol::headers::messages::pull::PullMessageHeader;
+use rmq_protocol::light::is_light_queue;
+use rmq_protocol::message::sys_flag;
+use rmq_protocol::names::{QueueId, QueueOffset};
+use rmq_remoting::connection::Connection;
+use rmq_store::StoreError;
+use rmq_util::clock::TimestampMs;
 
 /// Where a consumer continues instead of the offset that it has asked for.
 pub enum Redirect {

@@ -3,23 +3,21 @@
 use std::time::{Duration, Instant};
 
 use super::caller::Refusal;
-use crate::engine::broker::Broker;
-use crate::engine::broker::filter::filters::Filters;
-use crate::engine::broker::parts::catalog::SYS_FLAG_UNIT_SUB;
-use crate::engine::broker::parts::catalog::reading_modes::{ReadingMode, SeenMode};
-use crate::engine::broker::parts::catalog::system_topics::{PERM_READ_WRITE, plain_topic};
-use crate::engine::broker::parts::online::consumers::Consumers;
-use crate::engine::broker::parts::online::members::Member;
-use crate::engine::broker::parts::waiting::busy::{OVERLOAD, busy};
-use crate::engine::protocol::bodies::groups::connections::ConsumerConnection;
-use crate::engine::protocol::bodies::groups::heartbeat::{
-    ConsumerData, MessageModel, ProducerData,
-};
-use crate::engine::protocol::bodies::growing::GroupModes;
-use crate::engine::protocol::bodies::topic_config::TopicConfig;
-use crate::engine::protocol::names::{GroupName, TopicName, retry_topic};
-use crate::engine::remoting::connection::Connection;
-use crate::engine::util::clock::TimestampMs;
+use crate::Broker;
+use crate::filter::filters::Filters;
+use crate::parts::catalog::SYS_FLAG_UNIT_SUB;
+use crate::parts::catalog::reading_modes::{ReadingMode, SeenMode};
+use crate::parts::catalog::system_topics::{PERM_READ_WRITE, plain_topic};
+use crate::parts::online::consumers::Consumers;
+use crate::parts::online::members::Member;
+use crate::parts::waiting::busy::{OVERLOAD, busy};
+use rmq_protocol::bodies::groups::connections::ConsumerConnection;
+use rmq_protocol::bodies::groups::heartbeat::{ConsumerData, MessageModel, ProducerData};
+use rmq_protocol::bodies::growing::GroupModes;
+use rmq_protocol::bodies::topic_config::TopicConfig;
+use rmq_protocol::names::{GroupName, TopicName, retry_topic};
+use rmq_remoting::connection::Connection;
+use rmq_util::clock::TimestampMs;
 
 /// Clients are dropped after this long without a heartbeat (`CHANNEL_EXPIRED_TIMEOUT`).
 pub const SILENCE_LIMIT: Duration = Duration::from_secs(120);

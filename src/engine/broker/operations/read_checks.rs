@@ -4,23 +4,24 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use crate::engine::broker::Broker;
-use crate::engine::broker::config::keys::BrokerConfig;
-use crate::engine::broker::filter::filters::{Filters, compile};
-use crate::engine::broker::filter::message_filter::MessageFilter;
-use crate::engine::broker::filter::subscription::Subscription;
-use crate::engine::broker::operations::light;
-use crate::engine::broker::parts::catalog::groups::Groups;
-use crate::engine::broker::parts::online::consumers::Consumers;
-use crate::engine::protocol::bodies::groups::heartbeat::EXPRESSION_TAG;
-use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
-use crate::engine::protocol::bodies::topic_config::{PERM_READ, TopicConfig};
-use crate::engine::protocol::headers::messages::pull::PullMessageHeader;
-use crate::engine::protocol::light::{LIGHT_QUEUE_PREFIX, is_light_queue};
-use crate::engine::protocol::message::sys_flag;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::frame::{MAX_FRAME_LEN, Reply};
-use crate::engine::store::ReadLimits;
+use crate::Broker;
+use crate::config::keys::BrokerConfig;
+use crate::filter::filters::{Filters, compile};
+use crate::filter::message_filter::MessageFilter;
+use crate::filter::subscription::Subscription;
+use crate::operations::light;
+use crate::parts::catalog::groups::Groups;
+use crate::parts::online::consumers::Consumers;
+use rmq_protocol::bodies::groups::heartbeat::EXPRESSION_TAG;
+use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use rmq_protocol::bodies::topic_config::{PERM_READ, TopicConfig};
+use rmq_protocol::frame::{MAX_FRAME_LEN, Reply};
+use rmq_protocol::headers::messages::pull::PullMessageHeader;
+use rmq_protocol::light::is_light_queue;
+use rmq_protocol::message::sys_flag;
+use rmq_protocol::name_rules::LIGHT_QUEUE_PREFIX;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_store::ReadLimits;
 
 /// Some remarks end with this text, as in Apache's broker.
 const FAQ: &str = "\nSee http://rocketmq.apache.org/docs/faq/ for further details.";

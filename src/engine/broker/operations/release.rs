@@ -6,25 +6,25 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
-use crate::engine::broker::Broker;
-use crate::engine::broker::operations::progress::first_reads::first_reads;
-use crate::engine::broker::operations::progress::waiting_offsets;
-use crate::engine::broker::operations::timers::recall::add_recall_note;
-use crate::engine::broker::operations::{lifecycle, presence};
-use crate::engine::broker::parts::appends::NotPut;
-use crate::engine::broker::parts::appends::hidden_messages::INDEXING;
-use crate::engine::broker::parts::catalog::reading_modes::ReadingMode;
-use crate::engine::broker::parts::pop::cursor::Cursor;
-use crate::engine::broker::parts::timers::records::entry_of_record;
-use crate::engine::protocol::bodies::growing::{QueueEnd, Reader, StoredAt, UnreadQueue};
-use crate::engine::protocol::bodies::survey::MemberProfile;
-use crate::engine::protocol::message::properties::{property, property_values};
-use crate::engine::protocol::message::record::Record;
-use crate::engine::protocol::name_rules::{SCHEDULE_TOPIC, TIMER_TOPIC};
-use crate::engine::protocol::names::{GroupName, MessageQueue, QueueId, TopicName, retry_topic};
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::frame::Reply;
-use crate::engine::store::AppendStatus;
+use crate::Broker;
+use crate::operations::progress::first_reads::first_reads;
+use crate::operations::progress::waiting_offsets;
+use crate::operations::timers::recall::add_recall_note;
+use crate::operations::{lifecycle, presence};
+use crate::parts::appends::NotPut;
+use crate::parts::appends::hidden_messages::INDEXING;
+use crate::parts::catalog::reading_modes::ReadingMode;
+use crate::parts::pop::cursor::Cursor;
+use crate::parts::timers::records::entry_of_record;
+use rmq_protocol::bodies::growing::{QueueEnd, Reader, StoredAt, UnreadQueue};
+use rmq_protocol::bodies::survey::MemberProfile;
+use rmq_protocol::frame::Reply;
+use rmq_protocol::message::properties::{property, property_values};
+use rmq_protocol::message::record::Record;
+use rmq_protocol::name_rules::{SCHEDULE_TOPIC, TIMER_TOPIC};
+use rmq_protocol::names::{GroupName, MessageQueue, QueueId, TopicName, retry_topic};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_store::AppendStatus;
 
 /// How `group` reads `topic`, and what it has not finished.
 pub fn reader(broker: &Broker, group: &GroupName, topic: &TopicName) -> Reader {

@@ -14,29 +14,22 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::transactions::half_messages::{HALF_QUEUE, check_progress, load_ledger};
-use crate::engine::broker::Broker;
-use crate::engine::broker::parts::appends::copies::{add_as_timer, store_each};
-use crate::engine::broker::parts::appends::hidden_messages::{
-    INDEXING, is_withdrawn, real_topic, units_from,
-};
-use crate::engine::broker::parts::appends::{Appender, NotPut, Puts};
-use crate::engine::broker::parts::catalog::offsets::Offsets;
-use crate::engine::broker::parts::timers::Timers;
-use crate::engine::broker::parts::timers::levels::{Delay, queue_of};
-use crate::engine::broker::parts::timers::records::{entry_of, entry_of_record};
-use crate::engine::broker::parts::timers::schedule::{Delivered, Entry};
-use crate::engine::broker::parts::timers::state::{
-    BATCH_BYTES, NotDelivered, State, load_delivered,
-};
-use crate::engine::broker::parts::transactions::{Half, Ledger, Standing, Transactions};
-use crate::engine::protocol::message::record::Record;
-use crate::engine::protocol::name_rules::{
-    HALF_TOPIC, REVIVE_TOPIC_PREFIX, SCHEDULE_TOPIC, TIMER_TOPIC,
-};
-use crate::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset};
-use crate::engine::store::{Store, StoreError, Unit, tags_code_of};
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::SortIndirect;
+use crate::Broker;
+use crate::parts::appends::copies::{add_as_timer, store_each};
+use crate::parts::appends::hidden_messages::{INDEXING, is_withdrawn, real_topic, units_from};
+use crate::parts::appends::{Appender, NotPut, Puts};
+use crate::parts::catalog::offsets::Offsets;
+use crate::parts::timers::Timers;
+use crate::parts::timers::levels::{Delay, queue_of};
+use crate::parts::timers::records::{entry_of, entry_of_record};
+use crate::parts::timers::schedule::{Delivered, Entry};
+use crate::parts::timers::state::{BATCH_BYTES, NotDelivered, State, load_delivered};
+use crate::parts::transactions::{Half, Ledger, Standing, Transactions};
+use rmq_protocol::message::record::Record;
+use rmq_protocol::name_rules::{HALF_TOPIC, REVIVE_TOPIC_PREFIX, SCHEDULE_TOPIC, TIMER_TOPIC};
+use rmq_protocol::names::{PhysicalOffset, QueueId, QueueOffset};
+use rmq_store::{Store, StoreError, Unit, tags_code_of};
+use rmq_util::clock::TimestampMs;
 
 /// A master copies waiting messages to gain space only if the rest of the log is at least this
 /// fraction of their size. Otherwise it would copy the same messages for ever.
@@ -138,13 +131,13 @@ pub struct Rescue<'a> {
 }
 
 impl Broker {
-    pub(in crate::engine::broker) fn rescue(&self) -> Rescue<'_> {
+    pub(crate) fn rescue(&self) -> Rescue<'_> {
         let Self { appender, delay, offsets, transactions, .. } = self;
         Rescue { appender, delay, offsets, transactions }
     }
 
     /// Loads the progress of timer messages. Blocks.
-    pub(in crate::engine::broker) fn load_timers(&self) -> State {
+    pub(crate) fn load_timers(&self) -> State {
         State::load(&self.store, &self.delay, self.settings().root())
     }
 }
@@ -199,7 +192,7 @@ impl Rescue<'_> {
         }
         let mut waiting = Vec::new();
         census.visit_waiting((self.delay, self.offsets), end, &mut |unit, _| waiting.push(unit))?;
-        waiting.order_by_key(|unit| unit.physical_offset);
+        waiting.sort_by_key(|unit| unit.physical_offset);
         if delivery
             .zip(waiting.first())
             .is_some_and(|(state, first)| !gains_space(store, state, first))

@@ -4,21 +4,19 @@ use std::sync::Arc;
 
 use super::caller::{Caller, Refusal};
 use super::send::checks::{DEAD_LETTER_QUEUE, group_not_exist};
-use crate::engine::broker::Broker;
-use crate::engine::broker::acl::Actions;
-use crate::engine::broker::parts::appends::{NotPut, Outcome};
-use crate::engine::broker::parts::waiting::lanes::Class;
-use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
-use crate::engine::protocol::bodies::policy::retention_of;
-use crate::engine::protocol::message::properties::{property, property_value, with_properties};
-use crate::engine::protocol::message::record::{
-    MAX_PROPERTIES_LEN, MAX_TOPIC_LEN, Record, RecordLimit,
-};
-use crate::engine::protocol::names::{
+use crate::Broker;
+use crate::acl::Actions;
+use crate::parts::appends::{NotPut, Outcome};
+use crate::parts::waiting::lanes::Class;
+use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use rmq_protocol::bodies::policy::retention_of;
+use rmq_protocol::message::properties::{property, property_value, with_properties};
+use rmq_protocol::message::record::{MAX_PROPERTIES_LEN, MAX_TOPIC_LEN, Record, RecordLimit};
+use rmq_protocol::names::{
     DEAD_LETTER_TOPIC_PREFIX, PhysicalOffset, QueueId, topic_of_pop_retries,
 };
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::store::{Kind, RefusedReason, Store};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_store::{Kind, RefusedReason, Store};
 
 /// Whether a purge has ended the attempts with a message. A retention does not: it can take a message
 /// that is in a listener, and spares retries and dead letters.

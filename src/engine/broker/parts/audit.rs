@@ -12,13 +12,13 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use serde_json::{Map, Value, json};
 
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::protocol::request::signature::{ACCESS_KEY, BROWSER};
-use crate::engine::remoting::connection::Connection;
-use crate::engine::remoting::frame::Frame;
-use crate::engine::store::AUDIT_DIR;
-use crate::engine::util::{properties, text_file};
+use rmq_protocol::frame::Frame;
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::signature::{ACCESS_KEY, BROWSER};
+use rmq_remoting::connection::Connection;
+use rmq_store::AUDIT_DIR;
+use rmq_util::{properties, text_file};
 
 /// Size at which a file is replaced.
 const FILE_LEN: u64 = 4 << 20;

@@ -8,8 +8,8 @@ use std::ops::Range;
 use parking_lot::Mutex;
 
 use super::{lite, pop};
-use crate::engine::broker::parts::catalog::slave_progress::QueueKey;
-use crate::engine::protocol::names::QueueOffset;
+use crate::parts::catalog::slave_progress::QueueKey;
+use rmq_protocol::names::QueueOffset;
 
 #[derive(Default)]
 pub struct JournalStates {

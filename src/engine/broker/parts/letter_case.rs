@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use parking_lot::{Mutex, MutexGuard};
 
-use crate::engine::protocol::names::TopicName;
+use rmq_protocol::names::TopicName;
 
 /// A new topic whose name differs from that of another one only in letter case.
 #[derive(Debug, thiserror::Error)]

@@ -14,8 +14,8 @@ use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use tokio::sync::watch;
 
 use super::appends::NotPut;
-use crate::engine::protocol::message::record::Record;
-use crate::engine::protocol::names::{PhysicalOffset, QueueOffset};
+use rmq_protocol::message::record::Record;
+use rmq_protocol::names::{PhysicalOffset, QueueOffset};
 
 /// The consumer group whose offsets are the progress of the checks.
 pub const CHECK_GROUP: &str = "CID_RMQ_SYS_TRANS";
@@ -150,7 +150,7 @@ impl Transactions {
 #[cfg(test)]
 mod tests {
     use super::{Decision, Half, Ledger, Standing};
-    use crate::engine::protocol::names::{PhysicalOffset, QueueOffset};
+    use rmq_protocol::names::{PhysicalOffset, QueueOffset};
 
     #[test]
     fn a_transaction_stays_ended_when_the_checks_pass_it() {

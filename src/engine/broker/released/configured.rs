@@ -1,39 +1,32 @@
 //! Public functions that take or return the frozen view of the configuration.
 
 use std::io;
-use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use crate::engine::broker::Broker;
-use crate::engine::broker::config::added::BrokerSettings;
-use crate::engine::broker::config::live::CurrentConfig;
-use crate::engine::broker::config::start_error::{self, StartError, check_address};
-use crate::engine::broker::config::{BrokerConfig, startable};
-use crate::engine::broker::doors::failover;
-use crate::engine::broker::doors::peers::replicate;
-use crate::engine::broker::filter::filters::Filters;
-use crate::engine::broker::operations::transactions::half_messages;
-use crate::engine::broker::parts::appends::hidden_messages::Detour;
-use crate::engine::broker::parts::catalog::Topics;
-use crate::engine::broker::parts::catalog::groups::Groups;
-use crate::engine::broker::parts::catalog::offsets::Offsets;
-use crate::engine::broker::parts::catalog::system_topics::{self, SystemTopics};
-use crate::engine::broker::parts::catalog::table_file::TableFolder;
-use crate::engine::broker::parts::registration::name_server_list::NameServerList;
-use crate::engine::broker::parts::registration::{Registration, Wake};
-use crate::engine::broker::parts::timers::levels::Delay;
-use crate::engine::broker::parts::waiting::lanes::{BlockingLanes, Class};
-use crate::engine::broker::start::SharePort;
-use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
-use crate::engine::protocol::bodies::topic_config::TopicConfig;
-use crate::engine::protocol::names::QueueId;
-use crate::engine::remoting::frame::Reply;
-use crate::engine::remoting::tls::ClientTls;
-use crate::engine::replication::master::Master;
-use crate::engine::store::{Disk, OsDisk};
-use crate::engine::util::clock::TimestampMs;
+use crate::Broker;
+use crate::config::BrokerConfig;
+use crate::config::added::BrokerSettings;
+use crate::config::released::CurrentConfig;
+use crate::config::start_error::StartError;
+use crate::filter::filters::Filters;
+use crate::parts::catalog::Topics;
+use crate::parts::catalog::groups::Groups;
+use crate::parts::catalog::offsets::Offsets;
+use crate::parts::catalog::system_topics::SystemTopics;
+use crate::parts::catalog::table_file::TableFolder;
+use crate::parts::catalog::wake::Wake;
+use crate::parts::registration::Registration;
+use crate::parts::registration::name_server_list::NameServerList;
+use crate::parts::timers::levels::Delay;
+use crate::parts::waiting::lanes::{BlockingLanes, Class};
+use crate::start::SharePort;
+use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use rmq_protocol::bodies::topic_config::TopicConfig;
+use rmq_remoting::tls::ClientTls;
+use rmq_store::{Disk, OsDisk};
+use rmq_util::clock::TimestampMs;
 
 impl Broker {
     /// Opens the tables and the store, and starts to serve. Changes of the configuration are saved
@@ -184,42 +177,4 @@ impl Class {
     pub fn patience(self, config: &BrokerConfig) -> Option<Duration> {
         self.queue_timeout(&config.whole())
     }
-}
-
-/// Checks that the broker can listen on `port`. A port in use is accepted, because this broker may
-/// be the one that uses it.
-pub fn check_port(config: &BrokerConfig, what: &'static str, port: i32) -> Result<(), StartError> {
-    check_address(what, listen_address(config, port)?)
-}
-
-pub fn listen_address(config: &BrokerConfig, port: i32) -> Result<SocketAddr, StartError> {
-    start_error::listen_address(&config.whole(), port)
-}
-
-pub fn check(config: &BrokerConfig) -> Result<(), StartError> {
-    startable::check(&config.whole())
-}
-
-pub fn bit_map_len(config: &BrokerConfig) -> i32 {
-    config.whole().bloom_filter_size().0
-}
-
-pub fn detour(
-    config: &BrokerConfig,
-    real_place: (&str, QueueId),
-    properties: &str,
-) -> Result<Detour, Reply> {
-    half_messages::detour(&config.whole(), real_place, properties)
-}
-
-pub fn forget(config: &BrokerConfig) -> io::Result<()> {
-    failover::forget(&config.whole())
-}
-
-pub fn listen(broker: &Arc<Broker>, config: &BrokerConfig) -> Result<Option<Master>, StartError> {
-    replicate::listen(broker, &config.whole())
-}
-
-pub fn built_in(config: &BrokerConfig) -> Vec<TopicConfig> {
-    system_topics::built_in(&config.whole())
 }

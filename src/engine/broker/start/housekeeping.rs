@@ -7,14 +7,14 @@ use std::time::{Duration, Instant};
 use tokio::sync::watch;
 use tokio::time::MissedTickBehavior;
 
-use crate::engine::broker::Broker;
-use crate::engine::broker::doors::clients;
-use crate::engine::broker::doors::failover::shared;
-use crate::engine::broker::operations::journals;
-use crate::engine::broker::operations::policies::limits;
-use crate::engine::broker::operations::policies::purge;
-use crate::engine::broker::operations::progress::sample_paces;
-use crate::engine::util::generics::spawn_blocking;
+use crate::Broker;
+use crate::doors::clients;
+use crate::doors::failover::shared;
+use crate::operations::journals;
+use crate::operations::policies::limits;
+use crate::operations::policies::purge;
+use crate::operations::progress::sample_paces;
+use rmq_util::tasks::spawn_blocking;
 
 /// Period of the counters.
 const SECOND: Duration = Duration::from_secs(1);

@@ -3,15 +3,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::engine::broker::doors::failover::settings::confirm;
-use crate::engine::broker::operations::presence;
-use crate::engine::broker::{Broker, Phase};
-use crate::engine::util::generics::spawn_blocking;
+use crate::doors::failover::settings::confirm;
+use crate::operations::presence;
+use crate::{Broker, Phase};
+use rmq_util::tasks::spawn_blocking;
 
 /// Longest time for which producers are kept away. Without topics, the broker gets no message of the
 /// other masters anyway, so a join that cannot end yet must not keep it from serving.
 const WITHOUT_PRODUCERS: Duration = Duration::from_secs(10);
 
+#[doc(hidden)]
 impl Broker {
     /// Call it at the start, with whether a broker has served with this store before. Blocks.
     pub(super) fn begin_join(&self, was_used: bool) {
@@ -29,12 +30,12 @@ impl Broker {
     }
 
     /// Whether the broker serves, and has yet to get the settings of its cluster.
-    pub(crate) fn is_joining(&self) -> bool {
+    pub fn is_joining(&self) -> bool {
         *self.phase.borrow() == Phase::Serving && self.topics.is_joining()
     }
 
     /// On a master: ends the join.
-    pub(crate) async fn end_join(self: &Arc<Self>) {
+    pub async fn end_join(self: &Arc<Self>) {
         let broker = self.clone();
         let ending = spawn_blocking(move || {
             broker.topics.set_joining(false);

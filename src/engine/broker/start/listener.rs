@@ -5,17 +5,17 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use bytes::Bytes;
 
-use crate::engine::broker::Broker;
-use crate::engine::broker::operations::journals;
-use crate::engine::broker::operations::policies::{keeping, purge};
-use crate::engine::broker::parts::catalog::new_topics::NewTopics;
-use crate::engine::broker::parts::pop::Pops;
-use crate::engine::broker::parts::timers::Timers;
-use crate::engine::broker::parts::timers::levels::Delay;
-use crate::engine::broker::parts::waiting::long_poll::Wakeups;
-use crate::engine::broker::stats::Stats;
-use crate::engine::protocol::names::PhysicalOffset;
-use crate::engine::store::{Arrival, ArrivalListener, Arrivals};
+use crate::Broker;
+use crate::operations::journals;
+use crate::operations::policies::{keeping, purge};
+use crate::parts::catalog::new_topics::NewTopics;
+use crate::parts::pop::Pops;
+use crate::parts::timers::Timers;
+use crate::parts::timers::levels::Delay;
+use crate::parts::waiting::long_poll::Wakeups;
+use crate::stats::Stats;
+use rmq_protocol::names::PhysicalOffset;
+use rmq_store::{Arrival, ArrivalListener, Arrivals};
 
 /// Notified by the store when messages become readable.
 pub(super) struct Listener {

@@ -11,76 +11,75 @@ mod housekeeping;
 mod joining;
 mod listener;
 
-pub use super::released::start::{check, error, roles};
-
 use std::num::NonZeroU64;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
 
 use self::listener::Listener;
-use crate::engine::broker::config::BrokerRole;
-use crate::engine::broker::config::keys::BrokerConfig;
-use crate::engine::broker::config::live::LiveConfig;
-use crate::engine::broker::config::ports::{MainPort, NeededPorts, exporter_address};
-use crate::engine::broker::config::start_error::{
+use crate::config::BrokerRole;
+use crate::config::keys::BrokerConfig;
+use crate::config::live::LiveConfig;
+use crate::config::ports::{MainPort, NeededPorts, exporter_address};
+use crate::config::start_error::{
     CLIENT_PORT, SECOND_CLIENT_PORT, STABLE_PORT, StartError, listen_address, not_bound,
 };
-use crate::engine::broker::config::startable::advertised;
-use crate::engine::broker::doors::failover::forwarding::PassedOn;
-use crate::engine::broker::doors::failover::stable::StableRouter;
-use crate::engine::broker::doors::failover::{Enrolment, Membership};
-use crate::engine::broker::doors::grpc::Sessions;
-use crate::engine::broker::doors::peers::role_tasks::RoleTasks;
-use crate::engine::broker::doors::peers::{repair, replicate};
-use crate::engine::broker::doors::requests::flow_control;
-use crate::engine::broker::doors::requests::http::BrokerHttp;
-use crate::engine::broker::doors::requests::router::{BrokerRouter, Port};
-use crate::engine::broker::doors::timers::delay;
-use crate::engine::broker::doors::{failover, grpc, pull};
-use crate::engine::broker::operations::{journals, lifecycle, light};
-use crate::engine::broker::operations::{pop::receive_modes, timers};
-use crate::engine::broker::parts::appends::Appender;
-use crate::engine::broker::parts::audit::Audit;
-use crate::engine::broker::parts::catalog::new_topics::NewTopics;
-use crate::engine::broker::parts::catalog::wake::Wake;
-use crate::engine::broker::parts::journals::JournalStates;
-use crate::engine::broker::parts::limiters::Limiters;
-use crate::engine::broker::parts::lite::Lite;
-use crate::engine::broker::parts::marks::Marks;
-use crate::engine::broker::parts::online::consumers::Consumers;
-use crate::engine::broker::parts::online::order_locks::OrderLocks;
-use crate::engine::broker::parts::online::producers::Producers;
-use crate::engine::broker::parts::pop::Pops;
-use crate::engine::broker::parts::registration::Registration;
-use crate::engine::broker::parts::registration::announcer::Announcer;
-use crate::engine::broker::parts::tables::opening::OpenedTables;
-use crate::engine::broker::parts::timers::Timers;
-use crate::engine::broker::parts::transactions::Transactions;
-use crate::engine::broker::parts::waiting::lanes::BlockingLanes;
-use crate::engine::broker::parts::waiting::long_poll::{HeldPull, LongPolls, Wakeups};
-use crate::engine::broker::parts::waiting::oneway::OnewayBacklogs;
-use crate::engine::broker::stats::Stats;
-use crate::engine::broker::stats::paces::Paces;
-use crate::engine::broker::{Broker, Phase, acl};
-use crate::engine::consensus::member::Member;
-use crate::engine::protocol::message::record::OffsetMessageIds;
-use crate::engine::remoting::connection::Router;
-use crate::engine::remoting::exporter;
-use crate::engine::remoting::limits;
-use crate::engine::remoting::limits::room::Room;
-use crate::engine::remoting::server::{Admission, Ending, OnlyHttp, Server};
-use crate::engine::remoting::tls::{ClientTls, ServerTls};
-use crate::engine::replication::master::Master;
-use crate::engine::store::inspect::unconverted_log;
-use crate::engine::store::{Disk, GROUP_DIR, Store, check_format, check_supported};
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::{boxed, join_all, spawn_blocking};
+use crate::config::startable::advertised;
+use crate::doors::failover::forwarding::PassedOn;
+use crate::doors::failover::stable::StableRouter;
+use crate::doors::failover::{Enrolment, Membership};
+use crate::doors::grpc::Sessions;
+use crate::doors::peers::role_tasks::RoleTasks;
+use crate::doors::peers::{repair, replicate};
+use crate::doors::requests::flow_control;
+use crate::doors::requests::http::BrokerHttp;
+use crate::doors::requests::router::{BrokerRouter, Port};
+use crate::doors::timers::delay;
+use crate::doors::{failover, grpc, pull};
+use crate::operations::{journals, lifecycle, light};
+use crate::operations::{pop::receive_modes, timers};
+use crate::parts::appends::Appender;
+use crate::parts::audit::Audit;
+use crate::parts::catalog::new_topics::NewTopics;
+use crate::parts::catalog::wake::Wake;
+use crate::parts::journals::JournalStates;
+use crate::parts::limiters::Limiters;
+use crate::parts::lite::Lite;
+use crate::parts::marks::Marks;
+use crate::parts::online::consumers::Consumers;
+use crate::parts::online::order_locks::OrderLocks;
+use crate::parts::online::producers::Producers;
+use crate::parts::pop::Pops;
+use crate::parts::registration::Registration;
+use crate::parts::registration::announcer::Announcer;
+use crate::parts::tables::opening::OpenedTables;
+use crate::parts::timers::Timers;
+use crate::parts::transactions::Transactions;
+use crate::parts::waiting::lanes::BlockingLanes;
+use crate::parts::waiting::long_poll::{HeldPull, LongPolls, Wakeups};
+use crate::parts::waiting::oneway::OnewayBacklogs;
+use crate::stats::Stats;
+use crate::stats::paces::Paces;
+use crate::{Broker, Phase, acl};
+use rmq_consensus::member::Member;
+use rmq_protocol::message::record::OffsetMessageIds;
+use rmq_remoting::connection::Router;
+use rmq_remoting::exporter;
+use rmq_remoting::limits;
+use rmq_remoting::limits::room::Room;
+use rmq_remoting::server::{Admission, Ending, OnlyHttp, Server};
+use rmq_remoting::tls::{ClientTls, ServerTls};
+use rmq_replication::master::Master;
+use rmq_store::inspect::unconverted_log;
+use rmq_store::{Disk, GROUP_DIR, Store, check_format, check_supported};
+use rmq_util::clock::TimestampMs;
+use rmq_util::tasks::{boxed, join_all, spawn_blocking};
 
 /// Time for which a stopping broker refuses pulls before it resets its connections. A busy consumer
 /// always has a pull on its way, and pauses only after a refusal.
@@ -136,53 +135,58 @@ impl Broker {
     /// Opens the tables and the store, and starts to serve. Changes of the configuration are saved in
     /// `config_file`. With `share`, the broker opens a single port. If it cannot serve, the store is closed again.
     /// `on_wait` is notified if a new broker in controller mode has to wait for its group.
-    pub(crate) async fn launch(
+    ///
+    /// The future is boxed, so that the tasks of the broker are compiled in this optimised crate.
+    #[doc(hidden)]
+    pub fn launch(
         disk: Arc<dyn Disk>,
         mut config: BrokerConfig,
         config_file: Option<PathBuf>,
         share: Option<SharePort<'_>>,
         on_wait: Option<oneshot::Sender<()>>,
-    ) -> Result<Arc<Self>, StartError> {
-        // Before the tables are opened, which can rewrite them.
-        check_format(&*disk, config.root())
-            .and_then(|_| check_supported(config.root()))
-            .map_err(|source| StartError::Store { path: config.root().to_owned(), source })?;
-        controller_mode::check_store(&config)?;
-        super::config::drained::restore(&mut config)?;
-        config.tls = config.tls.clone().with_file()?;
-        config.use_tls |= config.tls.is_client();
-        let tls = ServerTls::open(config.tls.clone())?;
-        config.warn_of_settings();
-        let long_polls = Arc::new(LongPolls::default());
-        let (wakeups, woken) = Wakeups::new(long_polls.clone());
-        let group = config.group_member().ok().flatten();
-        let has_controller = config.enable_controller_mode;
-        let was_master = !config.is_slave();
-        let main_port = if share.is_some() { MainPort::Shared } else { MainPort::Own };
-        NeededPorts::of(&config, main_port)?.check_distinct()?;
-        let live_config = LiveConfig::of(config, config_file, main_port);
-        if has_controller {
-            live_config.enter_controller_mode();
-        } else if let Some(group) = &group {
-            live_config.set_role(BrokerRole::Slave, group.follower_id());
-        }
-        let broker = Self::open(disk, live_config, wakeups, long_polls, tls)?;
-        let unstarted = Unstarted(&broker);
-        let enrolment = match group {
-            _ if has_controller => {
-                Some(Enrolment::by_controllers(&broker, was_master, on_wait).await?)
+    ) -> BoxFuture<'_, Result<Arc<Self>, StartError>> {
+        Box::pin(async move {
+            // Before the tables are opened, which can rewrite them.
+            check_format(&*disk, config.root())
+                .and_then(|_| check_supported(config.root()))
+                .map_err(|source| StartError::Store { path: config.root().to_owned(), source })?;
+            controller_mode::check_store(&config)?;
+            super::config::drained::restore(&mut config)?;
+            config.tls = config.tls.clone().with_file()?;
+            config.use_tls |= config.tls.is_client();
+            let tls = ServerTls::open(config.tls.clone())?;
+            config.warn_of_settings();
+            let long_polls = Arc::new(LongPolls::default());
+            let (wakeups, woken) = Wakeups::new(long_polls.clone());
+            let group = config.group_member().ok().flatten();
+            let has_controller = config.enable_controller_mode;
+            let was_master = !config.is_slave();
+            let main_port = if share.is_some() { MainPort::Shared } else { MainPort::Own };
+            NeededPorts::of(&config, main_port)?.check_distinct()?;
+            let live_config = LiveConfig::of(config, config_file, main_port);
+            if has_controller {
+                live_config.enter_controller_mode();
+            } else if let Some(group) = &group {
+                live_config.set_role(BrokerRole::Slave, group.follower_id());
             }
-            Some(group) => Some(Enrolment::listed(&broker.settings(), group)?),
-            None => None,
-        };
-        std::mem::forget(unstarted);
-        if let Err(error) = broker.serve(woken, share, enrolment).await {
-            // Without the port behind `groupAddress`, everything else has started.
-            broker.stop().await;
-            broker.close_store();
-            return Err(error);
-        }
-        Ok(broker)
+            let broker = Self::open(disk, live_config, wakeups, long_polls, tls)?;
+            let unstarted = Unstarted(&broker);
+            let enrolment = match group {
+                _ if has_controller => {
+                    Some(Enrolment::by_controllers(&broker, was_master, on_wait).await?)
+                }
+                Some(group) => Some(Enrolment::listed(&broker.settings(), group)?),
+                None => None,
+            };
+            std::mem::forget(unstarted);
+            if let Err(error) = broker.serve(woken, share, enrolment).await {
+                // Without the port behind `groupAddress`, everything else has started.
+                broker.stop().await;
+                broker.close_store();
+                return Err(error);
+            }
+            Ok(broker)
+        })
     }
 
     /// Opens the tables and the store, without serving requests yet.

@@ -6,8 +6,8 @@ use std::time::Instant;
 
 use parking_lot::Mutex;
 
-use crate::engine::protocol::bodies::json::fastjson;
-use crate::engine::protocol::bodies::json::fastjson::Form;
+use rmq_protocol::bodies::json::fastjson;
+use rmq_protocol::bodies::json::fastjson::Form;
 
 /// Length of each window, in samples.
 const WINDOWS: [usize; 3] = [10, 60, 600];

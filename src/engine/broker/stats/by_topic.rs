@@ -12,12 +12,12 @@ use parking_lot::{Mutex, RwLock};
 
 use super::counter::{Count, Counter, Measure, Period};
 use super::reads::{LastPull, QueueReads};
-use crate::engine::protocol::bodies::stats::BrokerStatsData;
-use crate::engine::protocol::names::{GroupName, QueueId, QueueOffset, TopicName};
-use crate::engine::util::monitor::histogram::Histogram;
+use rmq_protocol::bodies::stats::BrokerStatsData;
+use rmq_protocol::names::{GroupName, QueueId, QueueOffset, TopicName};
+use rmq_util::monitor::histogram::Histogram;
 
 /// Bounds of the buckets for the sizes of messages in bytes, as in Apache.
-pub(in crate::engine::broker) const SIZE_BOUNDS: [f64; 6] =
+pub(crate) const SIZE_BOUNDS: [f64; 6] =
     [1024.0, 4096.0, 524_288.0, 1_048_576.0, 2_097_152.0, 4_194_304.0];
 
 /// A counter, and one for each queue.
@@ -61,7 +61,7 @@ pub struct TopicCounters {
 
 impl TopicCounters {
     /// Changes the record of how `group` has read a queue.
-    pub(in crate::engine::broker) fn update_reads(
+    pub(crate) fn update_reads(
         &self,
         group: &str,
         topic: &str,
@@ -71,28 +71,18 @@ impl TopicCounters {
         change(of_group(&self.reads, group, topic).lock().entry(queue).or_default());
     }
 
-    pub(in crate::engine::broker) fn last_pull(
-        &self,
-        group: &str,
-        topic: &str,
-        queue: QueueId,
-    ) -> Option<LastPull> {
+    pub(crate) fn last_pull(&self, group: &str, topic: &str, queue: QueueId) -> Option<LastPull> {
         found(&self.reads, group, topic)?.lock().get(&queue)?.last_pull
     }
 
     /// See [`QueueReads::early_pullers`].
-    pub(in crate::engine::broker) fn early_pullers(
-        &self,
-        group: &str,
-        topic: &str,
-        queue: QueueId,
-    ) -> BTreeSet<u64> {
+    pub(crate) fn early_pullers(&self, group: &str, topic: &str, queue: QueueId) -> BTreeSet<u64> {
         let Some(queues) = found(&self.reads, group, topic) else { return BTreeSet::new() };
         queues.lock().get(&queue).map(|reads| reads.early_pullers.clone()).unwrap_or_default()
     }
 
     /// The tag expression with which `group` has read past `offset`, if it is known.
-    pub(in crate::engine::broker) fn read_with(
+    pub(crate) fn read_with(
         &self,
         group: &str,
         topic: &str,
@@ -103,14 +93,14 @@ impl TopicCounters {
     }
 
     /// Forgets with which filters `group` has read `topic`.
-    pub(in crate::engine::broker) fn forget_filters(&self, group: &str, topic: &str) {
+    pub(crate) fn forget_filters(&self, group: &str, topic: &str) {
         if let Some(queues) = found(&self.reads, group, topic) {
             queues.lock().values_mut().for_each(QueueReads::forget_filters);
         }
     }
 
     /// The sizes of the stored messages of each topic.
-    pub(in crate::engine::broker) fn sizes(&self) -> Vec<(TopicName, Histogram)> {
+    pub(crate) fn sizes(&self) -> Vec<(TopicName, Histogram)> {
         self.stored
             .read()
             .iter()

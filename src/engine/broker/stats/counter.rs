@@ -7,7 +7,7 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-use crate::engine::protocol::bodies::stats::{BrokerStatsData, BrokerStatsItem};
+use rmq_protocol::bodies::stats::{BrokerStatsData, BrokerStatsItem};
 
 /// Sums of what was counted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -5,8 +5,8 @@ use std::collections::HashMap;
 
 use parking_lot::Mutex;
 
-use crate::engine::protocol::names::{GroupName, TopicName};
-use crate::engine::util::monitor::histogram::Histogram;
+use rmq_protocol::names::{GroupName, TopicName};
+use rmq_util::monitor::histogram::Histogram;
 
 /// Bounds of the buckets for delays in seconds, as in Apache.
 pub const DELAY_BOUNDS_S: [f64; 6] = [60.0, 600.0, 3600.0, 43_200.0, 86_400.0, 259_200.0];

@@ -26,9 +26,9 @@ use self::counter::{Count, Counter, Measure, Period};
 use self::events::Events;
 use self::latency::Latencies;
 use self::requests::RequestTimes;
-use crate::engine::protocol::bodies::stats::BrokerStatsData;
-use crate::engine::protocol::names::QueueId;
-use crate::engine::util::clock::TimestampMs;
+use rmq_protocol::bodies::stats::BrokerStatsData;
+use rmq_protocol::names::QueueId;
+use rmq_util::clock::TimestampMs;
 
 /// Period for which latencies are counted, in seconds.
 const LATENCY_PERIOD_S: u64 = 60;
@@ -61,7 +61,7 @@ pub struct Stats {
     days: Mutex<(Day, Day)>,
     ticks: AtomicU64,
     /// Counters by topic, queue and group.
-    pub(in crate::engine::broker) by_topic: TopicCounters,
+    pub(crate) by_topic: TopicCounters,
     pub(super) events: Events,
     pub(super) requests: Arc<RequestTimes>,
 }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-use crate::engine::protocol::names::{GroupName, QueueId, QueueOffset, TopicName};
+use rmq_protocol::names::{GroupName, QueueId, QueueOffset, TopicName};
 
 /// The time that a rate covers.
 const WINDOW: Duration = Duration::from_secs(60);

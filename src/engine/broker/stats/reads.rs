@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Instant;
 
-use crate::engine::protocol::names::QueueOffset;
+use rmq_protocol::names::QueueOffset;
 
 const MOST_PASSES: usize = 4;
 /// Most connections that are remembered for a queue without messages.

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use crate::engine::protocol::grpc::shared::Code;
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::util::monitor::histogram::Histogram;
+use rmq_protocol::grpc::shared::Code;
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_util::monitor::histogram::Histogram;
 
 /// Bounds of the buckets in ms, as in Apache.
 pub const BOUNDS_MS: [f64; 9] = [1.0, 3.0, 5.0, 7.0, 10.0, 100.0, 1000.0, 2000.0, 3000.0];

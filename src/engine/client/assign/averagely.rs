@@ -1,7 +1,7 @@
 //! The default strategy: each member gets a range of consecutive queues, and all ranges have nearly
 //! the same length (Apache's `AllocateMessageQueueAveragely`).
 
-use crate::engine::protocol::names::{ClientId, MessageQueue};
+use rmq_protocol::names::{ClientId, MessageQueue};
 
 /// Returns the queues assigned to member `me`. `queues` and `members` must be sorted. Returns no
 /// queues if `me` is not a member.
@@ -18,7 +18,7 @@ pub fn assign(queues: &[MessageQueue], members: &[ClientId], me: &ClientId) -> V
 #[cfg(test)]
 mod tests {
     use super::assign;
-    use crate::engine::protocol::names::{ClientId, MessageQueue, QueueId};
+    use rmq_protocol::names::{ClientId, MessageQueue, QueueId};
 
     /// Queues, members, and what each member gets: printed by Apache's
     /// `AllocateMessageQueueAveragely` 4.9.7 for the queues and ids that [`printed`] makes.

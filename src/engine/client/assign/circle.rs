@@ -1,7 +1,7 @@
 //! Round-robin strategy: the first member gets the first queue, the second member gets the second
 //! queue, and so on. After the last member, the first member gets the next queue.
 
-use crate::engine::protocol::names::MessageQueue;
+use rmq_protocol::names::MessageQueue;
 
 /// Returns the queues at the positions `index`, `index + members`, `index + 2 * members` and so on.
 pub(super) fn assign(queues: &[MessageQueue], members: usize, index: usize) -> Vec<MessageQueue> {

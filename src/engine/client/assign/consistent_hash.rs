@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use md5::{Digest, Md5};
 
-use crate::engine::protocol::names::{ClientId, MessageQueue};
+use rmq_protocol::names::{ClientId, MessageQueue};
 
 /// Returns the queues assigned to member `me`. Each member has `points` points on the ring.
 pub(super) fn assign(

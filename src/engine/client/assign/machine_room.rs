@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::engine::protocol::names::MessageQueue;
+use rmq_protocol::names::MessageQueue;
 
 /// Returns the queues assigned to the member at position `index`. Each member gets a range of the
 /// queues in `rooms`, and all ranges have the same length. If queues remain, the first members get

@@ -10,7 +10,7 @@ mod nearby;
 
 use std::collections::BTreeSet;
 
-use crate::engine::protocol::names::{ClientId, MessageQueue};
+use rmq_protocol::names::{ClientId, MessageQueue};
 
 pub use nearby::Rooms;
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-use crate::engine::protocol::names::{ClientId, MessageQueue};
+use rmq_protocol::names::{ClientId, MessageQueue};
 
 /// Functions that return the machine room of a broker and of a member (`MachineRoomResolver`).
 #[derive(Clone)]

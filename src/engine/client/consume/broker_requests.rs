@@ -17,17 +17,16 @@ use super::queues::lock::QueueLocks;
 use super::queues::offset_store::OffsetStore;
 use super::queues::process_queue::ProcessQueue;
 use super::rates::Rates;
-use crate::engine::client::session::listeners::{ConsumerListener, Pending};
-use crate::engine::protocol::bodies::groups::heartbeat::SubscriptionData;
-use crate::engine::protocol::bodies::groups::running_info::{
+use crate::session::listeners::{ConsumerListener, Pending};
+use rmq_protocol::bodies::groups::heartbeat::SubscriptionData;
+use rmq_protocol::bodies::groups::running_info::{
     ConsumerRunningInfo, DirectConsumeOutcome, DirectConsumeResult, ProcessQueueInfo, property,
 };
-use crate::engine::protocol::bodies::json::queue_map::QueueMap;
-use crate::engine::protocol::message::received::ReceivedMessage;
-use crate::engine::protocol::names::{BrokerName, MessageQueue, QueueOffset, TopicName};
-use crate::engine::protocol::version::CURRENT_VERSION_NAME;
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::CollectSorted;
+use rmq_protocol::bodies::json::queue_map::QueueMap;
+use rmq_protocol::message::received::ReceivedMessage;
+use rmq_protocol::names::{BrokerName, MessageQueue, QueueOffset, TopicName};
+use rmq_protocol::version::CURRENT_VERSION_NAME;
+use rmq_util::clock::TimestampMs;
 
 /// Answers the requests of brokers to a push consumer.
 pub struct BrokerRequests {
@@ -152,5 +151,5 @@ fn properties(config: &PushConfig, started: TimestampMs) -> BTreeMap<String, Str
         ("pullThresholdForQueue", config.limits.messages.to_string()),
         ("maxReconsumeTimes", config.max_attempts().to_string()),
     ];
-    properties.into_iter().map(|(name, value)| (name.to_owned(), value)).collect_sorted()
+    properties.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
 }

@@ -2,19 +2,19 @@
 
 use std::collections::BTreeSet;
 
-use crate::engine::client::error::{ClientError, Result};
-use crate::engine::client::session::Session;
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::lists::ConsumerList;
-use crate::engine::protocol::bodies::route::MASTER_ID;
-use crate::engine::protocol::headers::clients::ConsumerGroupHeader;
-use crate::engine::protocol::names::{GroupName, TopicName};
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::frame::Request;
+use crate::error::{ClientError, Result};
+use crate::session::Session;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::lists::ConsumerList;
+use rmq_protocol::bodies::route::MASTER_ID;
+use rmq_protocol::frame::Request;
+use rmq_protocol::headers::clients::ConsumerGroupHeader;
+use rmq_protocol::names::{GroupName, TopicName};
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::responses::ResponseCode;
 
 /// Asks the brokers of `topics` with the request that every consumer may send.
-pub(crate) async fn has_members(
+pub async fn has_members(
     session: &Session,
     group: &GroupName,
     topics: &[TopicName],

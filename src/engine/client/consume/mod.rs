@@ -2,13 +2,13 @@
 //! consumer group.
 
 mod broker_requests;
-mod delivery;
-pub(crate) mod membership;
+pub mod delivery;
+pub mod membership;
 pub mod pull;
 mod pull_loop;
 pub mod push;
-mod push_config;
-mod queues;
+pub mod push_config;
+pub mod queues;
 mod rates;
 mod rebalance;
 pub mod subscription;

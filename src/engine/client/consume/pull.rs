@@ -11,29 +11,29 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::subscription::Filter;
-use crate::engine::client::error::{ClientError, Result, unreadable};
-use crate::engine::client::session::Session;
-use crate::engine::client::session::config::ClientConfig;
-use crate::engine::client::session::entries::{EntryRecords, is_unreadable_topic};
-use crate::engine::client::session::namespace::{with_namespace, without_namespace};
-use crate::engine::client::session::read_ahead::{PulledPart, ReadAhead};
-use crate::engine::client::session::requests::for_broker;
-use crate::engine::protocol::bodies::groups::heartbeat::{EXPRESSION_TAG, SubscriptionData};
-use crate::engine::protocol::bodies::route::MASTER_ID;
-use crate::engine::protocol::headers::messages::pull::{PullMessageHeader, PullMessageReply};
-use crate::engine::protocol::light::{is_light_queue, offset_in};
-use crate::engine::protocol::message::properties::property;
-use crate::engine::protocol::message::received::{ReceiveError, ReceivedMessage, decode_some};
-use crate::engine::protocol::message::record::Record;
-use crate::engine::protocol::message::sys_flag;
-use crate::engine::protocol::name_rules::TOOLS_GROUP;
-use crate::engine::protocol::names::{
+use crate::error::{ClientError, Result, unreadable};
+use crate::session::Session;
+use crate::session::config::ClientConfig;
+use crate::session::entries::{EntryRecords, is_unreadable_topic};
+use crate::session::namespace::{with_namespace, without_namespace};
+use crate::session::read_ahead::{PulledPart, ReadAhead};
+use crate::session::requests::for_broker;
+use rmq_protocol::bodies::groups::heartbeat::{EXPRESSION_TAG, SubscriptionData};
+use rmq_protocol::bodies::route::MASTER_ID;
+use rmq_protocol::frame::Request;
+use rmq_protocol::headers::messages::pull::{PullMessageHeader, PullMessageReply};
+use rmq_protocol::light::{is_light_queue, offset_in};
+use rmq_protocol::message::properties::property;
+use rmq_protocol::message::received::{ReceiveError, ReceivedMessage, decode_some};
+use rmq_protocol::message::record::Record;
+use rmq_protocol::message::sys_flag;
+use rmq_protocol::name_rules::TOOLS_GROUP;
+use rmq_protocol::names::{
     DEAD_LETTER_TOPIC_PREFIX, GroupName, MessageQueue, QueueOffset, TopicName,
 };
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::frame::Request;
-use crate::engine::util::clock::TimestampMs;
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_util::clock::TimestampMs;
 
 /// A pull ends after the message with which decompressing has added this many bytes.
 const MAX_INFLATED_LEN: usize = 16 << 20;
@@ -225,7 +225,7 @@ fn place_in(queue: &str, message: &mut ReceivedMessage) {
 
 /// Returns the offset of the first message in `queue` that was stored at or after `time`, or the end
 /// of the queue. Brokers only find the nearest message, so its store time is read as `group`.
-pub(crate) async fn first_offset_since(
+pub async fn first_offset_since(
     session: &Session,
     group: &GroupName,
     queue: &MessageQueue,
@@ -362,7 +362,8 @@ impl PullConsumer {
 
     /// Like [`PullConsumer::pull`], but can take the answer from `ahead`, and decompresses the messages only
     /// after `room` is ready.
-    pub(crate) async fn pull_when<R>(
+    #[doc(hidden)]
+    pub async fn pull_when<R>(
         &self,
         queue: &MessageQueue,
         (offset, max): (QueueOffset, i32),
@@ -459,7 +460,8 @@ impl PullConsumer {
     }
 
     /// Offset of the first message stored at or after `time`, or the end of the queue.
-    pub(crate) async fn first_offset_since(
+    #[doc(hidden)]
+    pub async fn first_offset_since(
         &self,
         queue: &MessageQueue,
         time: TimestampMs,

@@ -15,12 +15,12 @@ use super::queues::assigned_queues::AssignedQueues;
 use super::queues::process_queue::ProcessQueue;
 use super::rates::Rates;
 use super::subscription::Subscription;
-use crate::engine::client::error::{ClientError, Result};
-use crate::engine::client::session::Session;
-use crate::engine::protocol::bodies::route::MASTER_ID;
-use crate::engine::protocol::message::received::ReceivedMessage;
-use crate::engine::protocol::names::QueueOffset;
-use crate::engine::protocol::request::responses::ResponseCode;
+use crate::error::{ClientError, Result};
+use crate::session::Session;
+use rmq_protocol::bodies::route::MASTER_ID;
+use rmq_protocol::message::received::ReceivedMessage;
+use rmq_protocol::names::QueueOffset;
+use rmq_protocol::request::responses::ResponseCode;
 
 /// Pause after a failed pull (`pullTimeDelayMillsWhenException`).
 const PAUSE_AFTER_ERROR: Duration = Duration::from_secs(1);

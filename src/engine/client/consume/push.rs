@@ -20,28 +20,26 @@ use super::delivery::orderly::OrderlyDelivery;
 use super::delivery::retries::Retries;
 use super::delivery::settle;
 use super::delivery::waiting_message::WaitingMessage;
-pub use super::delivery::{Delivery, Outcome};
+use super::delivery::{Delivery, Outcome};
 use super::pull_loop::PullLoops;
-pub use super::push_config::PushConfig;
+use super::push_config::PushConfig;
 use super::queues::assigned_queues::AssignedQueues;
 use super::queues::lock::QueueLocks;
 use super::queues::offset_store::OffsetStore;
-pub use super::queues::offset_store::StartAt;
-pub use super::queues::process_queue::FlowLimits;
 use super::rates::Rates;
 use super::rebalance::Rebalance;
 use super::subscription::{Filter, Subscription};
-use crate::engine::client::error::{ClientError, Result};
-use crate::engine::client::produce::producer::start_tracer;
-use crate::engine::client::session::Session;
-use crate::engine::client::session::listeners::ConsumerListener;
-use crate::engine::client::trace::Tracer;
-use crate::engine::protocol::bodies::groups::heartbeat::MessageModel;
-use crate::engine::protocol::message::received::ReceivedMessage;
-use crate::engine::protocol::name_rules::{check_group, check_topic};
-use crate::engine::protocol::names::{ClientId, MessageQueue, TopicName, retry_topic};
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::{SortIndirect, boxed};
+use crate::error::{ClientError, Result};
+use crate::produce::producer::start_tracer;
+use crate::session::Session;
+use crate::session::listeners::ConsumerListener;
+use crate::trace::Tracer;
+use rmq_protocol::bodies::groups::heartbeat::MessageModel;
+use rmq_protocol::message::received::ReceivedMessage;
+use rmq_protocol::name_rules::{check_group, check_topic};
+use rmq_protocol::names::{ClientId, MessageQueue, TopicName, retry_topic};
+use rmq_util::clock::TimestampMs;
+use rmq_util::tasks::boxed;
 
 /// Fixed instance name of broadcasting consumers, so that local offsets are found after a restart.
 const BROADCAST_INSTANCE: &str = "DEFAULT";
@@ -215,7 +213,7 @@ impl PushConsumer {
     /// Returns the queues assigned to this member, sorted.
     pub fn queues(&self) -> Vec<MessageQueue> {
         let mut queues: Vec<_> = self.queues.all().iter().map(|p| p.queue.clone()).collect();
-        queues.order();
+        queues.sort();
         queues
     }
 

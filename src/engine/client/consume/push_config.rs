@@ -6,14 +6,14 @@ use std::time::Duration;
 use super::queues::offset_store::{Place, StartAt};
 use super::queues::process_queue::FlowLimits;
 use super::subscription::Filter;
-use crate::engine::client::assign::Strategy;
-use crate::engine::client::session::config::ClientConfig;
-use crate::engine::client::session::namespace::with_namespace;
-use crate::engine::protocol::bodies::groups::heartbeat::{
+use crate::assign::Strategy;
+use crate::session::config::ClientConfig;
+use crate::session::namespace::with_namespace;
+use rmq_protocol::bodies::groups::heartbeat::{
     ConsumeFromWhere, ConsumeType, ConsumerData, MessageModel, SubscriptionData,
 };
-use crate::engine::protocol::names::{ClientId, GroupName, TopicName};
-use crate::engine::util::platform;
+use rmq_protocol::names::{ClientId, GroupName, TopicName};
+use rmq_util::platform;
 
 /// Settings of a push consumer.
 #[derive(Clone, Debug)]

@@ -6,9 +6,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::engine::protocol::bodies::groups::running_info::ConsumeStatus;
-use crate::engine::protocol::names::TopicName;
-use crate::engine::util::generics::CollectSorted;
+use rmq_protocol::bodies::groups::running_info::ConsumeStatus;
+use rmq_protocol::names::TopicName;
 
 /// Period of the rates, and length of its parts.
 const MINUTE: (Duration, Duration) = (Duration::from_secs(60), Duration::from_secs(10));
@@ -104,7 +103,7 @@ impl Rates {
             };
             (topic.clone(), status)
         });
-        rates.collect_sorted()
+        rates.collect()
     }
 }
 

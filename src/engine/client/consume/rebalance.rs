@@ -12,17 +12,16 @@ use super::queues::lock::QueueLocks;
 use super::queues::offset_store::OffsetStore;
 use super::queues::process_queue::ProcessQueue;
 use super::subscription::Subscription;
-use crate::engine::client::assign::Strategy;
-use crate::engine::client::error::{ClientError, Result, unreadable_body};
-use crate::engine::client::session::Session;
-use crate::engine::client::session::route::TopicRoute;
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::lists::ConsumerList;
-use crate::engine::protocol::headers::clients::ConsumerGroupHeader;
-use crate::engine::protocol::names::{BrokerName, ClientId, MessageQueue, TopicName};
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::remoting::frame::Request;
-use crate::engine::util::generics::SortIndirect;
+use crate::assign::Strategy;
+use crate::error::{ClientError, Result, unreadable_body};
+use crate::session::Session;
+use crate::session::route::TopicRoute;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::lists::ConsumerList;
+use rmq_protocol::frame::Request;
+use rmq_protocol::headers::clients::ConsumerGroupHeader;
+use rmq_protocol::names::{BrokerName, ClientId, MessageQueue, TopicName};
+use rmq_protocol::request::kinds::RequestKind;
 
 /// An incomplete rebalance is repeated after a pause. The first pause is twice this value. Each
 /// further pause is twice as long as the previous one, but not longer than the rebalance interval.
@@ -175,7 +174,7 @@ impl Rebalance {
                     let mut members =
                         list.map_err(unreadable_body(code, address))?.consumer_id_list;
                     if members.contains(&session.id) {
-                        members.order();
+                        members.sort();
                         members.dedup();
                         return Ok(members);
                     }

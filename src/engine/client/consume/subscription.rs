@@ -1,18 +1,18 @@
 //! Defines the filters of subscriptions. The client sends these filters to brokers, and checks the
 //! tags of received messages again.
 
-use crate::engine::client::error::{ClientError, Result};
-use crate::engine::client::session::Session;
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::groups::heartbeat::{
+use crate::error::{ClientError, Result};
+use crate::session::Session;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::groups::heartbeat::{
     CheckClientBody, EXPRESSION_SQL92, EXPRESSION_TAG, SUBSCRIBE_ALL, SubscriptionData, tags_of,
 };
-use crate::engine::protocol::bodies::route::MASTER_ID;
-use crate::engine::protocol::message::received::ReceivedMessage;
-use crate::engine::protocol::names::{GroupName, TopicName};
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::remoting::frame::Request;
-use crate::engine::util::clock::TimestampMs;
+use rmq_protocol::bodies::route::MASTER_ID;
+use rmq_protocol::frame::Request;
+use rmq_protocol::message::received::ReceivedMessage;
+use rmq_protocol::names::{GroupName, TopicName};
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_util::clock::TimestampMs;
 
 /// Subscription to one topic: the filter for this client and the data for brokers.
 pub struct Subscription {
@@ -125,7 +125,7 @@ impl Filter {
 #[cfg(test)]
 mod tests {
     use super::Filter;
-    use crate::engine::protocol::names::TopicName;
+    use rmq_protocol::names::TopicName;
 
     #[test]
     fn expressions_are_split_like_apaches() {

@@ -1,8 +1,8 @@
 //! Sends single messages, batches, transactional messages, and requests that expect a reply.
 
 pub mod outgoing;
-pub(crate) mod pipeline;
-pub(crate) mod placement;
+pub mod pipeline;
+pub mod placement;
 pub mod prepared;
 pub mod producer;
 pub mod request_reply;

@@ -2,12 +2,12 @@
 
 use bytes::Bytes;
 
-use crate::engine::client::error::{ClientError, Result};
-use crate::engine::client::session::identity::unique_id;
-use crate::engine::protocol::message::properties::{PROPERTY_SEPARATOR, property, push_property};
-use crate::engine::protocol::message::record::MAX_PROPERTIES_LEN;
-use crate::engine::protocol::name_rules::check_topic;
-use crate::engine::protocol::names::{RETRY_TOPIC_PREFIX, TopicName};
+use crate::error::{ClientError, Result};
+use crate::session::identity::unique_id;
+use rmq_protocol::message::properties::{PROPERTY_SEPARATOR, property, push_property};
+use rmq_protocol::message::record::MAX_PROPERTIES_LEN;
+use rmq_protocol::name_rules::check_topic;
+use rmq_protocol::names::{RETRY_TOPIC_PREFIX, TopicName};
 
 /// Maximum length of a message body in bytes (`maxMessageSize`). Brokers have the same default.
 pub const MAX_BODY_LEN: usize = 4 * 1024 * 1024;
@@ -149,7 +149,7 @@ impl Message {
 #[cfg(test)]
 mod tests {
     use super::Message;
-    use crate::engine::protocol::message::properties::{properties, property};
+    use rmq_protocol::message::properties::{properties, property};
 
     #[test]
     fn properties_are_encoded_as_pairs() {

@@ -12,13 +12,13 @@ use tokio::task::JoinSet;
 
 use super::outgoing::Message;
 use super::producer::{Producer, QueueChoice, SendResult};
-use crate::engine::client::error::{ClientError, Result};
-use crate::engine::protocol::bodies::policy::RATE_LIMIT;
-use crate::engine::protocol::message::compression::COMPRESS_FROM_LEN;
-use crate::engine::protocol::message::properties::property;
-use crate::engine::protocol::names::{MessageQueue, RETRY_TOPIC_PREFIX};
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::util::generics::boxed;
+use crate::error::{ClientError, Result};
+use rmq_protocol::bodies::policy::RATE_LIMIT;
+use rmq_protocol::message::compression::COMPRESS_FROM_LEN;
+use rmq_protocol::message::properties::property;
+use rmq_protocol::names::{MessageQueue, RETRY_TOPIC_PREFIX};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_util::tasks::boxed;
 
 /// Most messages that are accepted and not answered. One that is sent alone counts as [`ALONE`].
 const WINDOW: usize = 8192;
@@ -70,14 +70,14 @@ impl Queued {
 }
 
 /// The outcome of the request of a queue.
-pub(crate) struct Answered {
+pub struct Answered {
     /// The stored messages by their numbers.
-    pub(crate) stored: Vec<(u64, SendResult)>,
-    pub(crate) error: Option<ClientError>,
+    pub stored: Vec<(u64, SendResult)>,
+    pub error: Option<ClientError>,
 }
 
 /// The unanswered messages of a producer.
-pub(crate) struct Pipeline {
+pub struct Pipeline {
     producer: Producer,
     /// A queue has an entry while it has messages.
     queues: HashMap<MessageQueue, VecDeque<Queued>>,
@@ -91,29 +91,23 @@ pub(crate) struct Pipeline {
 }
 
 impl Pipeline {
-    pub(crate) fn new(producer: Producer) -> Self {
+    pub fn new(producer: Producer) -> Self {
         // A trace describes one message.
         let uses_batches = Arc::new([producer.tracer().is_none(); 2].map(AtomicBool::new));
         let (queues, idle, requests) = (HashMap::new(), Vec::new(), JoinSet::new());
         Self { producer, queues, idle, requests, uses_batches, weight: 0, len: 0 }
     }
 
-    pub(crate) fn has_room(&self) -> bool {
+    pub fn has_room(&self) -> bool {
         self.weight < WINDOW && self.len < WINDOW_LEN
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.queues.is_empty()
     }
 
     /// Adds a message for `queue`. [`Pipeline::answer`] sends it.
-    pub(crate) fn push(
-        &mut self,
-        number: u64,
-        message: Message,
-        queue: &MessageQueue,
-        may_move: bool,
-    ) {
+    pub fn push(&mut self, number: u64, message: Message, queue: &MessageQueue, may_move: bool) {
         let is_delayed = property::DELAYS.iter().any(|name| message.property(name).is_some());
         let fits_batch = self.uses_batches[usize::from(is_delayed)].load(Ordering::Relaxed)
             && message.body.len() < COMPRESS_FROM_LEN
@@ -134,7 +128,7 @@ impl Pipeline {
     /// Starts the requests that are due, and waits for an answer. Returns `None` if there are no
     /// messages. After an error, the messages that were not sent yet are dropped. If the future is
     /// dropped, no answer is lost.
-    pub(crate) async fn answer(&mut self) -> Option<Answered> {
+    pub async fn answer(&mut self) -> Option<Answered> {
         while let Some(queue) = self.idle.pop() {
             self.start(queue);
         }
@@ -291,7 +285,7 @@ mod tests {
     use std::cell::Cell;
 
     use super::{BUSY_PAUSES_MS, ClientError, RATE_LIMIT, ResponseCode, while_busy};
-    use crate::engine::protocol::request::kinds::RequestKind;
+    use rmq_protocol::request::kinds::RequestKind;
 
     #[tokio::test(start_paused = true)]
     async fn refusals_by_a_limit_leave_all_attempts_for_a_busy_broker() {

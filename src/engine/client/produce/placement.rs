@@ -2,29 +2,25 @@
 
 use super::outgoing::Message;
 use super::producer::{Producer, QueueChoice, SendResult};
-use crate::engine::client::error::{ClientError, Result};
-use crate::engine::protocol::bodies::route::TopicRouteData;
-use crate::engine::protocol::message::properties::{ORDER_KEYS, PLACED_BY_TOOL, property};
-use crate::engine::protocol::names::{MessageQueue, QueueId, TopicName};
+use crate::error::{ClientError, Result};
+use rmq_protocol::bodies::route::TopicRouteData;
+use rmq_protocol::message::properties::{ORDER_KEYS, PLACED_BY_TOOL, property};
+use rmq_protocol::names::{MessageQueue, QueueId, TopicName};
 
 /// A message and its queue.
-pub(crate) struct Placed {
-    pub(crate) message: Message,
-    pub(crate) choice: QueueChoice,
+pub struct Placed {
+    pub message: Message,
+    pub choice: QueueChoice,
 }
 
 /// The queue of the message group or lite topic `key`; `None` if no queue is writable.
-pub(crate) fn queue_of_key(
-    route: &TopicRouteData,
-    topic: &TopicName,
-    key: &str,
-) -> Option<MessageQueue> {
+pub fn queue_of_key(route: &TopicRouteData, topic: &TopicName, key: &str) -> Option<MessageQueue> {
     let (broker, id) = route.queue_for(key)?;
     Some(MessageQueue { topic: topic.clone(), broker_name: broker, queue_id: QueueId(id) })
 }
 
 /// Places `message` by its lite topic or message group, unless the user has `named` a queue.
-pub(crate) fn place(route: &TopicRouteData, mut message: Message, named: QueueChoice) -> Placed {
+pub fn place(route: &TopicRouteData, mut message: Message, named: QueueChoice) -> Placed {
     let Some(key) = ORDER_KEYS.iter().find_map(|name| message.property(name)) else {
         return Placed { message, choice: named };
     };
@@ -44,11 +40,8 @@ pub(crate) fn place(route: &TopicRouteData, mut message: Message, named: QueueCh
 impl Producer {
     /// Sends `message` to the queue that [`place`] chooses. After a timeout, a message without order
     /// goes to another broker, so it can be stored twice.
-    pub(crate) async fn send_placed(
-        &self,
-        message: Message,
-        named: QueueChoice,
-    ) -> Result<SendResult> {
+    #[doc(hidden)]
+    pub async fn send_placed(&self, message: Message, named: QueueChoice) -> Result<SendResult> {
         message.check()?;
         let route = self.route_for_sending(&message.topic).await?;
         let Placed { message, choice } = place(&route.data, message, named);

@@ -4,19 +4,19 @@ use bytes::Bytes;
 use std::borrow::Cow;
 
 use super::outgoing::{MAX_BODY_LEN, Message};
-use crate::engine::client::error::{ClientError, Result};
-use crate::engine::client::session::namespace::with_namespace;
-use crate::engine::client::session::route::DEFAULT_TOPIC_QUEUES;
-use crate::engine::protocol::headers::messages::send::SendMessageHeader;
-use crate::engine::protocol::message::batch::{BatchBody, BatchMessage, decode_batch};
-use crate::engine::protocol::message::compression::{DEFLATED_FLAGS, deflate};
-use crate::engine::protocol::message::properties::{property, property_value, push_property};
-use crate::engine::protocol::message::sys_flag;
-use crate::engine::protocol::name_rules::AUTO_CREATE_TOPIC;
-use crate::engine::protocol::names::{GroupName, MessageQueue, RETRY_TOPIC_PREFIX, TopicName};
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::remoting::frame::Request;
-use crate::engine::util::clock::TimestampMs;
+use crate::error::{ClientError, Result};
+use crate::session::namespace::with_namespace;
+use crate::session::route::DEFAULT_TOPIC_QUEUES;
+use rmq_protocol::frame::Request;
+use rmq_protocol::headers::messages::send::SendMessageHeader;
+use rmq_protocol::message::batch::{BatchBody, BatchMessage, decode_batch};
+use rmq_protocol::message::compression::{DEFLATED_FLAGS, deflate};
+use rmq_protocol::message::properties::{property, property_value, push_property};
+use rmq_protocol::message::sys_flag;
+use rmq_protocol::name_rules::AUTO_CREATE_TOPIC;
+use rmq_protocol::names::{GroupName, MessageQueue, RETRY_TOPIC_PREFIX, TopicName};
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_util::clock::TimestampMs;
 
 /// Value of the property `MSG_TYPE` in replies.
 pub const REPLY: &str = "reply";

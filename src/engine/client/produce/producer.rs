@@ -9,23 +9,21 @@ use tokio::time::Instant;
 use super::outgoing::Message;
 use super::prepared::Prepared;
 use super::slow_brokers::SlowBrokers;
-use crate::engine::client::error::{ClientError, Result, SendAttempt, unreadable};
-use crate::engine::client::produce::prepared::topic_in;
-use crate::engine::client::session::Session;
-use crate::engine::client::session::config::ClientConfig;
-use crate::engine::client::session::namespace::{with_namespace, without_namespace};
-use crate::engine::client::session::route::TopicRoute;
-use crate::engine::client::trace::{self, Sent, Tracer};
-use crate::engine::protocol::headers::messages::send::SendMessageReply;
-use crate::engine::protocol::message::properties::{property, property_values};
-use crate::engine::protocol::names::{
-    BrokerName, GroupName, MessageQueue, QueueId, QueueOffset, TopicName,
-};
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::frame::Frame;
-use crate::engine::util::java_hash::string_hash;
-use crate::engine::util::text::INPUT_LOG;
+use crate::error::{ClientError, Result, SendAttempt, unreadable};
+use crate::produce::prepared::topic_in;
+use crate::session::Session;
+use crate::session::config::ClientConfig;
+use crate::session::namespace::{with_namespace, without_namespace};
+use crate::session::route::TopicRoute;
+use crate::trace::{self, Sent, Tracer};
+use rmq_protocol::frame::Frame;
+use rmq_protocol::headers::messages::send::SendMessageReply;
+use rmq_protocol::message::properties::{property, property_values};
+use rmq_protocol::names::{BrokerName, GroupName, MessageQueue, QueueId, QueueOffset, TopicName};
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_util::java_hash::string_hash;
+use rmq_util::text::INPUT_LOG;
 
 /// Settings of a producer.
 #[derive(Clone, Debug)]
@@ -460,7 +458,7 @@ fn is_worth_another_try(error: &ClientError) -> bool {
 }
 
 /// Returns the queue of `route` for `choice`, if possible not on the broker `not_on`.
-pub(crate) fn choose(
+pub fn choose(
     route: &TopicRoute,
     topic: &TopicName,
     choice: &QueueChoice,

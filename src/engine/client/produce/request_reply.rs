@@ -9,13 +9,13 @@ use tokio::time::Instant;
 use super::outgoing::Message;
 use super::prepared::REPLY;
 use super::producer::{Producer, QueueChoice, SendResult};
-use crate::engine::client::error::{ClientError, Result};
-use crate::engine::client::session::Session;
-use crate::engine::protocol::message::properties::property;
-use crate::engine::protocol::message::received::ReceivedMessage;
-use crate::engine::protocol::name_rules::reply_topic;
-use crate::engine::protocol::names::TopicName;
-use crate::engine::protocol::request::kinds::RequestKind;
+use crate::error::{ClientError, Result};
+use crate::session::Session;
+use rmq_protocol::message::properties::property;
+use rmq_protocol::message::received::ReceivedMessage;
+use rmq_protocol::name_rules::reply_topic;
+use rmq_protocol::names::TopicName;
+use rmq_protocol::request::kinds::RequestKind;
 
 impl Producer {
     /// Sends `message` and waits for the reply.

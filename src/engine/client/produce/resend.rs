@@ -1,9 +1,9 @@
 //! Copies a received message to a new message that can be sent.
 
 use super::outgoing::Message;
-use crate::engine::protocol::message::properties::{RESENT_TO, property};
-use crate::engine::protocol::message::received::ReceivedMessage;
-use crate::engine::protocol::names::{GroupName, TopicName, retry_topic, topic_of_pop_retries};
+use rmq_protocol::message::properties::{RESENT_TO, property};
+use rmq_protocol::message::received::ReceivedMessage;
+use rmq_protocol::names::{GroupName, TopicName, retry_topic};
 
 /// Properties that belong to one stored message and must not be copied to another.
 const NOT_COPIED: [&str; 18] = [
@@ -26,14 +26,6 @@ const NOT_COPIED: [&str; 18] = [
     property::INNER_MULTI_DISPATCH,
     property::INNER_MULTI_QUEUE_OFFSET,
 ];
-
-impl ReceivedMessage {
-    /// The topic from which `group` first received this retry or dead letter.
-    pub(crate) fn consumed_topic(&self, group: &str) -> &str {
-        let topic = self.property(property::RETRY_TOPIC).unwrap_or(&self.topic);
-        topic_of_pop_retries(group, topic).unwrap_or(topic)
-    }
-}
 
 impl Message {
     /// Copies `received` to a new message for `topic` with a new unique id.
@@ -63,7 +55,8 @@ impl Message {
 
     /// Like [`Message::retry_of`] for a lite group, which reads no retry topic. The message returns to
     /// the end of its lite topic.
-    pub(crate) fn lite_retry_of(received: &ReceivedMessage, group: &GroupName) -> Self {
+    #[doc(hidden)]
+    pub fn lite_retry_of(received: &ReceivedMessage, group: &GroupName) -> Self {
         let mut retry = Self::retry_of(received, group);
         retry.topic = received.consumed_topic(group).into();
         retry

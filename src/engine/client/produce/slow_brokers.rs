@@ -6,10 +6,10 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::engine::client::error::ClientError;
-use crate::engine::protocol::bodies::policy::RATE_LIMIT;
-use crate::engine::protocol::names::BrokerName;
-use crate::engine::protocol::request::responses::ResponseCode;
+use crate::error::ClientError;
+use rmq_protocol::bodies::policy::RATE_LIMIT;
+use rmq_protocol::names::BrokerName;
+use rmq_protocol::request::responses::ResponseCode;
 
 /// A broker is avoided this many times as long as its failed attempt has taken.
 const PAUSE_FACTOR: u32 = 10;

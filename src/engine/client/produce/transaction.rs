@@ -8,22 +8,22 @@ use std::sync::{Arc, Weak};
 
 use super::outgoing::Message;
 use super::producer::{Producer, ProducerConfig, QueueChoice, SendResult, SendStatus};
-use crate::engine::client::error::{ClientError, Result};
-use crate::engine::client::session::Session;
-use crate::engine::client::session::listeners::{Pending, TransactionListener};
-use crate::engine::client::session::requests::for_broker;
-use crate::engine::client::trace::{Ended, Tracer};
-use crate::engine::protocol::headers::messages::transaction::{
+use crate::error::{ClientError, Result};
+use crate::session::Session;
+use crate::session::listeners::{Pending, TransactionListener};
+use crate::session::requests::for_broker;
+use crate::trace::{Ended, Tracer};
+use rmq_protocol::frame::Request;
+use rmq_protocol::headers::messages::transaction::{
     CheckTransactionStateHeader, EndTransactionHeader,
 };
-use crate::engine::protocol::message::properties::property;
-use crate::engine::protocol::message::received::ReceivedMessage;
-use crate::engine::protocol::message::record::parse_offset_message_id;
-use crate::engine::protocol::message::sys_flag;
-use crate::engine::protocol::names::{GroupName, PhysicalOffset};
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::remoting::frame::Request;
-use crate::engine::util::generics::spawn;
+use rmq_protocol::message::properties::property;
+use rmq_protocol::message::received::ReceivedMessage;
+use rmq_protocol::message::record::parse_offset_message_id;
+use rmq_protocol::message::sys_flag;
+use rmq_protocol::names::{GroupName, PhysicalOffset};
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_util::tasks::spawn;
 
 /// State of a local transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -170,7 +170,8 @@ impl TransactionProducer {
     }
 
     /// Like [`TransactionProducer::send`], to the queue selected by `choice`.
-    pub(crate) async fn send_to<L, F>(
+    #[doc(hidden)]
+    pub async fn send_to<L, F>(
         &self,
         message: &Message,
         choice: &QueueChoice,

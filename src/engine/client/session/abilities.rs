@@ -11,23 +11,22 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 
-use crate::engine::protocol::request::availability::{
+use rmq_protocol::frame::Frame;
+use rmq_protocol::request::availability::{
     ABILITIES, Availability, RELEASE_MESSAGES, REPORT_LIGHT_QUEUES, RESEND_LITE, Release,
     USE_NAME_SERVER,
 };
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::protocol::version::CURRENT_VERSION;
-use crate::engine::remoting::frame::Frame;
-use crate::engine::util::generics::CollectSorted;
-use crate::engine::util::properties;
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::version::CURRENT_VERSION;
+use rmq_util::properties;
 
 /// The name servers of rmq before 0.1.3 list these settings in a row. Those of Apache use the order of a hash table.
 const ORDER_OF_RMQ: [&str; 4] =
     ["clusterTest", "orderMessageEnable", "listenPort", "serverWorkerThreads"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ServerKind {
+pub enum ServerKind {
     Rmq,
     Apache4,
     /// Also every newer release.
@@ -40,15 +39,15 @@ pub(crate) enum ServerKind {
 
 /// What a broker or a name server can do.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Abilities {
-    pub(crate) kind: ServerKind,
+pub struct Abilities {
+    pub kind: ServerKind,
     release: Release,
     /// Whether a reset can name a queue and an offset. Other brokers ignore both, and reset all queues.
-    pub(crate) resets_single_queues: bool,
+    pub resets_single_queues: bool,
     /// Whether the broker has the requests with which a retirement moves messages.
-    pub(crate) can_release_messages: bool,
-    pub(crate) reports_light_queues: bool,
-    pub(crate) resends_to_lite_groups: bool,
+    pub can_release_messages: bool,
+    pub reports_light_queues: bool,
+    pub resends_to_lite_groups: bool,
     /// Whether the settings show that the accounts of ACL 1.0 are off.
     lacks_accounts: bool,
     /// Whether the settings show that the broker has no store for the users of ACL 2.0.
@@ -62,10 +61,8 @@ impl Abilities {
     pub(super) fn of(request: RequestKind, answer: &Frame) -> Self {
         let list = properties::parse(&String::from_utf8_lossy(answer.body()));
         let keys = Vec::from_iter(list.iter().map(|setting| setting.key.as_str()));
-        let settings: BTreeMap<&str, &str> = list
-            .iter()
-            .map(|setting| (setting.key.as_str(), setting.value.as_str()))
-            .collect_sorted();
+        let settings: BTreeMap<&str, &str> =
+            list.iter().map(|setting| (setting.key.as_str(), setting.value.as_str())).collect();
         let stated = answer.fields().get(ABILITIES).ok().flatten();
         let is_shown = answer.response_code() == ResponseCode::Success;
         let release = Release(answer.version);
@@ -170,42 +167,42 @@ impl Abilities {
     }
 
     /// Whether topics and groups can have the settings of RocketMQ 5, such as attributes.
-    pub(crate) fn has_settings_of_5(self) -> bool {
+    pub fn has_settings_of_5(self) -> bool {
         self.kind != ServerKind::Apache4
     }
 
     /// Whether the broker knows the attributes of lite topics and their groups.
-    pub(crate) fn has_lite_topics(self) -> bool {
+    pub fn has_lite_topics(self) -> bool {
         !self.is_apache_in(..Release::new(5, 5, 0))
     }
 
-    pub(crate) fn has_priority_topics(self) -> bool {
+    pub fn has_priority_topics(self) -> bool {
         !self.is_apache_in(..Release::new(5, 4, 0))
     }
 
     /// Whether the broker logs an exception if a signed request for all topics or groups names no page.
-    pub(crate) fn lists_in_pages(self) -> bool {
+    pub fn lists_in_pages(self) -> bool {
         self.is_apache_in(Release::new(5, 3, 4)..)
     }
 
     /// Such a proxy knows only the clients that use a proxy. It ends a transaction only after a broker has asked about it.
-    pub(crate) fn is_proxy_of_apache(self) -> bool {
+    pub fn is_proxy_of_apache(self) -> bool {
         self.kind == ServerKind::Proxy && self.release != Release(CURRENT_VERSION)
     }
 
     /// Whether the settings of one topic can be requested. Apache 5.0 reports a missing topic as an internal error.
-    pub(crate) fn shows_single_topics(self) -> bool {
+    pub fn shows_single_topics(self) -> bool {
         self.has_settings_of_5() && !self.is_apache_in(Release::new(5, 0, 0)..Release::new(5, 1, 0))
     }
 
     /// Whether the broker keeps a reset until the next pull. It then ignores commits until that pull, and it
     /// also moves forwards when the request forbids that.
-    pub(crate) fn holds_resets(self) -> bool {
+    pub fn holds_resets(self) -> bool {
         self.kind == ServerKind::Apache5 && self.resets_single_queues
     }
 
     /// Whether the broker moves the offset of a POP group when it delivers a message, and keeps a note about the delivery.
-    pub(crate) fn commits_at_delivery(self) -> bool {
+    pub fn commits_at_delivery(self) -> bool {
         self.kind == ServerKind::Apache5
     }
 
@@ -215,28 +212,28 @@ impl Abilities {
     }
 
     /// Whether the broker answers the change of a topic before it makes the change.
-    pub(crate) fn changes_topics_late(self) -> bool {
+    pub fn changes_topics_late(self) -> bool {
         self.is_apache_in(..Release::new(4, 7, 1))
     }
 
     /// Whether the deletion of a group can include its offsets.
-    pub(crate) fn deletes_offsets(self) -> bool {
+    pub fn deletes_offsets(self) -> bool {
         !self.is_apache_in(..Release::new(4, 9, 0))
     }
 
     /// Whether a deletion that keeps the offsets only resets the settings of the group. The broker
     /// looks the group up after it has deleted it, and that creates it again.
-    pub(crate) fn deletes_groups_only_with_offsets(self) -> bool {
+    pub fn deletes_groups_only_with_offsets(self) -> bool {
         !self.creates_no_groups && self.is_apache_in(Release::new(5, 5, 0)..Release::new(5, 5, 1))
     }
 
     /// Whether a change of the white list can name an account file.
-    pub(crate) fn selects_account_files(self) -> bool {
+    pub fn selects_account_files(self) -> bool {
         !self.is_apache_in(..Release::new(4, 9, 4))
     }
 
     /// Whether the broker has accounts that can be changed, but not listed.
-    pub(crate) fn hides_accounts(self) -> bool {
+    pub fn hides_accounts(self) -> bool {
         let releases = [
             Release::new(4, 5, 2)..Release::new(4, 6, 0),
             Release::new(4, 9, 8)..Release::new(5, 0, 0),

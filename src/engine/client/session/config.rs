@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use super::identity::local_ip;
-use crate::engine::client::error::ClientError;
-use crate::engine::protocol::names::ClientId;
-use crate::engine::protocol::request::signature::Credentials;
-use crate::engine::remoting::address_server::AddressServer;
-use crate::engine::remoting::tls::ClientTls;
+use crate::error::ClientError;
+use rmq_protocol::names::ClientId;
+use rmq_protocol::request::signature::Credentials;
+use rmq_remoting::address_server::AddressServer;
+use rmq_remoting::tls::ClientTls;
 
 /// Port used for name server addresses without a port.
 pub const DEFAULT_NAMESRV_PORT: u16 = 9876;
@@ -73,13 +73,13 @@ impl std::fmt::Display for NamesrvAddrs {
 }
 
 /// Whether two lists of name servers have an address in common. Resolves no name but `localhost`.
-pub(crate) fn share_a_name_server(one: &str, other: &str) -> bool {
+pub fn share_a_name_server(one: &str, other: &str) -> bool {
     let others = comparable(other);
     comparable(one).iter().any(|address| others.contains(address))
 }
 
 /// Whether a list of name servers has a loopback address.
-pub(crate) fn has_loopback(list: &str) -> bool {
+pub fn has_loopback(list: &str) -> bool {
     let is_loopback = |address: SocketAddr| address.ip().is_loopback();
     comparable(list).iter().any(|address| address.parse().is_ok_and(is_loopback))
 }

@@ -9,18 +9,16 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 
 use super::Session;
-use crate::engine::client::error::{ClientError, Result, unreadable_body};
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::consume_queue::ConsumeQueueBody;
-use crate::engine::protocol::bodies::policy::PURGED;
-use crate::engine::protocol::headers::messages::query::{
-    QueryConsumeQueueHeader, ViewMessageHeader,
-};
-use crate::engine::protocol::name_rules::SCHEDULE_TOPIC;
-use crate::engine::protocol::names::{MessageQueue, QueueOffset};
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::frame::Request;
+use crate::error::{ClientError, Result, unreadable_body};
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::consume_queue::ConsumeQueueBody;
+use rmq_protocol::bodies::policy::PURGED;
+use rmq_protocol::frame::Request;
+use rmq_protocol::headers::messages::query::{QueryConsumeQueueHeader, ViewMessageHeader};
+use rmq_protocol::name_rules::SCHEDULE_TOPIC;
+use rmq_protocol::names::{MessageQueue, QueueOffset};
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::responses::ResponseCode;
 
 /// Most entries that are read at a time.
 const MOST_ENTRIES: i64 = 256;
@@ -29,23 +27,24 @@ const MOST_BYTES: usize = 1 << 20;
 
 /// The records of consecutive entries.
 #[derive(Default)]
-pub(crate) struct EntryRecords {
-    pub(crate) records: Bytes,
+pub struct EntryRecords {
+    pub records: Bytes,
     /// The offset after the last entry.
-    pub(crate) next: QueueOffset,
+    pub next: QueueOffset,
     /// Number of the entries whose messages are purged.
-    pub(crate) purged: u64,
+    pub purged: u64,
 }
 
 /// Whether a broker has rejected a pull because the topic lacks the permission to read.
-pub(crate) fn is_unreadable_topic(error: &ClientError) -> bool {
+pub fn is_unreadable_topic(error: &ClientError) -> bool {
     matches!(error, ClientError::Broker { code: ResponseCode::NoPermission, remark, .. }
         if remark.contains("pulling message is forbidden"))
 }
 
 impl Session {
     /// Reads the first of `offsets`, which must exist. Leaves out the records for whose tag code `is_wanted` is false.
-    pub(crate) async fn read_by_entries(
+    #[doc(hidden)]
+    pub async fn read_by_entries(
         &self,
         address: &str,
         queue: &MessageQueue,

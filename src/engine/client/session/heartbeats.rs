@@ -13,17 +13,15 @@ use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::groups::heartbeat::{
-    ConsumerData, HeartbeatData, ProducerData,
-};
-use crate::engine::protocol::headers::clients::UnregisterClientHeader;
-use crate::engine::protocol::names::{ClientId, GroupName};
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::client::Client;
-use crate::engine::remoting::frame::Request;
-use crate::engine::util::generics::{boxed, spawn};
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::groups::heartbeat::{ConsumerData, HeartbeatData, ProducerData};
+use rmq_protocol::frame::Request;
+use rmq_protocol::headers::clients::UnregisterClientHeader;
+use rmq_protocol::names::{ClientId, GroupName};
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_remoting::client::Client;
+use rmq_util::tasks::{boxed, spawn};
 
 /// Producer group that every client joins, so that brokers can send requests to it (`MixAll`).
 const INNER_PRODUCER_GROUP: &str = "CLIENT_INNER_PRODUCER";

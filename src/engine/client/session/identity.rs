@@ -4,8 +4,8 @@
 use std::net::IpAddr;
 use std::sync::LazyLock;
 
-use crate::engine::protocol::message::unique_id::UniqueIds;
-use crate::engine::util::platform;
+use rmq_protocol::message::unique_id::UniqueIds;
+use rmq_util::platform;
 
 /// Generator of the unique ids of this process.
 static UNIQUE_IDS: LazyLock<UniqueIds> =

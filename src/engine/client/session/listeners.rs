@@ -10,13 +10,11 @@ use std::sync::{Arc, Weak};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use crate::engine::protocol::bodies::groups::running_info::{
-    ConsumerRunningInfo, DirectConsumeResult,
-};
-use crate::engine::protocol::bodies::json::queue_map::QueueMap;
-use crate::engine::protocol::headers::messages::transaction::CheckTransactionStateHeader;
-use crate::engine::protocol::message::received::ReceivedMessage;
-use crate::engine::protocol::names::{BrokerName, GroupName, MessageQueue, QueueOffset, TopicName};
+use rmq_protocol::bodies::groups::running_info::{ConsumerRunningInfo, DirectConsumeResult};
+use rmq_protocol::bodies::json::queue_map::QueueMap;
+use rmq_protocol::headers::messages::transaction::CheckTransactionStateHeader;
+use rmq_protocol::message::received::ReceivedMessage;
+use rmq_protocol::names::{BrokerName, GroupName, MessageQueue, QueueOffset, TopicName};
 
 /// Work that continues after a request was handled.
 pub type Pending<T> = Pin<Box<dyn Future<Output = T> + Send>>;

@@ -6,9 +6,9 @@
 //! sends a heartbeat to a broker before its first pull from this broker. A producer sends a
 //! heartbeat right after its first message to a broker.
 
-pub(crate) mod abilities;
+pub mod abilities;
 pub mod config;
-pub(crate) mod entries;
+pub mod entries;
 pub mod heartbeats;
 pub mod identity;
 pub mod listeners;
@@ -16,8 +16,8 @@ pub mod namespace;
 pub mod namesrv;
 mod pushed;
 pub mod queue_offsets;
-pub(crate) mod read_ahead;
-pub(crate) mod requests;
+pub mod read_ahead;
+pub mod requests;
 pub mod route;
 mod router;
 
@@ -36,9 +36,9 @@ use self::namesrv::NameServers;
 use self::read_ahead::ReadBudget;
 use self::route::RouteTable;
 use self::router::ClientRouter;
-use crate::engine::protocol::names::ClientId;
-use crate::engine::remoting::client::Client;
-use crate::engine::util::generics::boxed;
+use rmq_protocol::names::ClientId;
+use rmq_remoting::client::Client;
+use rmq_util::tasks::boxed;
 
 /// Pause between the loss of a connection and the heartbeat over a new one.
 const RECONNECT_PAUSE: Duration = Duration::from_millis(500);

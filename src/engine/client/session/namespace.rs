@@ -2,8 +2,8 @@
 //! separates tenants (Apache's `NamespaceUtil`). Names have the form `NAMESPACE%NAME` or
 //! `%RETRY%NAMESPACE%GROUP`.
 
-use crate::engine::protocol::name_rules::{is_system_group, is_system_topic};
-use crate::engine::protocol::names::{DEAD_LETTER_TOPIC_PREFIX, RETRY_TOPIC_PREFIX};
+use rmq_protocol::name_rules::{is_system_group, is_system_topic};
+use rmq_protocol::names::{DEAD_LETTER_TOPIC_PREFIX, RETRY_TOPIC_PREFIX};
 
 /// Separates the namespace from the name.
 const SEPARATOR: char = '%';

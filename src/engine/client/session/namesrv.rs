@@ -13,12 +13,12 @@ use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
 use super::config::NamesrvAddrs;
-use crate::engine::client::error::{ClientError, Result};
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::address_server::{AddressServer, REFRESH};
-use crate::engine::remoting::client::Client;
-use crate::engine::remoting::frame::{Frame, Request};
-use crate::engine::util::generics::{boxed, spawn};
+use crate::error::{ClientError, Result};
+use rmq_protocol::frame::{Frame, Request};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_remoting::address_server::{AddressServer, REFRESH};
+use rmq_remoting::client::Client;
+use rmq_util::tasks::{boxed, spawn};
 
 /// When a name server has not answered after this time, the request is also sent to the next one. A
 /// healthy name server answers from memory within milliseconds.
@@ -66,7 +66,8 @@ impl NameServers {
     }
 
     /// The same client for other name servers.
-    pub(crate) fn at(&self, addresses: NamesrvAddrs) -> Self {
+    #[doc(hidden)]
+    pub fn at(&self, addresses: NamesrvAddrs) -> Self {
         Self::new(addresses, self.client.clone(), self.timeout)
     }
 
@@ -183,7 +184,7 @@ mod tests {
     use tokio::net::TcpListener;
 
     use super::FetchedList;
-    use crate::engine::remoting::address_server::AddressServer;
+    use rmq_remoting::address_server::AddressServer;
 
     #[tokio::test]
     async fn the_list_of_an_address_server_is_updated_in_the_background() {

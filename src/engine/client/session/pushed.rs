@@ -6,25 +6,25 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::listeners::Listeners;
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::groups::offsets::{ConsumerStatusBody, ResetOffsetBody};
-use crate::engine::protocol::headers::clients::{
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::groups::offsets::{ConsumerStatusBody, ResetOffsetBody};
+use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::headers::clients::{
     ConsumeMessageDirectlyHeader, ConsumerGroupHeader, ConsumerRunningInfoHeader,
     ConsumerStatusHeader,
 };
-use crate::engine::protocol::headers::messages::reply_message::ReplyMessageHeader;
-use crate::engine::protocol::headers::messages::transaction::CheckTransactionStateHeader;
-use crate::engine::protocol::headers::offsets::ResetOffsetHeader;
-use crate::engine::protocol::message::compression::{Compression, InflateError};
-use crate::engine::protocol::message::properties::{property, with_properties};
-use crate::engine::protocol::message::received::ReceivedMessage;
-use crate::engine::protocol::message::record::body_crc;
-use crate::engine::protocol::names::{GroupName, PhysicalOffset, QueueOffset};
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::connection::Connection;
-use crate::engine::remoting::frame::{Frame, Reply};
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::spawn;
+use rmq_protocol::headers::messages::reply_message::ReplyMessageHeader;
+use rmq_protocol::headers::messages::transaction::CheckTransactionStateHeader;
+use rmq_protocol::headers::offsets::ResetOffsetHeader;
+use rmq_protocol::message::compression::{Compression, InflateError};
+use rmq_protocol::message::properties::{property, with_properties};
+use rmq_protocol::message::received::ReceivedMessage;
+use rmq_protocol::message::record::body_crc;
+use rmq_protocol::names::{GroupName, PhysicalOffset, QueueOffset};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_remoting::connection::Connection;
+use rmq_util::clock::TimestampMs;
+use rmq_util::tasks::spawn;
 
 /// Returns the decoded part of a request. If it could not be decoded, ends the function with an
 /// error response.

@@ -1,17 +1,17 @@
 //! Requests the offsets of a queue or of a consumer group from brokers.
 
 use super::Session;
-use crate::engine::client::error::{ClientError, Result, none_on, unreadable};
-use crate::engine::protocol::headers::offsets::{
+use crate::error::{ClientError, Result, none_on, unreadable};
+use rmq_protocol::frame::{Frame, Request};
+use rmq_protocol::headers::offsets::{
     EarliestStoreTimeReply, OffsetReply, QueryConsumerOffsetHeader, SearchOffsetHeader,
     TopicQueueHeader, UpdateConsumerOffsetHeader,
 };
-use crate::engine::protocol::headers::own::IS_PROGRESS;
-use crate::engine::protocol::names::{GroupName, MessageQueue, QueueOffset};
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::frame::{Frame, Request};
-use crate::engine::util::clock::TimestampMs;
+use rmq_protocol::headers::own::IS_PROGRESS;
+use rmq_protocol::names::{GroupName, MessageQueue, QueueOffset};
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_util::clock::TimestampMs;
 
 impl Session {
     /// Returns the address of the master that holds `queue`. Fetches the route if needed.
@@ -129,11 +129,7 @@ fn queue_header(queue: &MessageQueue) -> TopicQueueHeader {
     TopicQueueHeader { topic: queue.topic.clone(), queue_id: queue.queue_id }
 }
 
-pub(crate) fn offset_update(
-    group: &GroupName,
-    queue: &MessageQueue,
-    offset: QueueOffset,
-) -> Request {
+pub fn offset_update(group: &GroupName, queue: &MessageQueue, offset: QueueOffset) -> Request {
     let header = UpdateConsumerOffsetHeader {
         consumer_group: group.clone(),
         topic: queue.topic.clone(),

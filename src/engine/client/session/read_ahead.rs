@@ -17,15 +17,15 @@ use tokio::time::Instant;
 
 use super::Session;
 use super::requests::for_broker;
-use crate::engine::protocol::headers::messages::pull::{PullMessageHeader, PullMessageReply};
-use crate::engine::protocol::light::is_light_queue;
-use crate::engine::protocol::message::record::Record;
-use crate::engine::protocol::message::sys_flag;
-use crate::engine::protocol::names::{BrokerName, QueueOffset};
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::frame::Request;
-use crate::engine::util::generics::join_all;
+use rmq_protocol::frame::Request;
+use rmq_protocol::headers::messages::pull::{PullMessageHeader, PullMessageReply};
+use rmq_protocol::light::is_light_queue;
+use rmq_protocol::message::record::Record;
+use rmq_protocol::message::sys_flag;
+use rmq_protocol::names::{BrokerName, QueueOffset};
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_util::tasks::join_all;
 
 /// Bytes that a new session reads ahead, and the most that any session does.
 const FIRST_BUDGET: usize = 256 << 10;
@@ -42,12 +42,12 @@ const QUICK: Duration = Duration::from_millis(700);
 const SLOW: Duration = Duration::from_millis(1200);
 
 /// The answer to a pull that has moved forward in its queue.
-pub(crate) struct PulledPart {
+pub struct PulledPart {
     /// The offset that was asked for.
-    pub(crate) from: QueueOffset,
-    pub(crate) reply: PullMessageReply,
+    pub from: QueueOffset,
+    pub reply: PullMessageReply,
     /// Empty if no message has matched the filter.
-    pub(crate) records: Bytes,
+    pub records: Bytes,
 }
 
 /// How much the readers of one session may read ahead.
@@ -123,7 +123,7 @@ struct Plan {
 }
 
 /// The answers that one reader of a queue has got in advance.
-pub(crate) struct ReadAhead {
+pub struct ReadAhead {
     end: QueueOffset,
     plan: Option<Plan>,
     /// In the order of their offsets.
@@ -133,12 +133,12 @@ pub(crate) struct ReadAhead {
 
 impl ReadAhead {
     /// Reads ahead only before the offset `end`.
-    pub(crate) fn until(end: QueueOffset) -> Self {
+    pub fn until(end: QueueOffset) -> Self {
         Self { end, plan: None, parts: VecDeque::new(), reservation: None }
     }
 
     /// Learns from the answer that the broker at `address` has given to an ordinary pull.
-    pub(crate) fn plan_after(&mut self, address: &str, part: &PulledPart) {
+    pub fn plan_after(&mut self, address: &str, part: &PulledPart) {
         let next = part.reply.next_begin_offset;
         let end = self.end.min(part.reply.max_offset);
         self.plan = None;
@@ -159,7 +159,7 @@ impl ReadAhead {
 
     /// Returns the answer to the pull with `header`, if reading ahead has it. The first call after
     /// [`ReadAhead::plan_after`] sends the pulls.
-    pub(crate) async fn answer(
+    pub async fn answer(
         &mut self,
         session: &Session,
         broker: &BrokerName,

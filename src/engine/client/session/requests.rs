@@ -3,19 +3,21 @@
 use std::borrow::Cow;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
+
 use super::Session;
 use super::abilities::{Abilities, ServerKind};
-use crate::engine::client::error::{ClientError, Result};
-use crate::engine::protocol::bodies::policy::RATE_LIMIT;
-use crate::engine::protocol::names::BrokerName;
-use crate::engine::protocol::request::availability::{ABILITIES, Availability};
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::connection::CallError;
-use crate::engine::remoting::frame::{Frame, Request};
+use crate::error::{ClientError, Result};
+use rmq_protocol::bodies::policy::RATE_LIMIT;
+use rmq_protocol::frame::{Frame, Request};
+use rmq_protocol::names::BrokerName;
+use rmq_protocol::request::availability::{ABILITIES, Availability};
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_remoting::connection::CallError;
 
 /// Adds the name of `broker`, by which a proxy forwards the request. Brokers ignore it.
-pub(crate) fn for_broker(mut request: Request, broker: &BrokerName) -> Request {
+pub fn for_broker(mut request: Request, broker: &BrokerName) -> Request {
     request.fields.set("bname", broker.as_str());
     request
 }
@@ -43,50 +45,53 @@ impl Session {
         Box::pin(self.adapt_and_ask(address, broker, request, timeout)).await
     }
 
-    async fn adapt_and_ask(
-        &self,
-        address: &str,
-        broker: Option<&BrokerName>,
-        request: &Request,
+    fn adapt_and_ask<'a>(
+        &'a self,
+        address: &'a str,
+        broker: Option<&'a BrokerName>,
+        request: &'a Request,
         timeout: Duration,
-    ) -> Result<Frame> {
-        let code = request.kind();
-        let abilities = self.check_support(address, code).await?;
-        let mut request = match broker {
-            Some(broker) if code.is_forwarded_by_name() => {
-                Cow::Owned(for_broker(request.clone(), broker))
-            }
-            _ => Cow::Borrowed(request),
-        };
-        if code == RequestKind::QueryMessage
-            && self.config.credentials.is_some()
-            && self.abilities(address).await?.skips_unique_flag_in_signature()
-        {
-            // On these brokers, the flag only changes the limit for the number of results.
-            request.to_mut().fields.0.retain(|(name, _)| name != "_UNIQUE_KEY_QUERY");
-        }
-        if code == RequestKind::UpdateGlobalWhiteAddrsConfig
-            && abilities.is_some_and(Abilities::is_apache)
-            && request.fields.get("aclFileFullPath").is_none()
-        {
-            // Apache logs an exception without the field, and takes an empty one as its default file.
-            request.to_mut().fields.set("aclFileFullPath", "");
-        }
-        let answer = self.client.call(address, &request, timeout).await?;
-        match (answer.response_code(), abilities) {
-            (ResponseCode::Success, _) => Ok(answer),
-            // A server of rmq gives its own reason.
-            (ResponseCode::RequestCodeNotSupported, Some(abilities))
-                if !matches!(abilities.kind, ServerKind::Rmq | ServerKind::Undisclosed) =>
+    ) -> BoxFuture<'a, Result<Frame>> {
+        Box::pin(async move {
+            let code = request.kind();
+            let abilities = self.check_support(address, code).await?;
+            let mut request = match broker {
+                Some(broker) if code.is_forwarded_by_name() => {
+                    Cow::Owned(for_broker(request.clone(), broker))
+                }
+                _ => Cow::Borrowed(request),
+            };
+            if code == RequestKind::QueryMessage
+                && self.config.credentials.is_some()
+                && self.abilities(address).await?.skips_unique_flag_in_signature()
             {
-                Err(ClientError::unsupported(code, address, abilities.explain_lack(code)))
+                // On these brokers, the flag only changes the limit for the number of results.
+                request.to_mut().fields.0.retain(|(name, _)| name != "_UNIQUE_KEY_QUERY");
             }
-            _ => Err(ClientError::refused(code, &answer, address, broker)),
-        }
+            if code == RequestKind::UpdateGlobalWhiteAddrsConfig
+                && abilities.is_some_and(Abilities::is_apache)
+                && request.fields.get("aclFileFullPath").is_none()
+            {
+                // Apache logs an exception without the field, and takes an empty one as its default file.
+                request.to_mut().fields.set("aclFileFullPath", "");
+            }
+            let answer = self.client.call(address, &request, timeout).await?;
+            match (answer.response_code(), abilities) {
+                (ResponseCode::Success, _) => Ok(answer),
+                // A server of rmq gives its own reason.
+                (ResponseCode::RequestCodeNotSupported, Some(abilities))
+                    if !matches!(abilities.kind, ServerKind::Rmq | ServerKind::Undisclosed) =>
+                {
+                    Err(ClientError::unsupported(code, address, abilities.explain_lack(code)))
+                }
+                _ => Err(ClientError::refused(code, &answer, address, broker)),
+            }
+        })
     }
 
     /// Fails if the server at `address` must not get the request `code`. Returns its abilities if they were needed.
-    pub(crate) async fn check_support(
+    #[doc(hidden)]
+    pub async fn check_support(
         &self,
         address: &str,
         code: RequestKind,
@@ -107,7 +112,8 @@ impl Session {
     }
 
     /// What the broker at `address` can do.
-    pub(crate) async fn abilities(&self, address: &str) -> Result<Abilities> {
+    #[doc(hidden)]
+    pub async fn abilities(&self, address: &str) -> Result<Abilities> {
         self.abilities_by(address, RequestKind::GetBrokerConfig).await
     }
 
@@ -116,24 +122,31 @@ impl Session {
         entry.get_or_try_init(|| Box::pin(self.read_abilities(address, settings))).await.copied()
     }
 
-    async fn read_abilities(&self, address: &str, settings: RequestKind) -> Result<Abilities> {
-        let mut request = Request::of(settings);
-        request.fields.set(ABILITIES, true.to_string());
-        let answer = self.client.call(address, &request, self.config.call_timeout).await?;
-        if answer.response_code() != ResponseCode::Success {
-            // A proxy has no settings, and an account can lack the right to read them. Any other refusal says
-            // nothing about the server.
-            let error = ClientError::refused(settings, &answer, address, None);
-            if !error.is_beyond_account_or_version() {
-                return Err(error);
+    fn read_abilities<'a>(
+        &'a self,
+        address: &'a str,
+        settings: RequestKind,
+    ) -> BoxFuture<'a, Result<Abilities>> {
+        Box::pin(async move {
+            let mut request = Request::of(settings);
+            request.fields.set(ABILITIES, true.to_string());
+            let answer = self.client.call(address, &request, self.config.call_timeout).await?;
+            if answer.response_code() != ResponseCode::Success {
+                // A proxy has no settings, and an account can lack the right to read them. Any other refusal says
+                // nothing about the server.
+                let error = ClientError::refused(settings, &answer, address, None);
+                if !error.is_beyond_account_or_version() {
+                    return Err(error);
+                }
             }
-        }
-        Ok(Abilities::of(settings, &answer))
+            Ok(Abilities::of(settings, &answer))
+        })
     }
 
     /// Sends a pull, and returns the answer with any code. A rate limit is no fault, so it is waited for
     /// without an end: the broker holds the pull for a while, and the pull is then sent again.
-    pub(crate) async fn pull_within_limits(
+    #[doc(hidden)]
+    pub async fn pull_within_limits(
         &self,
         address: &str,
         request: &Request,

@@ -10,17 +10,16 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use parking_lot::RwLock;
 
 use super::namesrv::NameServers;
-use crate::engine::client::error::{ClientError, Result, unreadable_body};
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::five::reports::FullRoute;
-use crate::engine::protocol::bodies::route::{BrokerData, MASTER_ID, TopicRouteData};
-use crate::engine::protocol::bodies::topic_config::{MAX_QUEUES, PERM_READ, PERM_WRITE};
-use crate::engine::protocol::light::lite_parent;
-use crate::engine::protocol::name_rules::AUTO_CREATE_TOPIC;
-use crate::engine::protocol::names::{BrokerName, MessageQueue, QueueId, TopicName};
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::passing::routes::route_request;
-use crate::engine::util::generics::{CollectSorted, SortIndirect};
+use crate::error::{ClientError, Result, unreadable_body};
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::five::reports::FullRoute;
+use rmq_protocol::bodies::route::{BrokerData, MASTER_ID, TopicRouteData};
+use rmq_protocol::bodies::topic_config::{MAX_QUEUES, PERM_READ, PERM_WRITE};
+use rmq_protocol::light::lite_parent;
+use rmq_protocol::name_rules::AUTO_CREATE_TOPIC;
+use rmq_protocol::names::{BrokerName, MessageQueue, QueueId, TopicName};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_remoting::passing::routes::route_request;
 
 /// Number of queues that a producer requests when its message creates the topic
 /// (`defaultTopicQueueNums`).
@@ -91,7 +90,7 @@ fn writable_queues(topic: &TopicName, data: &TopicRouteData) -> Vec<MessageQueue
     let with_master = data.broker_datas.iter().filter(|broker| broker.master_addr().is_some());
     let with_master: HashSet<&BrokerName> = with_master.map(|broker| &broker.broker_name).collect();
     let mut parts: Vec<_> = data.queue_datas.iter().collect();
-    parts.order_by(|a, b| a.broker_name.cmp(&b.broker_name));
+    parts.sort_by(|a, b| a.broker_name.cmp(&b.broker_name));
     parts
         .into_iter()
         .filter(|part| part.perm & PERM_WRITE != 0 && with_master.contains(&part.broker_name))
@@ -115,7 +114,7 @@ fn readable_queues(topic: &TopicName, data: &TopicRouteData) -> Vec<MessageQueue
         })
         .take(MAX_ROUTE_QUEUES)
         .collect();
-    queues.order();
+    queues.sort();
     queues.dedup();
     queues
 }
@@ -176,7 +175,8 @@ impl RouteTable {
     }
 
     /// Caches `data` as the route of `topic`. For a lite topic, `data` is the route of its parent.
-    pub(crate) fn adopt(&self, topic: &TopicName, mut data: TopicRouteData) -> Arc<TopicRoute> {
+    #[doc(hidden)]
+    pub fn adopt(&self, topic: &TopicName, mut data: TopicRouteData) -> Arc<TopicRoute> {
         if lite_parent(topic).is_some() {
             // Each broker of the parent can have the lite topic, as one queue.
             for queues in &mut data.queue_datas {
@@ -285,7 +285,7 @@ impl RouteTable {
             .flat_map(|broker| &broker.broker_addrs)
             .filter(|(id, _)| with_slaves || **id == MASTER_ID)
             .map(|(_, address)| address.clone())
-            .collect_sorted()
+            .collect()
     }
 }
 

@@ -7,10 +7,10 @@ use tokio::sync::Notify;
 use super::abilities::KnownAbilities;
 use super::listeners::Listeners;
 use super::pushed;
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::protocol::request::kinds::for_each_kind;
-use crate::engine::remoting::connection::{Connection, Router};
-use crate::engine::remoting::frame::{Frame, Reply};
+use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::kinds::for_each_kind;
+use rmq_remoting::connection::{Connection, Router};
 
 /// Handles the requests that have an entry in the `client` column of the request table.
 #[derive(Default)]

@@ -4,7 +4,7 @@
 
 use std::fmt::{Display, Write};
 
-use crate::engine::util::clock::TimestampMs;
+use rmq_util::clock::TimestampMs;
 
 const FIELD_END: char = '\u{1}';
 const LINE_END: char = '\u{2}';

@@ -17,13 +17,13 @@ use tokio::time::Instant;
 
 use super::session::identity::unique_id;
 use super::session::namespace::without_namespace;
-use crate::engine::protocol::headers::messages::send::SendMessageReply;
-use crate::engine::protocol::message::properties::property;
-use crate::engine::protocol::message::received::ReceivedMessage;
-use crate::engine::protocol::names::{GroupName, TopicName};
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::spawn;
-use crate::engine::util::text::INPUT_LOG;
+use rmq_protocol::headers::messages::send::SendMessageReply;
+use rmq_protocol::message::properties::property;
+use rmq_protocol::message::received::ReceivedMessage;
+use rmq_protocol::names::{GroupName, TopicName};
+use rmq_util::clock::TimestampMs;
+use rmq_util::tasks::spawn;
+use rmq_util::text::INPUT_LOG;
 
 pub use self::gather::Batch;
 

@@ -5,8 +5,8 @@ use std::io;
 use super::Journal;
 use super::record::Kind;
 use super::state::State;
-use crate::engine::consensus::types::{Entry, LogId, piece_of};
-use crate::engine::protocol::names::PhysicalOffset;
+use crate::types::{Entry, LogId, piece_of};
+use rmq_protocol::names::PhysicalOffset;
 
 /// An entry with a piece, without its bytes.
 pub(crate) struct StoredPiece {

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::engine::consensus::types::MemberId;
-use crate::engine::protocol::bodies::five::controller::Epoch;
+use crate::types::MemberId;
+use rmq_protocol::bodies::five::controller::Epoch;
 
 /// Is saved in the state of the journal before a member in controller mode first starts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct PairIdentity {
+pub struct PairIdentity {
     pub broker_name: String,
     /// Drawn by the founder, and raised by each recovery. It tells groups of the same name apart.
     pub group: u64,

@@ -6,9 +6,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::record::{RECORD_LEN, Record};
-use crate::engine::consensus::types::LogId;
-use crate::engine::store::durable_file::unless_bad_sector;
-use crate::engine::store::{Disk, DiskFile};
+use crate::types::LogId;
+use rmq_store::durable_file::unless_bad_sector;
+use rmq_store::{Disk, DiskFile};
 
 pub(super) struct Mark {
     pub file: Arc<dyn DiskFile>,

@@ -31,15 +31,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use openraft::EntryPayload;
 use openraft::entry::RaftEntry;
 
-pub(crate) use self::identity::PairIdentity;
+pub use self::identity::PairIdentity;
 use self::mark::{DoubleMark, Mark};
 use self::record::{Kind, RECORD_LEN, Record};
 pub use self::state::Complete;
 use self::state::{State, StateFiles};
 use super::format::{HasForm, PayloadForm};
 use super::types::{Change, Entry, LogId, StoredMembership, Vote, bytes_of};
-use crate::engine::protocol::names::PhysicalOffset;
-use crate::engine::store::{Disk, DiskFile, FlushMode};
+use rmq_protocol::names::PhysicalOffset;
+use rmq_store::{Disk, DiskFile, FlushMode};
 
 /// Number of the newest records that are also kept in memory.
 const KEPT_IN_MEMORY: usize = 4096;
@@ -221,13 +221,15 @@ impl Journal {
     }
 
     /// `None` unless this member is in controller mode.
-    pub(crate) fn pair(&self) -> Option<&PairIdentity> {
+    #[doc(hidden)]
+    pub fn pair(&self) -> Option<&PairIdentity> {
         self.state.pair.as_ref()
     }
 
     /// Saves `identity`. A member whose number is new to its group has voted in no term, and passes the
     /// current one as `term`: it then need not learn the term from all others.
-    pub(crate) fn enrol(
+    #[doc(hidden)]
+    pub fn enrol(
         &mut self,
         identity: PairIdentity,
         term: Option<u64>,
@@ -242,13 +244,15 @@ impl Journal {
     }
 
     /// Replaces the identity of a member durably.
-    pub(crate) fn save_pair(&mut self, identity: PairIdentity) -> io::Result<()> {
+    #[doc(hidden)]
+    pub fn save_pair(&mut self, identity: PairIdentity) -> io::Result<()> {
         self.save(State { pair: Some(identity), ..self.state.clone() })
     }
 
     /// The latest terms that have entries, at most `most`, each with the offset in the commit log at
     /// which it begins. The oldest comes first.
-    pub(crate) fn term_starts(&self, most: usize) -> io::Result<Vec<(u64, PhysicalOffset)>> {
+    #[doc(hidden)]
+    pub fn term_starts(&self, most: usize) -> io::Result<Vec<(u64, PhysicalOffset)>> {
         let mut starts = VecDeque::new();
         let mut end = self.next_index();
         while end > self.first_index() && starts.len() < most {
@@ -276,7 +280,6 @@ impl Journal {
     }
 
     /// Whether this member flushes all entries because it may be the only copy (`pair/flushing.rs`).
-    #[doc(hidden)]
     pub fn is_alone(&self) -> bool {
         self.state.is_alone
     }

@@ -12,9 +12,9 @@ use super::mark::{DoubleMark, Mark};
 use super::record::{RECORD_LEN, Record};
 use super::state::{Complete, FORMAT, State, StateFiles};
 use super::{Journal, READ_STEP};
-use crate::engine::consensus::types::{LogId, MemberId, Vote};
-use crate::engine::store::durable_file::unless_bad_sector;
-use crate::engine::store::{Disk, data_len};
+use crate::types::{LogId, MemberId, Vote};
+use rmq_store::durable_file::unless_bad_sector;
+use rmq_store::{Disk, data_len};
 
 impl Journal {
     /// Opens the journal in `dir`, or creates it. Files have `per_file` records.
@@ -165,7 +165,6 @@ impl Journal {
 
     /// Compares `identity`, which is different for each copy of the files, with the saved one. The
     /// content of a copy does not reveal that the member has run since.
-    #[doc(hidden)]
     pub fn note_identity(&mut self, identity: u64) -> io::Result<()> {
         match self.state.identity.replace(identity) {
             Some(saved) if saved != identity => {
@@ -176,7 +175,8 @@ impl Journal {
     }
 
     /// Whether this member may have voted in later terms than it knows.
-    pub(crate) fn is_vote_lost(&self) -> bool {
+    #[doc(hidden)]
+    pub fn is_vote_lost(&self) -> bool {
         self.state.is_vote_lost || self.state.vote.is_none()
     }
 

@@ -13,8 +13,8 @@
 
 use openraft::vote::leader_id_std::CommittedLeaderId;
 
-use crate::engine::consensus::types::{LogId, Piece};
-use crate::engine::protocol::names::PhysicalOffset;
+use crate::types::{LogId, Piece};
+use rmq_protocol::names::PhysicalOffset;
 
 /// Length of a record in bytes.
 pub const RECORD_LEN: usize = 48;

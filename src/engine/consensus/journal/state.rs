@@ -8,13 +8,13 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::identity::PairIdentity;
-use crate::engine::consensus::format;
-use crate::engine::consensus::types::{LogId, StoredMembership, Vote};
-use crate::engine::protocol::names::PhysicalOffset;
-use crate::engine::store::Disk;
-use crate::engine::store::durable_file::{DurableFile, FileContent};
-use crate::engine::store::envelope::{Envelope, Opened};
-use crate::engine::store::two_copies::{Codec, Numbered, Stored, TwoCopies, UNNUMBERED};
+use crate::format;
+use crate::types::{LogId, StoredMembership, Vote};
+use rmq_protocol::names::PhysicalOffset;
+use rmq_store::Disk;
+use rmq_store::durable_file::{DurableFile, FileContent};
+use rmq_store::envelope::{Envelope, Opened};
+use rmq_store::two_copies::{Codec, Numbered, Stored, TwoCopies, UNNUMBERED};
 
 /// Version of the layout of the files.
 pub(super) const FORMAT: u32 = 1;

@@ -5,15 +5,15 @@ use openraft::errors::RaftError;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest};
 
 use super::Member;
-use crate::engine::consensus::doubt::Doubt;
-use crate::engine::consensus::peers::{Request, Response};
-use crate::engine::consensus::types::{Entry, LogId, Piece, Types, piece_of};
-use crate::engine::protocol::bodies::health::CONTRADICTION;
+use crate::doubt::Doubt;
+use crate::peers::{Request, Response};
+use crate::types::{Entry, LogId, Piece, Types, piece_of};
+use rmq_protocol::bodies::health::CONTRADICTION;
 
 /// Why a member takes no messages of the group.
 const OTHER_MESSAGES: &str = "this member has messages that the group does not have: move its store to a safe place, and give it an empty one";
 /// How a member refuses a pre-vote while its store is a copy. Other members compare the text.
-pub(in crate::engine::consensus) const STORE_IS_COPY: &str =
+pub(crate) const STORE_IS_COPY: &str =
     "the store of this member is a copy, and it does not vote yet";
 
 impl Member {

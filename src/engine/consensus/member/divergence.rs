@@ -9,11 +9,11 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::Member;
-use crate::engine::consensus::journal::Journal;
-use crate::engine::consensus::network::disputes::Dispute;
-use crate::engine::consensus::pair::local_witness;
-use crate::engine::consensus::peers::Request;
-use crate::engine::consensus::types::{Entry, LogId, MemberId, Vote};
+use crate::journal::Journal;
+use crate::network::disputes::Dispute;
+use crate::pair::local_witness;
+use crate::peers::Request;
+use crate::types::{Entry, LogId, MemberId, Vote};
 
 /// Why a member has stopped, and does not start again.
 pub(super) const DIVERGED: &str = "the logs of this broker and of its group have diverged, because a store was restored from a backup. This store may have the only copy of acknowledged messages: do not delete it. Move it to another place, and start this broker with an empty store; `rmq explain member-diverged` says how to read the messages";
@@ -80,14 +80,15 @@ impl Member {
     }
 
     /// The members whose logs have diverged from the log of this member.
-    pub(crate) fn diverged_members(&self) -> Vec<MemberId> {
+    #[doc(hidden)]
+    pub fn diverged_members(&self) -> Vec<MemberId> {
         let members = self.members();
         let disputed = self.disputes.all().into_iter().map(|dispute| dispute.member);
         disputed.filter(|id| members.contains_key(id)).collect()
     }
 
     /// Stops this member as soon as it has to yield to another log.
-    pub(in crate::engine::consensus) async fn stop_if_diverged(&self) -> Infallible {
+    pub(crate) async fn stop_if_diverged(&self) -> Infallible {
         loop {
             self.disputes.until_news().await;
             for dispute in self.disputes.all() {

@@ -21,11 +21,11 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::Member;
-use crate::engine::consensus::doubt::{Doubt, Progress};
-use crate::engine::consensus::journal::Journal;
-use crate::engine::consensus::pair::{is_witness, local_witness};
-use crate::engine::consensus::types::{LogId, MemberId};
-use crate::engine::util::generics::{CollectSorted, join_all};
+use crate::doubt::{Doubt, Progress};
+use crate::journal::Journal;
+use crate::pair::{is_witness, local_witness};
+use crate::types::{LogId, MemberId};
+use rmq_util::tasks::join_all;
 
 /// Pause between two rounds of questions.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -139,7 +139,7 @@ impl State {
 
 impl Member {
     /// Asks again and again, until the inquiry is over.
-    pub(in crate::engine::consensus) async fn inquire(&self) {
+    pub(crate) async fn inquire(&self) {
         let term_at_start = self.saved_term();
         let mut latest: BTreeMap<MemberId, Progress> = BTreeMap::new();
         let mut goal = None;
@@ -188,7 +188,8 @@ impl Member {
     }
 
     /// Notes that a leader serves in `term`, and has therefore committed some entry of that term.
-    pub(crate) fn note_serving_term(&self, term: u64) {
+    #[doc(hidden)]
+    pub fn note_serving_term(&self, term: u64) {
         self.require(LogId { leader_id: CommittedLeaderId { term }, index: 0 });
     }
 
@@ -216,7 +217,7 @@ impl Member {
     }
 
     /// Whether nothing that this member has heard keeps it from standing for election.
-    pub(in crate::engine::consensus) fn has_all_known_entries(&self) -> bool {
+    pub(crate) fn has_all_known_entries(&self) -> bool {
         self.inquiry.is_over() || self.inquiry.allows(self.storage.journal.lock().last())
     }
 
@@ -236,7 +237,7 @@ impl Member {
         let own = self.storage.member;
         let stored = self.storage.journal.lock().latest_membership();
         let mut addresses: BTreeMap<MemberId, String> =
-            stored.nodes().map(|(id, node)| (*id, node.addr.clone())).collect_sorted();
+            stored.nodes().map(|(id, node)| (*id, node.addr.clone())).collect();
         for (id, address) in self.addresses.announced.lock().iter() {
             if is_witness(*id) {
                 addresses.insert(*id, address.clone());
@@ -244,7 +245,7 @@ impl Member {
         }
         addresses.retain(|id, _| *id != own && local_witness::host_of(*id).is_none());
         let copies = stored.voter_ids().filter(|id| *id != own && !is_witness(*id));
-        Sources { addresses, copies: copies.collect_sorted() }
+        Sources { addresses, copies: copies.collect() }
     }
 
     fn note_first_answer(&self, answer: &Progress, sources: &Sources, term_at_start: u64) {
@@ -312,11 +313,7 @@ impl Member {
 
     /// `goal` is the last entry of the first leader that answered. Under load, this member may never have
     /// the newest one.
-    pub(in crate::engine::consensus) fn has_caught_up(
-        &self,
-        answers: &[Progress],
-        goal: &mut Option<LogId>,
-    ) -> bool {
+    pub(crate) fn has_caught_up(&self, answers: &[Progress], goal: &mut Option<LogId>) -> bool {
         let now = self.progress();
         // The leader of an earlier term may lack entries that this member confirmed to a later one.
         let leader = answers.iter().find(|answer| answer.leads && answer.term >= now.term);

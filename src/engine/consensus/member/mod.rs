@@ -41,10 +41,10 @@ use super::network::{Network, STORE_TIMEOUT, WithWitnesses};
 use super::pair::copies::{AloneRules, CopyTracker};
 use super::peers::Dial;
 use super::storage::{LogStore, Storage};
-pub use super::types::timing::Timing;
+use super::types::timing::Timing;
 use super::types::{Change, Entry, LogId, MemberId, StoredMembership, Types, Vote};
-use crate::engine::protocol::bodies::health::CONTRADICTION;
-use crate::engine::util::generics::{CollectSorted, boxed, spawn};
+use rmq_protocol::bodies::health::CONTRADICTION;
+use rmq_util::tasks::{boxed, spawn};
 
 /// Longest time that the removal of old entries waits until the settings are committed.
 const CONFIRMATION: Duration = Duration::from_secs(3);
@@ -74,7 +74,8 @@ pub struct Member {
     pub lost: Mutex<BTreeSet<MemberId>>,
     /// The latest planned change of the leader: the term that it ends, and when it began (`members.rs`).
     pub(super) transfer: Mutex<Option<(u64, tokio::time::Instant)>>,
-    pub(crate) timing: Timing,
+    #[doc(hidden)]
+    pub timing: Timing,
     pub(super) addresses: Arc<Addresses>,
     pub(super) copies: Arc<CopyTracker>,
     /// Whether an operator lets the group continue with what the running members have.
@@ -152,7 +153,8 @@ impl Member {
     }
 
     /// Waits until the Raft library has stopped, and returns why.
-    pub(crate) async fn until_stopped(&self) -> String {
+    #[doc(hidden)]
+    pub async fn until_stopped(&self) -> String {
         let mut metrics = self.raft.server_metrics();
         while metrics.changed().await.is_ok() {}
         if let Some(reason) = self.dismissal.get() {
@@ -164,7 +166,8 @@ impl Member {
     }
 
     /// Stops this member at once, because its group has continued without it. That counts as a failure.
-    pub(crate) fn dismiss(&self, reason: String) {
+    #[doc(hidden)]
+    pub fn dismiss(&self, reason: String) {
         self.dismissal.get_or_init(|| reason);
         self.storage.log.follow(u64::MAX);
         // The end of the library can cancel the caller. If that cancelled the shutdown too, each later
@@ -178,14 +181,14 @@ impl Member {
     }
 
     /// Why the Raft library has stopped by itself; `None` while it runs.
-    pub(crate) fn failure(&self) -> Option<String> {
+    #[doc(hidden)]
+    pub fn failure(&self) -> Option<String> {
         self.until_stopped()
             .now_or_never()
             .filter(|_| !self.storage.closing.load(Ordering::Acquire))
     }
 
     /// Why the group cannot count on this member; `None` if it can.
-    #[doc(hidden)]
     pub fn abstention(&self) -> Option<String> {
         if self.disputes.refuses_leader() && !self.raft.is_leader() {
             return Some(CONTRADICTION.to_owned());
@@ -207,14 +210,14 @@ impl Member {
     }
 
     /// Lets the group continue with what its running members have, without waiting for `lost`.
-    #[doc(hidden)]
     pub fn recover_without(&self, lost: BTreeSet<MemberId>) {
         let Ok(()) = self.recover_after::<Infallible>(lost, || Ok(()));
     }
 
     /// Like [`Member::recover_without`]. If this member takes over as the last copy of a pair, it first
     /// calls `before_takeover`.
-    pub(crate) fn recover_after<E>(
+    #[doc(hidden)]
+    pub fn recover_after<E>(
         &self,
         lost: BTreeSet<MemberId>,
         before_takeover: impl FnOnce() -> Result<(), E>,
@@ -233,20 +236,19 @@ impl Member {
     }
 
     /// Is called when a leader serves: the decision of the operator holds for one outage.
-    pub(crate) fn end_recovery(&self) {
+    #[doc(hidden)]
+    pub fn end_recovery(&self) {
         self.lost.lock().clear();
         self.accepts_loss.store(false, Ordering::Relaxed);
     }
 
     /// Sets how long this member waits for another copy as the leader, and whether it then refuses
     /// messages.
-    #[doc(hidden)]
     pub fn set_rules_for_one_copy(&self, longest_wait: Option<Duration>, refuses_messages: bool) {
         *self.copies.rules.lock() = AloneRules { longest_wait, refuses_messages };
     }
 
     /// Notes that the member `id` is now at `address`.
-    #[doc(hidden)]
     pub fn note_address(&self, id: MemberId, address: String) {
         self.addresses.announced.lock().insert(id, address);
     }
@@ -395,8 +397,8 @@ impl Member {
     pub async fn found(&self, members: &BTreeMap<MemberId, String>) -> io::Result<()> {
         let first = LogId { leader_id: CommittedLeaderId { term: 0 }, index: 0 };
         let nodes: BTreeMap<MemberId, BasicNode> =
-            members.iter().map(|(id, address)| (*id, BasicNode::new(address))).collect_sorted();
-        let voters: BTreeSet<MemberId> = members.keys().copied().collect_sorted();
+            members.iter().map(|(id, address)| (*id, BasicNode::new(address))).collect();
+        let voters: BTreeSet<MemberId> = members.keys().copied().collect();
         let membership = Membership::new(vec![voters], nodes).map_err(io::Error::other)?;
         // The entry comes from a leader that does not exist: no member has this number.
         let term = self.storage.journal.lock().vote().map_or(0, |vote| vote.leader_id.term + 1);

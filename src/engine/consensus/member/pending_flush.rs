@@ -10,9 +10,9 @@ use openraft::type_config::alias::SnapshotMetaOf;
 use tokio::time::Instant;
 
 use super::Member;
-use crate::engine::consensus::machine::LogStart;
-use crate::engine::consensus::network::STORE_TIMEOUT;
-use crate::engine::consensus::types::{LogId, Types, Vote};
+use crate::machine::LogStart;
+use crate::network::STORE_TIMEOUT;
+use crate::types::{LogId, Types, Vote};
 
 pub(super) struct PendingFlush {
     /// The last entry that was flushed before.

@@ -2,11 +2,11 @@
 
 use std::io;
 
-use crate::engine::consensus::doubt::Doubt;
-use crate::engine::consensus::journal::{Complete, Journal};
-use crate::engine::consensus::storage::Storage;
-use crate::engine::consensus::types::{LogId, piece_of};
-use crate::engine::store::FlushMode;
+use crate::doubt::Doubt;
+use crate::journal::{Complete, Journal};
+use crate::storage::Storage;
+use crate::types::{LogId, piece_of};
+use rmq_store::FlushMode;
 
 /// Removes the entries whose bytes are missing. Bytes without an entry are removed only if no entry is lost.
 pub(super) fn run(storage: &Storage) -> io::Result<Doubt> {

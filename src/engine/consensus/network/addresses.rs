@@ -13,10 +13,10 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use crate::engine::consensus::doubt::{Doubt, Progress};
-use crate::engine::consensus::pair::local_witness;
-use crate::engine::consensus::peers::{Dial, Peer, Request, Response};
-use crate::engine::consensus::types::MemberId;
+use crate::doubt::{Doubt, Progress};
+use crate::pair::local_witness;
+use crate::peers::{Dial, Peer, Request, Response};
+use crate::types::MemberId;
 
 /// Longest time for finding a member that is to be watched.
 const SEARCH: Duration = Duration::from_secs(3);

@@ -18,11 +18,11 @@ use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::engine::consensus::machine::Machine;
-use crate::engine::consensus::pair::is_witness;
-use crate::engine::consensus::peers::{Dial, Peer};
-use crate::engine::consensus::types::Types;
-use crate::engine::consensus::types::timing::Timing;
+use crate::machine::Machine;
+use crate::pair::is_witness;
+use crate::peers::{Dial, Peer};
+use crate::types::Types;
+use crate::types::timing::Timing;
 
 /// How often each follower asks. The first request can come before the others have noticed.
 const ROUNDS: u32 = 3;
@@ -87,7 +87,7 @@ impl<D: Dial> Watcher<D> {
 }
 
 /// [`Peer::until_dead`] for a member at a TCP address. Nothing is sent on the connection.
-pub(crate) async fn until_refused(address: &str) {
+pub async fn until_refused(address: &str) {
     let mut was_open = false;
     let mut was_brief = false;
     loop {

@@ -11,9 +11,9 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use crate::engine::consensus::peers::Response;
-use crate::engine::consensus::types::{MemberId, Vote};
-use crate::engine::protocol::bodies::health::CONTRADICTION;
+use crate::peers::Response;
+use crate::types::{MemberId, Vote};
+use rmq_protocol::bodies::health::CONTRADICTION;
 
 /// A longer time between two refusals counts as this long. The leader may have been cut off meanwhile.
 const LONGEST_GAP: Duration = Duration::from_millis(300);

@@ -1,10 +1,10 @@
 //! Connects the transport between the members ([`Dial`] and [`Peer`]) with the Raft library.
 
 pub(super) mod addresses;
-pub(crate) mod dead_leader;
+pub mod dead_leader;
 pub(super) mod disputes;
 mod overlap;
-pub(crate) mod pace;
+pub mod pace;
 pub(super) mod probes;
 mod to_witness;
 
@@ -36,7 +36,7 @@ use super::peers::{Dial, Peer, Request, Response};
 use super::storage::Storage;
 use super::types::timing::Timing;
 use super::types::{LogId, MemberId, Types, Vote};
-use crate::engine::store::FlushMode;
+use rmq_store::FlushMode;
 
 /// While entries follow each other closely, a member is told only this often which are committed. It
 /// then dispatches many messages at a time.

@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 
-use crate::engine::consensus::peers::{Peer, Request, Response};
-use crate::engine::consensus::storage::Storage;
-use crate::engine::consensus::types::{LogId, Vote};
-use crate::engine::protocol::bodies::health::CONTRADICTION;
+use crate::peers::{Peer, Request, Response};
+use crate::storage::Storage;
+use crate::types::{LogId, Vote};
+use rmq_protocol::bodies::health::CONTRADICTION;
 
 /// Returns `None` if entries may follow `previous`, and otherwise the answer that they get.
 pub(super) async fn compare(

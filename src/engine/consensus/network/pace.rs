@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::engine::consensus::peers::{Peer, Request, Response};
-use crate::engine::consensus::types::{Entry, bytes_of};
+use crate::peers::{Peer, Request, Response};
+use crate::types::{Entry, bytes_of};
 
 /// Number of bytes that every link must carry within one timeout.
-pub(crate) const SMALL_REQUEST: usize = 16 << 10;
+pub const SMALL_REQUEST: usize = 16 << 10;
 
 /// A connection for requests with entries or pieces.
 pub(super) struct Paced<P> {

@@ -9,9 +9,9 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::metrics::RaftServerMetrics;
 use openraft::type_config::alias::WatchReceiverOf;
 
-use crate::engine::consensus::peers::{Dial, Peer, Request};
-use crate::engine::consensus::types::Types;
-use crate::engine::util::generics::join_all;
+use crate::peers::{Dial, Peer, Request};
+use crate::types::Types;
+use rmq_util::tasks::join_all;
 
 /// Asks all other members again and again, until the Raft library stops.
 pub(crate) async fn run(

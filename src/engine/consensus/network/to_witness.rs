@@ -6,10 +6,10 @@ use openraft::entry::RaftEntry;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 
 use super::{Result, STORE_TIMEOUT, accepted, unexpected, unreachable};
-use crate::engine::consensus::pair::copies::CopyTracker;
-use crate::engine::consensus::peers::{Peer, Request, Response};
-use crate::engine::consensus::types::timing::Timing;
-use crate::engine::consensus::types::{MemberId, Types};
+use crate::pair::copies::CopyTracker;
+use crate::peers::{Peer, Request, Response};
+use crate::types::timing::Timing;
+use crate::types::{MemberId, Types};
 
 /// Returns when `witness` has recorded the last entry of `rpc`, or a later one. `heartbeat` is the time
 /// that the library allows for a heartbeat.

@@ -16,10 +16,10 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::{Contact, is_witness};
-use crate::engine::consensus::peers::Response;
-use crate::engine::consensus::storage::Storage;
-use crate::engine::consensus::types::timing::Timing;
-use crate::engine::consensus::types::{LogId, MemberId, Vote};
+use crate::peers::Response;
+use crate::storage::Storage;
+use crate::types::timing::Timing;
+use crate::types::{LogId, MemberId, Vote};
 
 /// Default for the time that sends wait for a copy that is silent or slow.
 const LONGEST_WAIT: Duration = Duration::from_secs(1);

@@ -8,9 +8,9 @@ use std::sync::Arc;
 
 use tokio::sync::oneshot;
 
-use crate::engine::consensus::storage::Storage;
-use crate::engine::consensus::types::{LogId, Vote};
-use crate::engine::store::FlushMode;
+use crate::storage::Storage;
+use crate::types::{LogId, Vote};
+use rmq_store::FlushMode;
 
 impl Storage {
     /// Returns an entry from `least` on that is on disk, if this member still leads with `vote`.

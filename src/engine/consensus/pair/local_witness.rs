@@ -11,8 +11,8 @@ use std::io;
 use openraft::raft::{AppendEntriesResponse, VoteResponse};
 
 use super::{FIRST_WITNESS, WitnessAt};
-use crate::engine::consensus::peers::{Request, Response};
-use crate::engine::consensus::types::MemberId;
+use crate::peers::{Request, Response};
+use crate::types::MemberId;
 
 /// The numbers of witnesses in controllers end here. The local witness of member N has this number + N.
 const FIRST: MemberId = FIRST_WITNESS + (1 << 32);

@@ -11,14 +11,13 @@ use openraft::raft::AppendEntriesRequest;
 use openraft::vote::leader_id_std::CommittedLeaderId;
 use openraft::{BasicNode, EntryPayload, Membership};
 
-use crate::engine::consensus::doubt::Doubt;
-use crate::engine::consensus::member::Member;
-use crate::engine::consensus::types::{Entry, LogId, MemberId, Types, Vote};
-use crate::engine::util::generics::CollectSorted;
+use crate::doubt::Doubt;
+use crate::member::Member;
+use crate::types::{Entry, LogId, MemberId, Types, Vote};
 
 impl Member {
     /// Whether this member of a pair is the only one that can lead without the members `lost`.
-    pub(in crate::engine::consensus) fn is_last_copy(&self, lost: &BTreeSet<MemberId>) -> bool {
+    pub(crate) fn is_last_copy(&self, lost: &BTreeSet<MemberId>) -> bool {
         let is_pair = self.witness().is_some() || self.storage.journal.lock().pair().is_some();
         if !is_pair {
             return false;
@@ -33,7 +32,7 @@ impl Member {
     }
 
     /// Takes over each time that an operator asks for it.
-    pub(in crate::engine::consensus) async fn take_over_on_request(&self) -> Infallible {
+    pub(crate) async fn take_over_on_request(&self) -> Infallible {
         loop {
             self.takeover.notified().await;
             if let Err(error) = self.take_over().await {
@@ -46,7 +45,7 @@ impl Member {
     async fn take_over(&self) -> io::Result<()> {
         let own = self.storage.member;
         let nodes: BTreeMap<MemberId, BasicNode> =
-            self.members().into_iter().map(|(id, addr)| (id, BasicNode { addr })).collect_sorted();
+            self.members().into_iter().map(|(id, addr)| (id, BasicNode { addr })).collect();
         if !nodes.contains_key(&own) {
             return Err(io::Error::other("it has not copied the entry that made it a member"));
         }

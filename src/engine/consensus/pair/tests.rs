@@ -21,14 +21,14 @@ use tokio::time::{sleep, timeout};
 
 use super::copies::CopyTracker;
 use super::{Contact, FIRST_WITNESS};
-use crate::engine::consensus::journal::Journal;
-use crate::engine::consensus::local::{LocalLog, LocalSettings, Scope};
-use crate::engine::consensus::peers::Response;
-use crate::engine::consensus::storage::{FlushWork, Storage};
-use crate::engine::consensus::types::timing::Timing;
-use crate::engine::consensus::types::{Entry, LogId, Vote};
-use crate::engine::protocol::names::PhysicalOffset;
-use crate::engine::store::{FlushMode, OsDisk};
+use crate::journal::Journal;
+use crate::local::{LocalLog, LocalSettings, Scope};
+use crate::peers::Response;
+use crate::storage::{FlushWork, Storage};
+use crate::types::timing::Timing;
+use crate::types::{Entry, LogId, Vote};
+use rmq_protocol::names::PhysicalOffset;
+use rmq_store::{FlushMode, OsDisk};
 
 const TERM: u64 = 1;
 const COPY: u64 = 1;

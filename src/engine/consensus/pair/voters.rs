@@ -10,9 +10,8 @@ use openraft::{BasicNode, ChangeMembers};
 use tokio::time::Instant;
 
 use super::{is_witness, local_witness};
-use crate::engine::consensus::member::Member;
-use crate::engine::consensus::types::MemberId;
-use crate::engine::util::generics::CollectSorted;
+use crate::member::Member;
+use crate::types::MemberId;
 
 /// Time within which a leader replaces its local witness after the other copy has returned.
 const WITNESS_CHANGE: Duration = Duration::from_secs(2);
@@ -84,7 +83,8 @@ impl Member {
 
     /// The address of the controller whose witness votes. A leader that takes a local witness depends on
     /// that controller until the change is committed.
-    pub(crate) fn needed_controller(&self) -> Option<String> {
+    #[doc(hidden)]
+    pub fn needed_controller(&self) -> Option<String> {
         if let Some(witness) = self.witness_in_controller() {
             return Some(witness.address);
         }
@@ -98,12 +98,13 @@ impl Member {
     }
 
     /// Whether no other member can lead without this one.
-    pub(crate) fn has_local_witness(&self) -> bool {
+    #[doc(hidden)]
+    pub fn has_local_witness(&self) -> bool {
         self.all_voters().contains(&local_witness::of(self.storage.member).member)
     }
 
     /// Waits a moment while this leader has a local witness. Without a controller, that stays.
-    pub(in crate::engine::consensus) async fn wait_for_witness_in_controller(&self) {
+    pub(crate) async fn wait_for_witness_in_controller(&self) {
         let end = Instant::now() + self.timing.scaled(WITNESS_CHANGE);
         while self.has_local_witness() && Instant::now() < end {
             tokio::time::sleep(self.timing.heartbeat / 4).await;
@@ -131,7 +132,7 @@ impl Member {
             return self.change(ChangeMembers::Batch(Vec::new())).await;
         };
         let mut copies: BTreeSet<MemberId> =
-            voters.iter().copied().filter(|id| !is_witness(*id)).collect_sorted();
+            voters.iter().copied().filter(|id| !is_witness(*id)).collect();
         copies.extend(caught_up);
         let in_sync = self.redundancy().map(|known| known.in_sync).unwrap_or_default();
         let is_alone = in_sync.is_empty() && copies.len() > 1 && caught_up.is_none();
@@ -158,17 +159,19 @@ impl Member {
         }
         tracing::info!(?next, ?addresses, "the voters of the group change");
         let nodes: BTreeMap<MemberId, BasicNode> =
-            addresses.into_iter().map(|(id, addr)| (id, BasicNode { addr })).collect_sorted();
+            addresses.into_iter().map(|(id, addr)| (id, BasicNode { addr })).collect();
         self.change(ChangeMembers::Batch(vec![
             ChangeMembers::SetNodes(nodes),
-            ChangeMembers::AddVoterIds(next.difference(voters).copied().collect_sorted()),
-            ChangeMembers::RemoveVoters(voters.difference(&next).copied().collect_sorted()),
+            ChangeMembers::AddVoterIds(next.difference(voters).copied().collect()),
+            ChangeMembers::RemoveVoters(voters.difference(&next).copied().collect()),
         ]))
         .await
     }
 
     /// Lets a new member copy the log. It does not vote before [`Member::keep_voters`] is told to let it.
-    pub(crate) async fn add_learner(&self, id: MemberId, address: &str) -> io::Result<()> {
-        self.change(ChangeMembers::AddNodes([(id, BasicNode::new(address))].collect_sorted())).await
+    #[doc(hidden)]
+    pub async fn add_learner(&self, id: MemberId, address: &str) -> io::Result<()> {
+        self.change(ChangeMembers::AddNodes([(id, BasicNode::new(address))].into_iter().collect()))
+            .await
     }
 }

@@ -17,12 +17,12 @@ use openraft::vote::leader_id_std::CommittedLeaderId;
 use tokio::time::Instant;
 
 use super::FIRST_WITNESS;
-use crate::engine::consensus::doubt::{Doubt, Progress};
-use crate::engine::consensus::peers::{Request, Response};
-use crate::engine::consensus::types::{LogId, MemberId, Types, Vote};
-use crate::engine::protocol::names::PhysicalOffset;
-use crate::engine::store::durable_file::unless_bad_sector;
-use crate::engine::store::{Disk, DiskFile};
+use crate::doubt::{Doubt, Progress};
+use crate::peers::{Request, Response};
+use crate::types::{LogId, MemberId, Types, Vote};
+use rmq_protocol::names::PhysicalOffset;
+use rmq_store::durable_file::unless_bad_sector;
+use rmq_store::{Disk, DiskFile};
 
 const RECORD_LEN: usize = 64;
 const FORMAT: u8 = 1;

@@ -1,7 +1,7 @@
 //! The types of the Raft library, as this module uses them.
 
 pub mod runtime;
-pub(super) mod timing;
+pub mod timing;
 mod watch;
 
 use std::fmt;
@@ -9,8 +9,8 @@ use std::fmt;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::engine::protocol::names::PhysicalOffset;
-use crate::engine::store::has_lost_records;
+use rmq_protocol::names::PhysicalOffset;
+use rmq_store::has_lost_records;
 
 openraft::declare_raft_types!(
     /// The configuration of the Raft library.

@@ -18,19 +18,20 @@ impl Default for Timing {
     }
 }
 
+#[doc(hidden)]
 impl Timing {
-    pub(crate) fn of_heartbeat(heartbeat: Duration) -> Self {
+    pub fn of_heartbeat(heartbeat: Duration) -> Self {
         Self { heartbeat, patience: heartbeat * 22 / 7 }
     }
 
     /// How long a member votes for nobody after the last sign of life of its leader.
-    pub(crate) fn lease(self) -> Duration {
+    pub fn lease(self) -> Duration {
         self.patience * 2
     }
 
     /// Stretches a time limit that suits the default heartbeat. A shorter heartbeat shortens only
     /// elections, since it makes no disk faster.
-    pub(crate) fn scaled(self, limit: Duration) -> Duration {
+    pub fn scaled(self, limit: Duration) -> Duration {
         limit.mul_f64(self.heartbeat.div_duration_f64(Self::default().heartbeat).max(1.0))
     }
 }

@@ -1,11 +1,11 @@
 //! Finds what is missing or will be: brokers, facts, and valid certificates.
 
-use crate::engine::doctor::checks::span;
-use crate::engine::doctor::facts::ClusterFacts;
-use crate::engine::doctor::rule::{Hit, Severity};
-use crate::engine::protocol::bodies::survey::AbsentBroker;
-use crate::engine::remoting::tls::EXPIRY_NOTICE_MS;
-use crate::engine::util::clock::TimestampMs;
+use crate::checks::span;
+use crate::facts::ClusterFacts;
+use crate::rule::{Hit, Severity};
+use rmq_protocol::bodies::survey::AbsentBroker;
+use rmq_remoting::tls::EXPIRY_NOTICE_MS;
+use rmq_util::clock::TimestampMs;
 
 /// The rules that an orderly restart of a broker sets off.
 const OF_RESTARTS: [&str; 8] = [
@@ -22,11 +22,7 @@ const OF_RESTARTS: [&str; 8] = [
 const MOST_GAPS: usize = 10;
 
 /// Lowers an error to a warning while the broker that causes it may be restarting.
-pub(in crate::engine::doctor) fn allow_for_restart(
-    code: &str,
-    hit: &mut Hit,
-    facts: &ClusterFacts,
-) {
+pub(crate) fn allow_for_restart(code: &str, hit: &mut Hit, facts: &ClusterFacts) {
     let is_cause = |stopped: &AbsentBroker| {
         hit.place.split(':').next() == Some(&stopped.name)
             || hit.names.iter().any(|(_, name)| *name == stopped.address)
@@ -40,11 +36,7 @@ pub(in crate::engine::doctor) fn allow_for_restart(
 }
 
 /// Replaces the errors about a broker that is read-only because it is retired by one note.
-pub(in crate::engine::doctor) fn allow_for_retirement(
-    code: &str,
-    hits: &mut Vec<Hit>,
-    facts: &ClusterFacts,
-) {
+pub(crate) fn allow_for_retirement(code: &str, hits: &mut Vec<Hit>, facts: &ClusterFacts) {
     for name in facts.retired.iter().filter(|_| code == "broker-not-writable") {
         if hits.extract_if(.., |hit| hit.place == **name).count() > 0 {
             let hit = Hit::new(Severity::Note, name, "it is retired").with("BROKER", name);
@@ -53,7 +45,7 @@ pub(in crate::engine::doctor) fn allow_for_retirement(
     }
 }
 
-pub(in crate::engine::doctor) fn vanished(facts: &ClusterFacts) -> Vec<Hit> {
+pub(crate) fn vanished(facts: &ClusterFacts) -> Vec<Hit> {
     // One that is still registered is reported as silent.
     let gone = facts
         .vanished
@@ -71,7 +63,7 @@ pub(in crate::engine::doctor) fn vanished(facts: &ClusterFacts) -> Vec<Hit> {
 }
 
 /// Masters that have been stopped for longer than a restart takes.
-pub(in crate::engine::doctor) fn stopped(facts: &ClusterFacts) -> Vec<Hit> {
+pub(crate) fn stopped(facts: &ClusterFacts) -> Vec<Hit> {
     let mut hits: Vec<Hit> = Vec::new();
     for AbsentBroker { name, address, since, .. } in &facts.stopped_masters {
         let is_known = facts.brokers.iter().any(|broker| broker.at.name == *name)
@@ -86,7 +78,7 @@ pub(in crate::engine::doctor) fn stopped(facts: &ClusterFacts) -> Vec<Hit> {
     hits
 }
 
-pub(in crate::engine::doctor) fn not_checked(facts: &ClusterFacts) -> Vec<Hit> {
+pub(crate) fn not_checked(facts: &ClusterFacts) -> Vec<Hit> {
     facts
         .gaps
         .iter()
@@ -95,7 +87,7 @@ pub(in crate::engine::doctor) fn not_checked(facts: &ClusterFacts) -> Vec<Hit> {
         .collect()
 }
 
-pub(in crate::engine::doctor) fn certificates(facts: &ClusterFacts) -> Vec<Hit> {
+pub(crate) fn certificates(facts: &ClusterFacts) -> Vec<Hit> {
     let of_brokers = facts
         .health()
         .filter_map(|(broker, health)| Some((broker.label(), health.certificate_expires?)));

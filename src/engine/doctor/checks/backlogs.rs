@@ -1,11 +1,11 @@
 //! Finds messages that are stuck, such as dead letters, open transactions and delayed messages.
 
 use super::span;
-use crate::engine::doctor::facts::{ClusterFacts, Told};
-use crate::engine::doctor::rule::{Hit, Severity};
-use crate::engine::protocol::name_rules::CHECK_MAX_TIME_TOPIC;
-use crate::engine::protocol::names::DEAD_LETTER_TOPIC_PREFIX;
-use crate::engine::util::clock::TimestampMs;
+use crate::facts::{ClusterFacts, Told};
+use crate::rule::{Hit, Severity};
+use rmq_protocol::name_rules::CHECK_MAX_TIME_TOPIC;
+use rmq_protocol::names::DEAD_LETTER_TOPIC_PREFIX;
+use rmq_util::clock::TimestampMs;
 
 /// A half message is stuck if it was not checked for this number of intervals.
 const ROUNDS: i64 = 3;
@@ -25,7 +25,7 @@ fn check_patience_ms(told: &Told) -> i64 {
     interval.saturating_mul(ROUNDS).saturating_add(timeout)
 }
 
-pub(in crate::engine::doctor) fn dead_letters(facts: &ClusterFacts) -> Vec<Hit> {
+pub(crate) fn dead_letters(facts: &ClusterFacts) -> Vec<Hit> {
     let mut hits = Vec::new();
     for (broker, told) in facts.masters() {
         for (topic, messages) in &told.stranded {
@@ -37,7 +37,7 @@ pub(in crate::engine::doctor) fn dead_letters(facts: &ClusterFacts) -> Vec<Hit> 
     hits
 }
 
-pub(in crate::engine::doctor) fn given_up(facts: &ClusterFacts) -> Vec<Hit> {
+pub(crate) fn given_up(facts: &ClusterFacts) -> Vec<Hit> {
     let mut hits = Vec::new();
     for (broker, told) in facts.masters() {
         if let Some(messages) = told.stranded.get(CHECK_MAX_TIME_TOPIC) {
@@ -48,7 +48,7 @@ pub(in crate::engine::doctor) fn given_up(facts: &ClusterFacts) -> Vec<Hit> {
     hits
 }
 
-pub(in crate::engine::doctor) fn checks_stuck(facts: &ClusterFacts) -> Vec<Hit> {
+pub(crate) fn checks_stuck(facts: &ClusterFacts) -> Vec<Hit> {
     let mut hits = Vec::new();
     for (broker, told) in facts.masters() {
         let Some(half) = &told.half else { continue };
@@ -66,7 +66,7 @@ pub(in crate::engine::doctor) fn checks_stuck(facts: &ClusterFacts) -> Vec<Hit> 
     hits
 }
 
-pub(in crate::engine::doctor) fn undecided(facts: &ClusterFacts) -> Vec<Hit> {
+pub(crate) fn undecided(facts: &ClusterFacts) -> Vec<Hit> {
     let mut hits = Vec::new();
     for (broker, told) in facts.masters() {
         let Some(half) = &told.half else { continue };
@@ -85,7 +85,7 @@ pub(in crate::engine::doctor) fn undecided(facts: &ClusterFacts) -> Vec<Hit> {
     hits
 }
 
-pub(in crate::engine::doctor) fn delay_stuck(facts: &ClusterFacts) -> Vec<Hit> {
+pub(crate) fn delay_stuck(facts: &ClusterFacts) -> Vec<Hit> {
     let mut hits = Vec::new();
     for (broker, told) in facts.masters() {
         for delay in &told.delays {

@@ -3,13 +3,12 @@
 use std::collections::BTreeSet;
 
 use super::{bytes, listed, losses, policies, span};
-use crate::engine::doctor::facts::{Broker, ClusterFacts, Told};
-use crate::engine::doctor::rule::{Hit, Severity};
-use crate::engine::protocol::bodies::topic_config::PERM_WRITE;
-use crate::engine::protocol::names::BrokerName;
-use crate::engine::util::addresses::odd_address::OddAddress;
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::CollectSorted;
+use crate::facts::{Broker, ClusterFacts, Told};
+use crate::rule::{Hit, Severity};
+use rmq_protocol::bodies::topic_config::PERM_WRITE;
+use rmq_protocol::names::BrokerName;
+use rmq_util::addresses::odd_address::OddAddress;
+use rmq_util::clock::TimestampMs;
 
 /// Clock differences above these values are a warning, or an error.
 const SKEW_WARNING_MS: i64 = 2000;
@@ -26,11 +25,11 @@ const DISPATCH_ERROR: i64 = 256 << 20;
 /// Replaces the advice to delete messages earlier, where other findings advise to keep them longer.
 const KEEP_UNREAD: &str = "Enlarge the disk, or remove other files from it. Deleting log files would lose messages that consumer groups have not read";
 
-pub(in crate::engine::doctor) fn silent(facts: &ClusterFacts) -> Vec<Hit> {
+pub(crate) fn silent(facts: &ClusterFacts) -> Vec<Hit> {
     failed(facts, true)
 }
 
-pub(in crate::engine::doctor) fn refuses(facts: &ClusterFacts) -> Vec<Hit> {
+pub(crate) fn refuses(facts: &ClusterFacts) -> Vec<Hit> {
     failed(facts, false)
 }
 
@@ -47,7 +46,7 @@ fn failed(facts: &ClusterFacts, unreachable: bool) -> Vec<Hit> {
 }
 
 /// Finds brokers with an address that other machines cannot use.
-pub(in crate::engine::doctor) fn address(facts: &ClusterFacts) -> Vec<Hit> {
+pub(crate) fn address(facts: &ClusterFacts) -> Vec<Hit> {
     let is_local = facts.known().all(|(_, known)| known.is_here);
     let mut hits = Vec::new();
     for broker in &facts.brokers {
@@ -72,7 +71,7 @@ fn oddity(host: &str, is_local: bool) -> Option<(OddAddress, Severity)> {
 }
 
 /// Brokers of rmq that check rights, but not for lists.
-pub(in crate::engine::doctor) fn open_lists(facts: &ClusterFacts) -> Vec<Hit> {
+pub(crate) fn open_lists(facts: &ClusterFacts) -> Vec<Hit> {
     let open = facts.told().filter(|(_, told)| {
         told.is_set("strictAuthorization", "false")
             && ["aclEnable", "authorizationEnabled"].iter().any(|key| told.is_set(key, "true"))
@@ -96,22 +95,18 @@ fn origin(broker: &Broker, host: &str) -> String {
     }
 }
 
-pub(in crate::engine::doctor) fn no_master(facts: &ClusterFacts) -> Vec<Hit> {
+pub(crate) fn no_master(facts: &ClusterFacts) -> Vec<Hit> {
     let with: BTreeSet<&BrokerName> =
-        facts.brokers.iter().filter(|b| b.is_master()).map(|b| &b.at.name).collect_sorted();
-    let without: BTreeSet<&BrokerName> = facts
-        .brokers
-        .iter()
-        .map(|b| &b.at.name)
-        .filter(|name| !with.contains(name))
-        .collect_sorted();
+        facts.brokers.iter().filter(|b| b.is_master()).map(|b| &b.at.name).collect();
+    let without: BTreeSet<&BrokerName> =
+        facts.brokers.iter().map(|b| &b.at.name).filter(|name| !with.contains(name)).collect();
     let hit = |name: &BrokerName| {
         Hit::new(Severity::Error, name, "only slaves are registered").with("BROKER", name)
     };
     without.into_iter().map(hit).collect()
 }
 
-pub(in crate::engine::doctor) fn not_writable(facts: &ClusterFacts) -> Vec<Hit> {
+pub(crate) fn not_writable(facts: &ClusterFacts) -> Vec<Hit> {
     let mut hits = Vec::new();
     for (broker, told) in facts.masters() {
         let name = &broker.at.name;
@@ -154,7 +149,7 @@ fn remaining(facts: &ClusterFacts, name: &BrokerName, told: &Told) -> String {
     }
 }
 
-pub(in crate::engine::doctor) fn clock_skew(facts: &ClusterFacts) -> Vec<Hit> {
+pub(crate) fn clock_skew(facts: &ClusterFacts) -> Vec<Hit> {
     let mut hits = Vec::new();
     for (broker, told) in facts.told() {
         let Some(clock) = told.figures.clock() else { continue };
@@ -176,7 +171,7 @@ pub(in crate::engine::doctor) fn clock_skew(facts: &ClusterFacts) -> Vec<Hit> {
     hits
 }
 
-pub(in crate::engine::doctor) fn disk(facts: &ClusterFacts) -> Vec<Hit> {
+pub(crate) fn disk(facts: &ClusterFacts) -> Vec<Hit> {
     let mut unread = losses::expiring(facts);
     unread.extend(policies::holds(facts));
     let has_unread = |name: &BrokerName| {
@@ -219,7 +214,7 @@ pub(in crate::engine::doctor) fn disk(facts: &ClusterFacts) -> Vec<Hit> {
     hits
 }
 
-pub(in crate::engine::doctor) fn dispatch(facts: &ClusterFacts) -> Vec<Hit> {
+pub(crate) fn dispatch(facts: &ClusterFacts) -> Vec<Hit> {
     let mut hits = Vec::new();
     for (broker, told) in facts.told() {
         let behind = told.figures.number("dispatchBehindBytes").unwrap_or_default();

@@ -1,9 +1,9 @@
 //! Checks what brokers report about damage in their stores.
 
 use super::bytes;
-use crate::engine::doctor::facts::ClusterFacts;
-use crate::engine::doctor::rule::{Hit, Severity};
-use crate::engine::protocol::bodies::health::HealthReport;
+use crate::facts::ClusterFacts;
+use crate::rule::{Hit, Severity};
+use rmq_protocol::bodies::health::HealthReport;
 
 /// A hit for each broker of which `describe` says something.
 pub(super) fn hits(
@@ -28,14 +28,14 @@ fn joined(names: &[String]) -> Option<String> {
     (!names.is_empty()).then(|| names.join(","))
 }
 
-pub(in crate::engine::doctor) fn waiting(facts: &ClusterFacts) -> Vec<Hit> {
+pub(crate) fn waiting(facts: &ClusterFacts) -> Vec<Hit> {
     hits(facts, Severity::Error, |health| {
         let damaged = positive(health.damaged_bytes);
         vec![damaged.map(|len| format!("{} of the commit log are damaged", bytes(len)))]
     })
 }
 
-pub(in crate::engine::doctor) fn lost(facts: &ClusterFacts) -> Vec<Hit> {
+pub(crate) fn lost(facts: &ClusterFacts) -> Vec<Hit> {
     hits(facts, Severity::Error, |health| {
         vec![
             positive(health.lost_messages).map(|count| format!("{count} lost")),
@@ -44,7 +44,7 @@ pub(in crate::engine::doctor) fn lost(facts: &ClusterFacts) -> Vec<Hit> {
     })
 }
 
-pub(in crate::engine::doctor) fn mended(facts: &ClusterFacts) -> Vec<Hit> {
+pub(crate) fn mended(facts: &ClusterFacts) -> Vec<Hit> {
     hits(facts, Severity::Warning, |health| {
         vec![
             positive(health.repaired_bytes).map(|len| format!("{} of the commit log", bytes(len))),
@@ -55,7 +55,7 @@ pub(in crate::engine::doctor) fn mended(facts: &ClusterFacts) -> Vec<Hit> {
     })
 }
 
-pub(in crate::engine::doctor) fn tables(facts: &ClusterFacts) -> Vec<Hit> {
+pub(crate) fn tables(facts: &ClusterFacts) -> Vec<Hit> {
     hits(facts, Severity::Error, |health| {
         vec![
             joined(&health.tables_lost).map(|names| format!("lost: {names}")),

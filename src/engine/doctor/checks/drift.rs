@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 
 use super::listed;
-use crate::engine::admin::toolkit::masters::drift::{Drift, Overdue};
-use crate::engine::admin::toolkit::masters::missed::{Missed, Purge, PurgeEnd};
-use crate::engine::admin::toolkit::masters::object::{Kind, SECRET};
-use crate::engine::admin::toolkit::masters::{Master, Masters};
-use crate::engine::doctor::facts::ClusterFacts;
-use crate::engine::doctor::rule::{Hit, Severity};
+use crate::facts::ClusterFacts;
+use crate::rule::{Hit, Severity};
+use rmq_admin::toolkit::masters::drift::{Drift, Overdue};
+use rmq_admin::toolkit::masters::missed::{Missed, Purge, PurgeEnd};
+use rmq_admin::toolkit::masters::object::{Kind, SECRET};
+use rmq_admin::toolkit::masters::{Master, Masters};
 
 /// Settings in which masters often differ on purpose, because their machines do.
 const BY_CAPACITY: [&str; 4] = ["queues", "readQueues", "perm", "limits"];
@@ -28,7 +28,7 @@ const SHARED_KEYS: [(&str, Severity); 9] = [
 
 const SET_KEY: &str = "`rmq broker config set <SETTING>` sets one value on all masters";
 
-pub(in crate::engine::doctor) fn differences(facts: &ClusterFacts) -> Vec<Hit> {
+pub(crate) fn differences(facts: &ClusterFacts) -> Vec<Hit> {
     let mut hits = Vec::new();
     for masters in &facts.clusters {
         for drift in masters.drifts().iter().filter(|drift| drift.missed_by.is_empty()) {
@@ -44,7 +44,7 @@ pub(in crate::engine::doctor) fn differences(facts: &ClusterFacts) -> Vec<Hit> {
     hits
 }
 
-pub(in crate::engine::doctor) fn missed_changes(facts: &ClusterFacts) -> Vec<Hit> {
+pub(crate) fn missed_changes(facts: &ClusterFacts) -> Vec<Hit> {
     let mut hits = Vec::new();
     for masters in &facts.clusters {
         for drift in masters.drifts().iter().filter(|drift| !drift.missed_by.is_empty()) {

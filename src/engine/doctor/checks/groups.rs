@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 
 use super::{NOTABLE_AGE_MS, group_hit, listed, queue_name, span};
-use crate::engine::admin::groups::survey::GroupState;
-use crate::engine::doctor::facts::{ClusterFacts, Group};
-use crate::engine::doctor::rule::{Hit, Severity};
-use crate::engine::protocol::bodies::groups::connections::Connection;
-use crate::engine::protocol::bodies::groups::heartbeat::{ConsumeType, SUBSCRIBE_ALL};
-use crate::engine::protocol::bodies::groups::running_info::ConsumerRunningInfo;
-use crate::engine::protocol::names::{ClientId, MessageQueue};
-use crate::engine::protocol::version::version_name;
+use crate::facts::{ClusterFacts, Group};
+use crate::rule::{Hit, Severity};
+use rmq_admin::groups::survey::GroupState;
+use rmq_protocol::bodies::groups::connections::Connection;
+use rmq_protocol::bodies::groups::heartbeat::{ConsumeType, SUBSCRIBE_ALL};
+use rmq_protocol::bodies::groups::running_info::ConsumerRunningInfo;
+use rmq_protocol::names::{ClientId, MessageQueue};
+use rmq_protocol::version::version_name;
 
 /// The time that the rates of brokers cover.
 const RATE_WINDOW_MS: i64 = 60_000;
@@ -39,7 +39,7 @@ impl Group {
     }
 }
 
-pub(in crate::engine::doctor) fn offline(facts: &ClusterFacts) -> Vec<Hit> {
+pub(crate) fn offline(facts: &ClusterFacts) -> Vec<Hit> {
     let mut hits = Vec::new();
     for group in facts.groups.iter().filter(|group| group.online.is_none()) {
         let (queues, messages) =
@@ -53,11 +53,7 @@ pub(in crate::engine::doctor) fn offline(facts: &ClusterFacts) -> Vec<Hit> {
 }
 
 /// Whether `hit` of the rule `code` calls a group offline although no message waits for an absent member.
-pub(in crate::engine::doctor) fn is_false_alarm(
-    code: &str,
-    hit: &Hit,
-    facts: &ClusterFacts,
-) -> bool {
+pub(crate) fn is_false_alarm(code: &str, hit: &Hit, facts: &ClusterFacts) -> bool {
     let Some(state) = facts.group_states.get(hit.place.as_str()) else { return false };
     code == "group-offline" && (wants_none_of_its_lag(state) || may_be_behind_proxy(state))
 }
@@ -77,7 +73,7 @@ fn wants_none_of_its_lag(state: &GroupState) -> bool {
     lagging.peek().is_some() && lagging.all(|topic| topic.wants_none)
 }
 
-pub(in crate::engine::doctor) fn falling_behind(facts: &ClusterFacts) -> Vec<Hit> {
+pub(crate) fn falling_behind(facts: &ClusterFacts) -> Vec<Hit> {
     let mut hits = Vec::new();
     for (group, state) in &facts.group_states {
         let age_ms = state.behind_ms().unwrap_or(0);
@@ -133,7 +129,7 @@ fn rate_of_listeners(state: &GroupState) -> Option<f64> {
     online.connection_set.iter().map(rate_of).sum()
 }
 
-pub(in crate::engine::doctor) fn full(facts: &ClusterFacts) -> Vec<Hit> {
+pub(crate) fn full(facts: &ClusterFacts) -> Vec<Hit> {
     let mut hits = Vec::new();
     for group in &facts.groups {
         for (client, info) in group.told() {
@@ -150,7 +146,7 @@ pub(in crate::engine::doctor) fn full(facts: &ClusterFacts) -> Vec<Hit> {
     hits
 }
 
-pub(in crate::engine::doctor) fn silent(facts: &ClusterFacts) -> Vec<Hit> {
+pub(crate) fn silent(facts: &ClusterFacts) -> Vec<Hit> {
     let mut hits = Vec::new();
     for group in &facts.groups {
         for (client, info) in &group.members {
@@ -163,7 +159,7 @@ pub(in crate::engine::doctor) fn silent(facts: &ClusterFacts) -> Vec<Hit> {
     hits
 }
 
-pub(in crate::engine::doctor) fn clients_differ(facts: &ClusterFacts) -> Vec<Hit> {
+pub(crate) fn clients_differ(facts: &ClusterFacts) -> Vec<Hit> {
     let mut hits = Vec::new();
     for group in &facts.groups {
         let Some(online) = &group.online else { continue };

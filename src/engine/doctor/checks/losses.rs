@@ -2,19 +2,19 @@
 
 use std::collections::BTreeMap;
 
-use crate::engine::admin::groups::survey::GroupState;
-use crate::engine::admin::groups::trouble::LossRow;
-use crate::engine::doctor::checks::{MS_AN_HOUR, NOTABLE_AGE_MS, group_hit, policies, span};
-use crate::engine::doctor::facts::ClusterFacts;
-use crate::engine::doctor::rule::{Hit, Severity};
-use crate::engine::protocol::bodies::groups::offsets::TOPIC_GROUP_SEPARATOR;
-use crate::engine::protocol::bodies::policy::{OwnerKind, retention_of};
-use crate::engine::protocol::bodies::survey::LossCause;
+use crate::checks::{MS_AN_HOUR, NOTABLE_AGE_MS, group_hit, policies, span};
+use crate::facts::ClusterFacts;
+use crate::rule::{Hit, Severity};
+use rmq_admin::groups::survey::GroupState;
+use rmq_admin::groups::trouble::LossRow;
+use rmq_protocol::bodies::groups::offsets::TOPIC_GROUP_SEPARATOR;
+use rmq_protocol::bodies::policy::{OwnerKind, retention_of};
+use rmq_protocol::bodies::survey::LossCause;
 
 /// Unread messages are reported when the disk is this close to the mark for deleting early, in percent.
 const NEAR_MARK: i64 = 5;
 
-pub(in crate::engine::doctor) fn lost(facts: &ClusterFacts) -> Vec<Hit> {
+pub(crate) fn lost(facts: &ClusterFacts) -> Vec<Hit> {
     let rows =
         facts.group_states.values().flat_map(GroupState::losses).filter(|row| !row.acknowledged);
     let hits = rows.filter_map(
@@ -33,7 +33,7 @@ pub(in crate::engine::doctor) fn lost(facts: &ClusterFacts) -> Vec<Hit> {
     hits.collect()
 }
 
-pub(in crate::engine::doctor) fn broadcasts_ahead(facts: &ClusterFacts) -> Vec<Hit> {
+pub(crate) fn broadcasts_ahead(facts: &ClusterFacts) -> Vec<Hit> {
     let mut hits = Vec::new();
     for (broker, health) in facts.health() {
         let Some(time) = health.log_shortened_at else { continue };
@@ -51,7 +51,7 @@ pub(in crate::engine::doctor) fn broadcasts_ahead(facts: &ClusterFacts) -> Vec<H
 }
 
 /// One finding for each topic of a group, because one reset replays the messages of all brokers.
-pub(in crate::engine::doctor) fn filtered(facts: &ClusterFacts) -> Vec<Hit> {
+pub(crate) fn filtered(facts: &ClusterFacts) -> Vec<Hit> {
     let mut hits = Vec::new();
     for (group, state) in &facts.group_states {
         let mut by_topic = BTreeMap::new();
@@ -76,7 +76,7 @@ pub(in crate::engine::doctor) fn filtered(facts: &ClusterFacts) -> Vec<Hit> {
     hits
 }
 
-pub(in crate::engine::doctor) fn stranded(facts: &ClusterFacts) -> Vec<Hit> {
+pub(crate) fn stranded(facts: &ClusterFacts) -> Vec<Hit> {
     let mut hits = Vec::new();
     for state in facts.group_states.values() {
         for row in state
@@ -106,7 +106,7 @@ pub(in crate::engine::doctor) fn stranded(facts: &ClusterFacts) -> Vec<Hit> {
     hits
 }
 
-pub(in crate::engine::doctor) fn expiring(facts: &ClusterFacts) -> Vec<Hit> {
+pub(crate) fn expiring(facts: &ClusterFacts) -> Vec<Hit> {
     let mut hits = Vec::new();
     for (group, state) in &facts.group_states {
         for (at, own) in state.topics() {

@@ -4,18 +4,18 @@
 use std::collections::BTreeSet;
 
 use super::{group_hit, listed};
-use crate::engine::admin::cluster::group_place;
-use crate::engine::admin::topics::tables::is_user_group;
-use crate::engine::doctor::facts::ClusterFacts;
-use crate::engine::doctor::rule::{Hit, Severity};
-use crate::engine::protocol::bodies::survey::SharedName;
-use crate::engine::protocol::bodies::topic_config::PERM_READ;
-use crate::engine::protocol::names::is_group_topic;
+use crate::facts::ClusterFacts;
+use crate::rule::{Hit, Severity};
+use rmq_admin::cluster::group_place;
+use rmq_admin::topics::tables::is_user_group;
+use rmq_protocol::bodies::survey::SharedName;
+use rmq_protocol::bodies::topic_config::PERM_READ;
+use rmq_protocol::names::is_group_topic;
 
 /// A member of a failover group does not start with another name.
 const CONNECT_MEMBERS: &str = "Let these brokers reach each other at their ports for the group; if their logs have diverged, one of them then stops. Delete no store: each may have the only copy of acknowledged messages";
 
-pub(in crate::engine::doctor) fn shared_names(facts: &ClusterFacts) -> Vec<Hit> {
+pub(crate) fn shared_names(facts: &ClusterFacts) -> Vec<Hit> {
     let mut reported = BTreeSet::new();
     let mut hits = Vec::new();
     for SharedName { name, id, addresses } in &facts.shared_names {
@@ -30,7 +30,7 @@ pub(in crate::engine::doctor) fn shared_names(facts: &ClusterFacts) -> Vec<Hit> 
     hits
 }
 
-pub(in crate::engine::doctor) fn missing_groups(facts: &ClusterFacts) -> Vec<Hit> {
+pub(crate) fn missing_groups(facts: &ClusterFacts) -> Vec<Hit> {
     let mut hits = Vec::new();
     for (broker, told) in facts.masters() {
         let closed = facts.closed_masters.iter().find(|(at, _)| *at == broker.at);

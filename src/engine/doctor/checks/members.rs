@@ -1,21 +1,20 @@
 //! Checks whether the members of each consumer group have different ids, and consume in the same way.
 
 use super::{group_hit, listed};
-use crate::engine::admin::groups::survey::GroupState;
-use crate::engine::admin::groups::trouble::asking::is_of_grpc_sdk;
-use crate::engine::doctor::facts::ClusterFacts;
-use crate::engine::doctor::rule::{Hit, Severity};
-use crate::engine::protocol::bodies::groups::connections::Connection;
-use crate::engine::protocol::bodies::groups::heartbeat::{ConsumeType, SubscriptionData, tags_of};
-use crate::engine::protocol::bodies::survey::MemberProfile;
-use crate::engine::protocol::names::RETRY_TOPIC_PREFIX;
-use crate::engine::util::generics::SortIndirect;
+use crate::facts::ClusterFacts;
+use crate::rule::{Hit, Severity};
+use rmq_admin::groups::survey::GroupState;
+use rmq_admin::groups::trouble::asking::is_of_grpc_sdk;
+use rmq_protocol::bodies::groups::connections::Connection;
+use rmq_protocol::bodies::groups::heartbeat::{ConsumeType, SubscriptionData, tags_of};
+use rmq_protocol::bodies::survey::MemberProfile;
+use rmq_protocol::names::RETRY_TOPIC_PREFIX;
 
-pub(in crate::engine::doctor) fn shared_ids(facts: &ClusterFacts) -> Vec<Hit> {
+pub(crate) fn shared_ids(facts: &ClusterFacts) -> Vec<Hit> {
     let mut hits = Vec::new();
     for (group, state) in &facts.group_states {
         let (severity, mut connections) = suspects(state);
-        connections.order_by(|a, b| a.client_id.cmp(&b.client_id));
+        connections.sort_by(|a, b| a.client_id.cmp(&b.client_id));
         for same in
             connections.chunk_by(|a, b| a.client_id == b.client_id).filter(|same| same.len() > 1)
         {
@@ -57,7 +56,7 @@ fn is_unique(client: &str) -> bool {
     }
 }
 
-pub(in crate::engine::doctor) fn subscriptions_differ(facts: &ClusterFacts) -> Vec<Hit> {
+pub(crate) fn subscriptions_differ(facts: &ClusterFacts) -> Vec<Hit> {
     differences(facts, Severity::Error, |profile| {
         let own =
             profile.subscriptions.iter().filter(|own| !own.topic.starts_with(RETRY_TOPIC_PREFIX));
@@ -67,13 +66,13 @@ pub(in crate::engine::doctor) fn subscriptions_differ(facts: &ClusterFacts) -> V
     })
 }
 
-pub(in crate::engine::doctor) fn models_differ(facts: &ClusterFacts) -> Vec<Hit> {
+pub(crate) fn models_differ(facts: &ClusterFacts) -> Vec<Hit> {
     differences(facts, Severity::Error, |profile| {
         Some(vec![profile.message_model.name().to_owned()])
     })
 }
 
-pub(in crate::engine::doctor) fn kinds_differ(facts: &ClusterFacts) -> Vec<Hit> {
+pub(crate) fn kinds_differ(facts: &ClusterFacts) -> Vec<Hit> {
     differences(facts, Severity::Warning, |profile| {
         let kind = match (profile.is_grpc, profile.consume_type) {
             // The broker chooses the receiver for both kinds of gRPC consumer.
@@ -128,7 +127,7 @@ fn wanted(data: &SubscriptionData) -> String {
         return format!("{} with `{}`", data.topic, data.sub_string);
     }
     let mut tags = Vec::from_iter(tags_of(&data.sub_string));
-    tags.order();
+    tags.sort();
     tags.dedup();
     match tags.as_slice() {
         [] | ["*"] => data.topic.to_string(),
@@ -136,7 +135,7 @@ fn wanted(data: &SubscriptionData) -> String {
     }
 }
 
-pub(in crate::engine::doctor) fn not_asked(facts: &ClusterFacts) -> Vec<Hit> {
+pub(crate) fn not_asked(facts: &ClusterFacts) -> Vec<Hit> {
     let groups = facts.group_states.iter().filter(|(_, state)| !state.spared.is_empty());
     let hits = groups.map(|(group, state)| {
         let clients = Vec::from_iter(state.spared.iter().map(ToString::to_string));

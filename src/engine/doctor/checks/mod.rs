@@ -16,9 +16,9 @@ pub(super) mod replication;
 pub(super) mod stalls;
 pub(super) mod topics;
 
-use crate::engine::doctor::rule::{Hit, Severity};
-use crate::engine::protocol::names::MessageQueue;
-use crate::engine::util::text::size_text as bytes;
+use crate::rule::{Hit, Severity};
+use rmq_protocol::names::MessageQueue;
+use rmq_util::text::size_text as bytes;
 
 const MS_AN_HOUR: i64 = 3_600_000;
 /// Messages of a lower age are probably being consumed.

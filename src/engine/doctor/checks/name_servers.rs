@@ -3,11 +3,10 @@
 use std::collections::BTreeSet;
 
 use super::listed;
-use crate::engine::doctor::facts::{ClusterFacts, Known};
-use crate::engine::doctor::rule::{Hit, Severity};
-use crate::engine::util::generics::CollectSorted;
+use crate::facts::{ClusterFacts, Known};
+use crate::rule::{Hit, Severity};
 
-pub(in crate::engine::doctor) fn silent(facts: &ClusterFacts) -> Vec<Hit> {
+pub(crate) fn silent(facts: &ClusterFacts) -> Vec<Hit> {
     let failed = facts.name_servers.iter().filter_map(|server| {
         let failure = server.known.as_ref().err()?;
         Some(Hit::new(Severity::Error, &server.address, &*failure.message))
@@ -16,7 +15,7 @@ pub(in crate::engine::doctor) fn silent(facts: &ClusterFacts) -> Vec<Hit> {
 }
 
 /// Finds the name servers at which brokers of rmq cannot register.
-pub(in crate::engine::doctor) fn unreached(facts: &ClusterFacts) -> Vec<Hit> {
+pub(crate) fn unreached(facts: &ClusterFacts) -> Vec<Hit> {
     let mut hits = Vec::new();
     for (broker, health) in facts.health() {
         for address in
@@ -31,7 +30,7 @@ pub(in crate::engine::doctor) fn unreached(facts: &ClusterFacts) -> Vec<Hit> {
     hits
 }
 
-pub(in crate::engine::doctor) fn no_broker(facts: &ClusterFacts) -> Vec<Hit> {
+pub(crate) fn no_broker(facts: &ClusterFacts) -> Vec<Hit> {
     let empty = facts.known().filter(|(_, known)| known.brokers.is_empty());
     // If only some name servers know no broker, `brokers_differ` reports it.
     match facts.brokers.is_empty() {
@@ -42,7 +41,7 @@ pub(in crate::engine::doctor) fn no_broker(facts: &ClusterFacts) -> Vec<Hit> {
     }
 }
 
-pub(in crate::engine::doctor) fn brokers_differ(facts: &ClusterFacts) -> Vec<Hit> {
+pub(crate) fn brokers_differ(facts: &ClusterFacts) -> Vec<Hit> {
     let mut hits = Vec::new();
     for (address, known) in facts.known() {
         for broker in facts.brokers.iter().filter(|broker| !known.brokers.contains(&broker.at)) {
@@ -55,11 +54,11 @@ pub(in crate::engine::doctor) fn brokers_differ(facts: &ClusterFacts) -> Vec<Hit
     hits
 }
 
-pub(in crate::engine::doctor) fn topics_differ(facts: &ClusterFacts) -> Vec<Hit> {
+pub(crate) fn topics_differ(facts: &ClusterFacts) -> Vec<Hit> {
     let names = |known: &Known| -> BTreeSet<String> {
         known.topics.iter().map(ToString::to_string).collect()
     };
-    let all: BTreeSet<String> = facts.known().flat_map(|(_, known)| names(known)).collect_sorted();
+    let all: BTreeSet<String> = facts.known().flat_map(|(_, known)| names(known)).collect();
     let mut hits = Vec::new();
     for (address, known) in facts.known() {
         let missing: Vec<String> = all.difference(&names(known)).cloned().collect();

@@ -3,14 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{MS_AN_HOUR, NOTABLE_AGE_MS, bytes, damage, span};
-use crate::engine::admin::servers::BrokerAt;
-use crate::engine::doctor::facts::ClusterFacts;
-use crate::engine::doctor::rule::{Hit, Severity};
-use crate::engine::protocol::bodies::policy::{
+use crate::facts::ClusterFacts;
+use crate::rule::{Hit, Severity};
+use rmq_admin::servers::BrokerAt;
+use rmq_protocol::bodies::policy::{
     Hold, KEEP_UNREAD, Limit, OwnerKind, PoliciesOnBroker, check, kept_by_name,
 };
-use crate::engine::protocol::names::{RETRY_TOPIC_PREFIX, TopicName};
-use crate::engine::util::generics::CollectSorted;
+use rmq_protocol::names::{RETRY_TOPIC_PREFIX, TopicName};
 
 /// A disk that is full within this time is reported, so that a weekend can pass before somebody looks.
 const WARNING_MS: i64 = 72 * MS_AN_HOUR;
@@ -25,7 +24,7 @@ pub(super) fn of<'f>(
     all.find(|own| own.owner.kind == kind && own.owner.name == name)
 }
 
-pub(in crate::engine::doctor) fn holds(facts: &ClusterFacts) -> Vec<Hit> {
+pub(crate) fn holds(facts: &ClusterFacts) -> Vec<Hit> {
     let hits = facts.policies.iter().filter_map(|(at, PoliciesOnBroker { owner, holds, .. })| {
         let Hold { topic, messages, log_bytes, age_ms, left_ms } =
             holds.iter().max_by_key(|hold| hold.log_bytes)?;
@@ -55,7 +54,7 @@ pub(in crate::engine::doctor) fn holds(facts: &ClusterFacts) -> Vec<Hit> {
 }
 
 /// A topic counts as covered if any broker has it.
-pub(in crate::engine::doctor) fn empty_marks(facts: &ClusterFacts) -> Vec<Hit> {
+pub(crate) fn empty_marks(facts: &ClusterFacts) -> Vec<Hit> {
     let mut by_group: BTreeMap<&str, Vec<&PoliciesOnBroker>> = BTreeMap::new();
     for (_, own) in facts.policies.iter().filter(|(_, own)| own.policies.contains_key(KEEP_UNREAD))
     {
@@ -69,8 +68,7 @@ pub(in crate::engine::doctor) fn empty_marks(facts: &ClusterFacts) -> Vec<Hit> {
             continue;
         };
         let covered = Vec::from_iter(covered.into_iter().flatten().map(TopicName::as_str));
-        let named: BTreeSet<_> =
-            parts.iter().flat_map(|own| kept_by_name(&own.policies)).collect_sorted();
+        let named: BTreeSet<_> = parts.iter().flat_map(|own| kept_by_name(&own.policies)).collect();
         let mut found = Vec::new();
         for topic in named.iter().filter(|topic| !covered.contains(topic)) {
             found.push(format!("its mark names the topic {topic}, which does not exist"));
@@ -87,7 +85,7 @@ pub(in crate::engine::doctor) fn empty_marks(facts: &ClusterFacts) -> Vec<Hit> {
     hits
 }
 
-pub(in crate::engine::doctor) fn limits(facts: &ClusterFacts) -> Vec<Hit> {
+pub(crate) fn limits(facts: &ClusterFacts) -> Vec<Hit> {
     let mut hits = Vec::new();
     for (at, own) in &facts.policies {
         for limit @ Limit { owner, rate, refused, dropped, reached, .. } in &own.limits {
@@ -112,7 +110,7 @@ pub(in crate::engine::doctor) fn limits(facts: &ClusterFacts) -> Vec<Hit> {
     hits
 }
 
-pub(in crate::engine::doctor) fn without_effect(facts: &ClusterFacts) -> Vec<Hit> {
+pub(crate) fn without_effect(facts: &ClusterFacts) -> Vec<Hit> {
     let mut hits = damage::hits(facts, Severity::Warning, |health| {
         vec![health.misses_purges.then(|| "a purge could not be read".to_owned())]
     });

@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::bytes;
-use crate::engine::admin::cluster::{group_place, log_end};
-use crate::engine::admin::view::GroupPlace;
-use crate::engine::doctor::facts::{Broker, ClusterFacts, Told};
-use crate::engine::doctor::rule::{Hit, Severity};
-use crate::engine::protocol::bodies::health::{Alone, CONTRADICTION, HealthReport, PairHealth};
-use crate::engine::protocol::bodies::pair::WaitingBroker;
-use crate::engine::protocol::names::BrokerName;
+use crate::facts::{Broker, ClusterFacts, Told};
+use crate::rule::{Hit, Severity};
+use rmq_admin::cluster::{group_place, log_end};
+use rmq_admin::view::GroupPlace;
+use rmq_protocol::bodies::health::{Alone, CONTRADICTION, HealthReport, PairHealth};
+use rmq_protocol::bodies::pair::WaitingBroker;
+use rmq_protocol::names::BrokerName;
 
 /// A slave that is this many bytes behind does not count for a `SYNC_MASTER`
 /// (`haSlaveFallbehindMax`).
@@ -18,7 +18,7 @@ const TOO_FAR_BEHIND: i64 = 256 << 20;
 const SEE_STOPPED: &str = "The slave cannot catch up: follow `rmq explain slave-stopped`";
 const RECOVER_DIVERGED: &str = "Run `rmq cluster recover <BROKER>`. The group then lacks the acknowledged messages that only the store of the diverged member has";
 
-pub(in crate::engine::doctor) fn behind(facts: &ClusterFacts) -> Vec<Hit> {
+pub(crate) fn behind(facts: &ClusterFacts) -> Vec<Hit> {
     let mut hits = Vec::new();
     for (broker, told) in facts.told() {
         let Some(replica) = told.replica.filter(|ends| ends.slave < ends.master) else { continue };
@@ -45,7 +45,7 @@ pub(in crate::engine::doctor) fn behind(facts: &ClusterFacts) -> Vec<Hit> {
     hits
 }
 
-pub(in crate::engine::doctor) fn stopped(facts: &ClusterFacts) -> Vec<Hit> {
+pub(crate) fn stopped(facts: &ClusterFacts) -> Vec<Hit> {
     let mut hits = Vec::new();
     for (broker, told) in facts.told() {
         if let Some(found) = why_stopped(facts, broker, told) {
@@ -79,7 +79,7 @@ fn why_stopped(facts: &ClusterFacts, slave: &Broker, told: &Told) -> Option<Stri
     health.has_stopped_replicating.then(|| found.to_owned())
 }
 
-pub(in crate::engine::doctor) fn ahead(facts: &ClusterFacts) -> Vec<Hit> {
+pub(crate) fn ahead(facts: &ClusterFacts) -> Vec<Hit> {
     let mut hits = Vec::new();
     for (broker, told) in facts.told() {
         let Some(replica) = told.replica.filter(|ends| ends.slave > ends.master) else { continue };
@@ -96,7 +96,7 @@ pub(in crate::engine::doctor) fn ahead(facts: &ClusterFacts) -> Vec<Hit> {
     hits
 }
 
-pub(in crate::engine::doctor) fn missing(facts: &ClusterFacts) -> Vec<Hit> {
+pub(crate) fn missing(facts: &ClusterFacts) -> Vec<Hit> {
     let mut hits = Vec::new();
     let waits = |told: &Told| {
         told.is_set("brokerRole", "SYNC_MASTER") && group_place(&told.figures.0).is_none()
@@ -112,7 +112,7 @@ pub(in crate::engine::doctor) fn missing(facts: &ClusterFacts) -> Vec<Hit> {
     hits
 }
 
-pub(in crate::engine::doctor) fn members_silent(facts: &ClusterFacts) -> Vec<Hit> {
+pub(crate) fn members_silent(facts: &ClusterFacts) -> Vec<Hit> {
     let mut hits = Vec::new();
     for (leader, told) in facts.masters() {
         let Some(group) = group_place(&told.figures.0) else { continue };
@@ -136,7 +136,7 @@ pub(in crate::engine::doctor) fn members_silent(facts: &ClusterFacts) -> Vec<Hit
     hits
 }
 
-pub(in crate::engine::doctor) fn members_abstain(facts: &ClusterFacts) -> Vec<Hit> {
+pub(crate) fn members_abstain(facts: &ClusterFacts) -> Vec<Hit> {
     let abstaining = facts.health().filter_map(|(broker, health)| {
         let member = broker.told.as_ref().ok()?.figures.0.get("groupMember")?;
         let reason = health.abstention.filter(|reason| !reason.starts_with(CONTRADICTION))?;
@@ -146,7 +146,7 @@ pub(in crate::engine::doctor) fn members_abstain(facts: &ClusterFacts) -> Vec<Hi
     abstaining.collect()
 }
 
-pub(in crate::engine::doctor) fn members_diverged(facts: &ClusterFacts) -> Vec<Hit> {
+pub(crate) fn members_diverged(facts: &ClusterFacts) -> Vec<Hit> {
     let mut names = Vec::from_iter(facts.told().map(|(broker, _)| &broker.at.name));
     names.dedup();
     let mut hits = Vec::new();
@@ -190,7 +190,7 @@ fn of_pairs(
     hits.collect()
 }
 
-pub(in crate::engine::doctor) fn alone(facts: &ClusterFacts) -> Vec<Hit> {
+pub(crate) fn alone(facts: &ClusterFacts) -> Vec<Hit> {
     of_pairs(facts, |pair, place| {
         let leader = &place.member;
         let found = match (pair.alone?, pair.witness) {
@@ -208,7 +208,7 @@ pub(in crate::engine::doctor) fn alone(facts: &ClusterFacts) -> Vec<Hit> {
     })
 }
 
-pub(in crate::engine::doctor) fn no_witness(facts: &ClusterFacts) -> Vec<Hit> {
+pub(crate) fn no_witness(facts: &ClusterFacts) -> Vec<Hit> {
     of_pairs(facts, |pair, place| {
         if !pair.lacks_witness {
             return None;
@@ -226,21 +226,21 @@ pub(in crate::engine::doctor) fn no_witness(facts: &ClusterFacts) -> Vec<Hit> {
     })
 }
 
-pub(in crate::engine::doctor) fn shared_machine(facts: &ClusterFacts) -> Vec<Hit> {
+pub(crate) fn shared_machine(facts: &ClusterFacts) -> Vec<Hit> {
     of_pairs(facts, |pair, _| {
         let found = format!("the pair stops if the machine {} fails", pair.shared_machine?);
         Some((Severity::Warning, found))
     })
 }
 
-pub(in crate::engine::doctor) fn other_controllers(facts: &ClusterFacts) -> Vec<Hit> {
+pub(crate) fn other_controllers(facts: &ClusterFacts) -> Vec<Hit> {
     of_pairs(facts, |pair, _| {
         let found = format!("another member has controllerAddr={}", pair.other_controllers?);
         Some((Severity::Warning, found))
     })
 }
 
-pub(in crate::engine::doctor) fn waiting(facts: &ClusterFacts) -> Vec<Hit> {
+pub(crate) fn waiting(facts: &ClusterFacts) -> Vec<Hit> {
     let mut hits = Vec::new();
     for WaitingBroker { name, address, reason } in facts.waiting.values() {
         // The last report of a broker outlasts its wait by a moment.
@@ -253,11 +253,11 @@ pub(in crate::engine::doctor) fn waiting(facts: &ClusterFacts) -> Vec<Hit> {
     hits
 }
 
-pub(in crate::engine::doctor) fn no_leader(facts: &ClusterFacts) -> Vec<Hit> {
+pub(crate) fn no_leader(facts: &ClusterFacts) -> Vec<Hit> {
     leaderless(facts, true)
 }
 
-pub(in crate::engine::doctor) fn no_majority(facts: &ClusterFacts) -> Vec<Hit> {
+pub(crate) fn no_majority(facts: &ClusterFacts) -> Vec<Hit> {
     leaderless(facts, false)
 }
 

@@ -2,13 +2,12 @@
 //! listener hangs is proposed for the dead letters.
 
 use super::{group_hit, listed, queue_name, span};
-use crate::engine::admin::groups::survey::GroupState;
-use crate::engine::admin::groups::trouble::blockers::{BLOCKED_MS, Blocker};
-use crate::engine::doctor::facts::ClusterFacts;
-use crate::engine::doctor::rule::{Hit, Severity};
-use crate::engine::protocol::bodies::survey::StallCause;
-use crate::engine::protocol::names::ClientId;
-use crate::engine::util::generics::SortIndirect;
+use crate::facts::ClusterFacts;
+use crate::rule::{Hit, Severity};
+use rmq_admin::groups::survey::GroupState;
+use rmq_admin::groups::trouble::blockers::{BLOCKED_MS, Blocker};
+use rmq_protocol::bodies::survey::StallCause;
+use rmq_protocol::names::ClientId;
 
 /// Within this time, a lock expires, and members learn of new queues and take them.
 const SELF_HEALING_MS: i64 = 60_000;
@@ -49,7 +48,7 @@ fn place_of(blocker: &Blocker) -> String {
 
 fn stalls_of<'s>(group: &'s str, blockers: &[Blocker], cause: StallCause) -> Vec<Stall<'s>> {
     let mut own = Vec::from_iter(blockers.iter().filter(|blocker| blocker.cause == cause));
-    own.order_by(|a, b| a.client_id.cmp(&b.client_id));
+    own.sort_by(|a, b| a.client_id.cmp(&b.client_id));
     let stalls = own.chunk_by(|a, b| a.client_id == b.client_id).map(|same| Stall {
         group,
         client: same[0].client_id.clone(),
@@ -67,7 +66,7 @@ fn hits(facts: &ClusterFacts, cause: StallCause, describe: fn(&Stall<'_>) -> Hit
     hits
 }
 
-pub(in crate::engine::doctor) fn blocked(facts: &ClusterFacts) -> Vec<Hit> {
+pub(crate) fn blocked(facts: &ClusterFacts) -> Vec<Hit> {
     let mut hits = Vec::new();
     for (group, state) in &facts.group_states {
         let blockers = state.blockers();
@@ -109,7 +108,7 @@ fn hanging_message(group: &str, state: &GroupState, blocker: &Blocker) -> Hit {
         .with("OFFSET", offset)
 }
 
-pub(in crate::engine::doctor) fn limited(facts: &ClusterFacts) -> Vec<Hit> {
+pub(crate) fn limited(facts: &ClusterFacts) -> Vec<Hit> {
     hits(facts, StallCause::RateLimit, |stall| {
         let found = format!(
             "waiting for a rate limit for up to {}: {}",
@@ -120,7 +119,7 @@ pub(in crate::engine::doctor) fn limited(facts: &ClusterFacts) -> Vec<Hit> {
     })
 }
 
-pub(in crate::engine::doctor) fn locked(facts: &ClusterFacts) -> Vec<Hit> {
+pub(crate) fn locked(facts: &ClusterFacts) -> Vec<Hit> {
     hits(facts, StallCause::Lock, |stall| {
         let time = span(stall.longest_ms);
         let client = stall.client.as_deref().unwrap_or("-");
@@ -131,7 +130,7 @@ pub(in crate::engine::doctor) fn locked(facts: &ClusterFacts) -> Vec<Hit> {
     })
 }
 
-pub(in crate::engine::doctor) fn unowned(facts: &ClusterFacts) -> Vec<Hit> {
+pub(crate) fn unowned(facts: &ClusterFacts) -> Vec<Hit> {
     hits(facts, StallCause::NoOwner, |stall| {
         let found = format!(
             "no member has asked for the messages of {} for {}",
@@ -142,7 +141,7 @@ pub(in crate::engine::doctor) fn unowned(facts: &ClusterFacts) -> Vec<Hit> {
     })
 }
 
-pub(in crate::engine::doctor) fn unpolled(facts: &ClusterFacts) -> Vec<Hit> {
+pub(crate) fn unpolled(facts: &ClusterFacts) -> Vec<Hit> {
     let unpolled = hits(facts, StallCause::NoPoll, |stall| {
         let time = span(stall.longest_ms);
         let found = match &stall.client {
@@ -165,7 +164,7 @@ pub(in crate::engine::doctor) fn unpolled(facts: &ClusterFacts) -> Vec<Hit> {
     [unpolled, uncommitted].concat()
 }
 
-pub(in crate::engine::doctor) fn unexplained(facts: &ClusterFacts) -> Vec<Hit> {
+pub(crate) fn unexplained(facts: &ClusterFacts) -> Vec<Hit> {
     let mut hits = hits(facts, StallCause::Unknown, |stall| {
         let found = format!(
             "no progress in {} for {}; the cause is not known",

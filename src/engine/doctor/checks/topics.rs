@@ -4,18 +4,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{MOST_NAMES, listed};
-use crate::engine::doctor::facts::ClusterFacts;
-use crate::engine::doctor::rule::{Hit, Severity};
-use crate::engine::protocol::bodies::topic_config::PERM_WRITE;
-use crate::engine::protocol::names::is_group_topic;
-use crate::engine::protocol::names::{BrokerName, ClusterName, TopicName};
+use crate::facts::ClusterFacts;
+use crate::rule::{Hit, Severity};
+use rmq_protocol::bodies::topic_config::PERM_WRITE;
+use rmq_protocol::names::is_group_topic;
+use rmq_protocol::names::{BrokerName, ClusterName, TopicName};
 
 /// Whether users created the topic. Brokers create retry and dead-letter topics.
 fn is_plain(topic: &TopicName) -> bool {
     !is_group_topic(topic)
 }
 
-pub(in crate::engine::doctor) fn unrouted(facts: &ClusterFacts) -> Vec<Hit> {
+pub(crate) fn unrouted(facts: &ClusterFacts) -> Vec<Hit> {
     let mut hits = Vec::new();
     for (address, known) in facts.known() {
         for (broker, told) in facts.masters() {
@@ -41,7 +41,7 @@ pub(in crate::engine::doctor) fn unrouted(facts: &ClusterFacts) -> Vec<Hit> {
     hits
 }
 
-pub(in crate::engine::doctor) fn one_broker(facts: &ClusterFacts) -> Vec<Hit> {
+pub(crate) fn one_broker(facts: &ClusterFacts) -> Vec<Hit> {
     let mut masters: BTreeMap<&ClusterName, BTreeSet<&BrokerName>> = BTreeMap::new();
     let mut places: BTreeMap<(&ClusterName, &TopicName), Vec<&BrokerName>> = BTreeMap::new();
     for (broker, told) in facts.masters() {
@@ -67,7 +67,7 @@ pub(in crate::engine::doctor) fn one_broker(facts: &ClusterFacts) -> Vec<Hit> {
     hits.collect()
 }
 
-pub(in crate::engine::doctor) fn queues_differ(facts: &ClusterFacts) -> Vec<Hit> {
+pub(crate) fn queues_differ(facts: &ClusterFacts) -> Vec<Hit> {
     let mut hits = Vec::new();
     for (broker, told) in facts.masters() {
         for (topic, settings) in told.topics.iter().filter(|(topic, _)| is_plain(topic)) {

@@ -1,8 +1,8 @@
 //! The advice of all findings together: it warns before it destroys messages, and does not contradict itself.
 
 use super::*;
-use crate::engine::protocol::bodies::health::CONTRADICTION;
-use crate::engine::protocol::bodies::survey::SharedName;
+use rmq_protocol::bodies::health::CONTRADICTION;
+use rmq_protocol::bodies::survey::SharedName;
 
 fn codes(facts: &ClusterFacts) -> Vec<&'static str> {
     found(facts).into_iter().map(|(code, ..)| code).collect()

@@ -1,8 +1,8 @@
 //! Tests which gaps of an examination the doctor reports.
 
 use super::{Broker, Failure, at, figure, healthy};
-use crate::engine::admin::Gap;
-use crate::engine::doctor::gather::gaps_to_report;
+use crate::gather::gaps_to_report;
+use rmq_admin::Gap;
 
 #[test]
 fn only_the_gaps_of_a_failed_server_are_left_out() {

@@ -5,13 +5,13 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 
 use super::{at, healthy, silent};
-use crate::engine::admin::groups::survey::GroupState;
-use crate::engine::admin::groups::trouble::standstills::Standstills;
-use crate::engine::doctor::facts::ClusterFacts;
-use crate::engine::doctor::finding::Finding;
-use crate::engine::doctor::findings;
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::groups::running_info::ConsumerRunningInfo;
+use crate::facts::ClusterFacts;
+use crate::finding::Finding;
+use crate::findings;
+use rmq_admin::groups::survey::GroupState;
+use rmq_admin::groups::trouble::standstills::Standstills;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::groups::running_info::ConsumerRunningInfo;
 
 const PUSH: &str = "CONSUME_PASSIVELY";
 const PULL: &str = "CONSUME_ACTIVELY";

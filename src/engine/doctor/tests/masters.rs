@@ -1,12 +1,51 @@
 //! Tests of the rules about masters that do not fit together.
 
+use std::collections::BTreeMap;
+
 use super::{details, healthy, surveyed};
-use crate::engine::admin::toolkit::masters::drift::Overdue;
-use crate::engine::admin::toolkit::masters::missed::Missed;
-use crate::engine::admin::toolkit::masters::tests::{account, group, masters, topic};
-use crate::engine::doctor::facts::ClusterFacts;
-use crate::engine::protocol::bodies::survey::{AbsentBroker, SharedName};
-use crate::engine::util::clock::TimestampMs;
+use crate::facts::ClusterFacts;
+use rmq_admin::servers::BrokerAt;
+use rmq_admin::toolkit::masters::drift::Overdue;
+use rmq_admin::toolkit::masters::missed::{Missed, Note};
+use rmq_admin::toolkit::masters::object::{Kind, Object, Subject};
+use rmq_admin::toolkit::masters::{Master, Masters};
+use rmq_protocol::bodies::acl::PlainAccessConfig;
+use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use rmq_protocol::bodies::survey::{AbsentBroker, SharedName};
+use rmq_protocol::bodies::topic_config::TopicConfig;
+use rmq_util::clock::TimestampMs;
+
+fn topic(queues: i32, attributes: &[(&str, &str)]) -> (Subject, Object) {
+    let mut topic = TopicConfig::new("T", queues);
+    topic.attributes.extend(attributes.iter().map(|&(name, value)| (name.into(), value.into())));
+    (Kind::Topic.named("T"), Object::Topic(topic))
+}
+
+fn group(retries: i32) -> (Subject, Object) {
+    let group =
+        SubscriptionGroupConfig { retry_max_times: retries, ..SubscriptionGroupConfig::new("g") };
+    (Kind::Group.named("g"), Object::Group(group))
+}
+
+fn account(secret: &str) -> (Subject, Object) {
+    let account = PlainAccessConfig { secret_key: Some(secret.to_owned()), ..Default::default() };
+    (Kind::Account.named("shop"), Object::Account(account))
+}
+
+/// The masters `a`, `b` and so on, with these objects. `b` has missed the changes in `missed`.
+fn masters(objects: &[&[(Subject, Object)]], missed: &[Missed]) -> Masters {
+    let all = objects.iter().zip('a'..).map(|(objects, name)| {
+        let name = name.to_string();
+        let at = BrokerAt { cluster: "c".into(), name: name.as_str().into(), id: 0, address: name };
+        let mut master = Master::empty(at);
+        master.kinds.insert(Kind::Account);
+        master.objects.extend(objects.iter().cloned());
+        master.committed.insert(("T".into(), "g".into()), BTreeMap::new());
+        master
+    });
+    let note = Note { broker: "b".into(), time: TimestampMs(1), changes: missed.to_vec() };
+    Masters::new(all.collect(), vec![note], BTreeMap::new())
+}
 
 #[test]
 fn a_shared_name_is_reported_once_with_both_addresses() {

@@ -12,18 +12,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::facts::{Broker, ClusterFacts, Figures, Group, Known, NameServer, Replica, Told};
 use super::rule::Severity::{self, Error, Note, Warning};
 use super::{RULES, findings};
-use crate::engine::admin::groups::survey::GroupState;
-use crate::engine::admin::messages::waiting::{Delay, Half};
-use crate::engine::admin::servers::BrokerAt;
-use crate::engine::admin::servers::outcome::Failure;
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::groups::connections::ConsumerConnection;
-use crate::engine::protocol::bodies::groups::running_info::ConsumerRunningInfo;
-use crate::engine::protocol::bodies::policy::{Hold, Limit, OwnerKind, PoliciesOnBroker, Rate};
-use crate::engine::protocol::bodies::survey::AbsentBroker;
-use crate::engine::protocol::bodies::topic_config::TopicConfig;
-use crate::engine::protocol::names::{QueueOffset, TopicName};
-use crate::engine::util::clock::TimestampMs;
+use rmq_admin::groups::survey::GroupState;
+use rmq_admin::messages::waiting::{Delay, Half};
+use rmq_admin::servers::BrokerAt;
+use rmq_admin::servers::outcome::Failure;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::groups::connections::ConsumerConnection;
+use rmq_protocol::bodies::groups::running_info::ConsumerRunningInfo;
+use rmq_protocol::bodies::policy::{Hold, Limit, OwnerKind, PoliciesOnBroker, Rate};
+use rmq_protocol::bodies::survey::AbsentBroker;
+use rmq_protocol::bodies::topic_config::TopicConfig;
+use rmq_protocol::names::{QueueOffset, TopicName};
+use rmq_util::clock::TimestampMs;
 
 const NOW: i64 = 1_763_700_000_000;
 
@@ -48,7 +48,7 @@ fn broker(at: BrokerAt) -> Broker {
         asked: (TimestampMs(NOW), TimestampMs(NOW + 10)),
         config: config.map(|(key, value)| (key.to_owned(), value.to_owned())).into(),
         topics: [(TopicName::from("T"), TopicConfig::new("T", 4))].into(),
-        groups: [crate::engine::protocol::names::GroupName::from("g")].into(),
+        groups: [rmq_protocol::names::GroupName::from("g")].into(),
         ..Told::default()
     };
     Broker { at, told: Ok(told) }
@@ -118,8 +118,7 @@ fn group(members: &[&str], queue: &str) -> Group {
             {{"brokerOffset":{},"consumerOffset":{},"lastTimestamp":1}}}}}}"#,
         parts[0], parts[2], parts[1]
     );
-    let stats =
-        crate::engine::protocol::bodies::stats::ConsumeStats::decode(stats.as_bytes()).unwrap();
+    let stats = rmq_protocol::bodies::stats::ConsumeStats::decode(stats.as_bytes()).unwrap();
     let online = (!members.is_empty()).then(|| ConsumerConnection::decode(online.as_bytes()));
     Group {
         group: "g".into(),

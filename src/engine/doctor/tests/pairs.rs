@@ -1,7 +1,7 @@
 //! Findings about two brokers and their witness.
 
 use super::*;
-use crate::engine::protocol::bodies::pair::WaitingBroker;
+use rmq_protocol::bodies::pair::WaitingBroker;
 
 /// The master of `a` is `n0` of a pair, and has these further figures.
 fn pair(figures: &[(&str, &str)]) -> ClusterFacts {

@@ -1,7 +1,7 @@
 //! Reads the keys of a name server that list the controllers.
 
 use super::ControllerType;
-use crate::engine::namesrv::config::keys::NamesrvConfig;
+use crate::config::keys::NamesrvConfig;
 
 /// The port of a controller whose configuration lists no controllers.
 const DEFAULT_PORT: u16 = 9878;
@@ -10,7 +10,7 @@ const DEFAULT_PORT: u16 = 9878;
 type Peers = Vec<(String, String)>;
 
 /// All controllers, and which of them this process is.
-pub(crate) struct Controllers {
+pub struct Controllers {
     pub peers: Peers,
     pub own_id: String,
     pub own_port: u16,
@@ -19,7 +19,7 @@ pub(crate) struct Controllers {
 
 impl Controllers {
     /// The error says what is wrong with the keys.
-    pub(crate) fn read(keys: &NamesrvConfig) -> Result<Self, String> {
+    pub fn read(keys: &NamesrvConfig) -> Result<Self, String> {
         let ((peers, own_id), group) = match keys.controller_type {
             ControllerType::DLedger => (dledger_peers(keys)?, &keys.controller_dleger_group),
             ControllerType::JRaft => (jraft_peers(keys)?, &keys.jraft_group_id),

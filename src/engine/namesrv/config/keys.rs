@@ -6,16 +6,16 @@
 use std::path::PathBuf;
 
 use super::{ControllerType, PortList, user_home};
-use crate::engine::remoting::tls::TlsSettings;
-use crate::engine::util::addresses::AddressList;
-use crate::engine::util::config_keys::config_keys;
+use rmq_remoting::tls::TlsSettings;
+use rmq_util::addresses::AddressList;
+use rmq_util::config_keys;
 
 /// The first key of the table that Apache 4 does not have.
 const FIRST_OPTIONAL_KEY: &str = "bindAddress";
 
 config_keys! {
     /// The configuration of a name server, with one field per key.
-    pub(crate) struct NamesrvConfig with tls: TlsSettings;
+    pub struct NamesrvConfig with tls: TlsSettings;
 
     "rocketmqHome" rocketmq_home: String = std::env::var("ROCKETMQ_HOME").unwrap_or_default(), None, Never, "Apache's home directory.";
     "kvConfigPath" kv_config_path: PathBuf = user_home().join("namesrv/kvConfig.json"), None, Start, "File of the key-value configuration.";

@@ -1,8 +1,8 @@
 //! Checks the configuration of a name server, and handles the requests that change (request code 318) or
 //! read (319) it. `keys.rs` has the table of its keys.
 
-pub(crate) mod controllers;
-pub(crate) mod keys;
+pub mod controllers;
+pub mod keys;
 mod released;
 
 use std::io;
@@ -11,20 +11,20 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use self::controllers::Controllers;
-use crate::engine::namesrv::{NameServer, StartError};
-use crate::engine::protocol::request::availability::{ABILITIES, REMEMBER_BROKERS, with_abilities};
-use crate::engine::protocol::request::ext::FieldList;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::connection::Connection;
-use crate::engine::remoting::frame::{Frame, Reply};
-use crate::engine::util::addresses::listening::{bindable, overlap};
-use crate::engine::util::config_keys::running::ChangedKeys;
-use crate::engine::util::config_keys::values::named_value;
-use crate::engine::util::config_keys::{ConfigValue, apache};
-use crate::engine::util::platform;
-use crate::engine::util::{properties, text_file};
+use crate::{NameServer, StartError};
+use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::request::availability::{ABILITIES, REMEMBER_BROKERS, with_abilities};
+use rmq_protocol::request::ext::FieldList;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_remoting::connection::Connection;
+use rmq_util::addresses::listening::{bindable, overlap};
+use rmq_util::config_keys::running::ChangedKeys;
+use rmq_util::config_keys::values::named_value;
+use rmq_util::config_keys::{ConfigValue, apache};
+use rmq_util::platform;
+use rmq_util::{properties, text_file};
 
-pub use self::released::{AddedKeys, NamesrvConfig};
+pub use self::released::NamesrvConfig;
 
 named_value! {
     /// The library with which controllers of Apache agree. In rmq, it only selects keys.
@@ -54,7 +54,7 @@ impl ConfigValue for PortList {
     }
 }
 
-pub(crate) fn user_home() -> PathBuf {
+pub fn user_home() -> PathBuf {
     platform::home_folder().unwrap_or_else(std::env::temp_dir)
 }
 

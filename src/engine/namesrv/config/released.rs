@@ -4,12 +4,12 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use super::PortList;
 use super::keys::NamesrvConfig as WholeConfig;
-use super::{ControllerType, PortList};
-use crate::engine::namesrv::{NameServer, Running, StartError};
-use crate::engine::remoting::tls::TlsSettings;
-use crate::engine::util::addresses::AddressList;
-use crate::engine::util::released::config_view;
+use crate::{NameServer, Running, StartError};
+use rmq_remoting::tls::TlsSettings;
+use rmq_util::addresses::AddressList;
+use rmq_util::released::config_view;
 
 config_view! {
     /// The configuration of a name server, with one field per key.
@@ -40,28 +40,6 @@ config_view! {
     "monitorEnable" monitor_enable: bool,
     "consolePort" console_port: u16,
     "writeAllowList" write_allow_list: Option<AddressList>,
-}
-
-config_view! {
-    /// The keys that [`NamesrvConfig`] does not have.
-    #[non_exhaustive]
-    pub struct AddedKeys of WholeConfig;
-
-    "trustedBalancers" trusted_balancers: Option<AddressList>,
-    "routeOrderOfApache" route_order_of_apache: bool,
-    "configBlackList" config_black_list: Option<String>,
-    "needWaitForService" need_wait_for_service: bool,
-    "waitSecondsForService" wait_seconds_for_service: i32,
-    "enableControllerInNamesrv" enable_controller_in_namesrv: bool,
-    "controllerStorePath" controller_store_path: Option<PathBuf>,
-    "controllerType" controller_type: ControllerType,
-    "controllerDLegerGroup" controller_dleger_group: Option<String>,
-    "controllerDLegerPeers" controller_dleger_peers: Option<String>,
-    "controllerDLegerSelfId" controller_dleger_self_id: Option<String>,
-    "jRaftGroupId" jraft_group_id: Option<String>,
-    "jRaftInitConf" jraft_init_conf: Option<String>,
-    "jRaftServerId" jraft_server_id: Option<String>,
-    "jRaftControllerRPCAddr" jraft_controller_rpc_addr: Option<String>,
 }
 
 impl NamesrvConfig {

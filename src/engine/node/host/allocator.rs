@@ -7,8 +7,8 @@
 
 use std::process::Command;
 
-use crate::engine::store::release_free_memory;
-use crate::engine::util::platform;
+use rmq_store::release_free_memory;
+use rmq_util::platform;
 
 /// At most 4 heaps. Allocations of 1 MiB or more get a mapping of their own, which is returned to
 /// the system when they are freed. More than 8 MiB of free memory at the end of a heap is also

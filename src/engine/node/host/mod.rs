@@ -9,4 +9,4 @@ pub mod process;
 pub mod signals;
 
 /// For the start of the program: names must be resolved without plug-ins that can crash it.
-pub use crate::engine::store::resolve_without_plugins;
+pub use rmq_store::resolve_without_plugins;

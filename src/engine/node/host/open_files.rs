@@ -1,6 +1,6 @@
 //! The limit of open files and connections of this process.
 
-use crate::engine::util::platform;
+use rmq_util::platform;
 
 /// Raises the limit of open files to the maximum that the system allows an ordinary process. Login
 /// shells and service managers often set it to 1024, which is too low for a broker.

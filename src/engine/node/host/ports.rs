@@ -5,7 +5,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 use tokio::net::TcpListener;
 
-use crate::engine::util::addresses::listening::refuse_shared_port;
+use rmq_util::addresses::listening::refuse_shared_port;
 
 /// Number of ports that [`listen_near`] tries before it takes any other.
 const NEAR: u16 = 20;

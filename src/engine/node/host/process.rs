@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use crate::engine::util::platform::{self, PROCESS_CHECK_PAUSE, Signal};
+use rmq_util::platform::{self, PROCESS_CHECK_PAUSE, Signal};
 
 /// Identifies a process. The pid alone could later belong to another process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -34,12 +34,14 @@ impl ProcessId {
     }
 
     /// Whether a signal has suspended the process.
-    pub(crate) fn is_frozen(self) -> bool {
+    #[doc(hidden)]
+    pub fn is_frozen(self) -> bool {
         platform::is_frozen(self.pid)
     }
 
     /// Waits at most `patience` until SIGSTOP has taken effect.
-    pub(crate) async fn frozen(self, patience: Duration) {
+    #[doc(hidden)]
+    pub async fn frozen(self, patience: Duration) {
         let deadline = Instant::now() + patience;
         while !self.is_frozen() && self.is_alive() && Instant::now() < deadline {
             tokio::time::sleep(PROCESS_CHECK_PAUSE).await;

@@ -1,6 +1,6 @@
 //! Signals that stop a node.
 
-use crate::engine::util::platform::{Signal, SignalListener};
+use rmq_util::platform::{Signal, SignalListener};
 
 /// Catches SIGTERM and SIGINT from its creation on.
 #[derive(Debug)]

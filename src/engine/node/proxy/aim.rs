@@ -6,15 +6,15 @@ use bytes::Bytes;
 use prost::{DecodeError, Message};
 
 use super::directory::{Directory, Place};
-use crate::engine::protocol::bodies::topic_config::PERM_WRITE;
-use crate::engine::protocol::grpc::calls::{
+use rmq_protocol::bodies::topic_config::PERM_WRITE;
+use rmq_protocol::grpc::calls::{
     AckMessageRequest, ChangeInvisibleDurationRequest, EndTransactionRequest,
     ForwardMessageToDeadLetterQueueRequest, QueryAssignmentRequest, QueryRouteRequest,
     RecallMessageRequest, ReceiveMessageRequest, SendMessageRequest, SyncLiteSubscriptionRequest,
 };
-use crate::engine::protocol::grpc::shared::{Endpoints, Resource};
-use crate::engine::protocol::message::recall_handle::RecallHandle;
-use crate::engine::protocol::message::receipt_handle::ReceiptHandle;
+use rmq_protocol::grpc::shared::{Endpoints, Resource};
+use rmq_protocol::message::recall_handle::RecallHandle;
+use rmq_protocol::message::receipt_handle::ReceiptHandle;
 
 #[derive(Default)]
 pub struct Aim {

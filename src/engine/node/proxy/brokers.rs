@@ -10,15 +10,15 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 
 use super::directory::Directory;
-use crate::engine::node::proxy::keys::ProxyConfig;
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::protocol::request::signature::Credentials;
-use crate::engine::remoting::client::Client;
-use crate::engine::remoting::connection::NoRequests;
-use crate::engine::remoting::frame::Request;
-use crate::engine::remoting::tls::ClientTls;
-use crate::engine::util::properties;
+use crate::proxy::keys::ProxyConfig;
+use rmq_protocol::frame::Request;
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::signature::Credentials;
+use rmq_remoting::client::Client;
+use rmq_remoting::connection::NoRequests;
+use rmq_remoting::tls::ClientTls;
+use rmq_util::properties;
 
 /// Time limit for connecting to a broker, and for the first answers.
 pub const PATIENCE: Duration = Duration::from_secs(3);

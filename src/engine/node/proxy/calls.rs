@@ -22,21 +22,19 @@ use tonic_prost::ProstCodec;
 use super::aim::{Aim, topic_name};
 use super::brokers::{Brokers, PATIENCE};
 use super::directory::Place;
-use crate::engine::protocol::grpc::calls::{
+use rmq_protocol::grpc::calls::{
     Command, QueryAssignmentResponse, QueryRouteResponse, StatusResponse, TelemetryCommand,
 };
-use crate::engine::protocol::grpc::shared::{
-    Code, Endpoints, MessageQueue, Resource, Role, Settings, Status,
-};
-use crate::engine::remoting::limits;
-use crate::engine::remoting::passing::deadline::{deadline_of, set_deadline};
-use crate::engine::remoting::passing::link::{CLIENT_ID, Link, Links, MAX_LEN, SERVICE};
-use crate::engine::remoting::passing::liveness::NodeAddress;
-use crate::engine::remoting::passing::origin::{Entrance, Origin};
-use crate::engine::remoting::passing::streams::{ClientStream, ClientStreams, Telemetry};
-use crate::engine::remoting::passing::undecoded::Undecoded;
-use crate::engine::util::addresses::Ends;
-use crate::engine::util::generics::{join_all, spawn};
+use rmq_protocol::grpc::shared::{Code, Endpoints, MessageQueue, Resource, Role, Settings, Status};
+use rmq_remoting::limits;
+use rmq_remoting::passing::deadline::{deadline_of, set_deadline};
+use rmq_remoting::passing::link::{CLIENT_ID, Link, Links, MAX_LEN, SERVICE};
+use rmq_remoting::passing::liveness::NodeAddress;
+use rmq_remoting::passing::origin::{Entrance, Origin};
+use rmq_remoting::passing::streams::{ClientStream, ClientStreams, Telemetry};
+use rmq_remoting::passing::undecoded::Undecoded;
+use rmq_util::addresses::Ends;
+use rmq_util::tasks::{join_all, spawn};
 
 /// Pause after the first failed attempt. It grows with each further one.
 const PAUSE: Duration = Duration::from_millis(10);

@@ -7,16 +7,16 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use futures_util::future::BoxFuture;
 
-use crate::engine::client::session::config::NamesrvAddrs;
-use crate::engine::client::session::namesrv::NameServers;
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::route::{BrokerData, ClusterInfo, TopicRouteData};
-use crate::engine::protocol::names::BrokerName;
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::remoting::frame::Request;
-use crate::engine::remoting::passing::last_known::{Answer, LastKnown, NoAnswer, decoded};
-use crate::engine::remoting::passing::liveness::Liveness;
-use crate::engine::remoting::passing::routes::Routes;
+use rmq_client::session::config::NamesrvAddrs;
+use rmq_client::session::namesrv::NameServers;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::route::{BrokerData, ClusterInfo, TopicRouteData};
+use rmq_protocol::frame::Request;
+use rmq_protocol::names::BrokerName;
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_remoting::passing::last_known::{Answer, LastKnown, NoAnswer, decoded};
+use rmq_remoting::passing::liveness::Liveness;
+use rmq_remoting::passing::routes::Routes;
 
 /// Age from which an answer is fetched again after a failed call.
 const DOUBTFUL: Duration = Duration::from_millis(200);

@@ -2,15 +2,15 @@
 
 use std::net::IpAddr;
 
-use crate::engine::remoting::exporter::Exporter;
-use crate::engine::remoting::tls::TlsSettings;
-use crate::engine::util::addresses::AddressList;
-use crate::engine::util::config_keys::config_keys;
-use crate::engine::util::config_keys::values::Secret;
+use rmq_remoting::exporter::Exporter;
+use rmq_remoting::tls::TlsSettings;
+use rmq_util::addresses::AddressList;
+use rmq_util::config_keys;
+use rmq_util::config_keys::values::Secret;
 
 config_keys! {
     /// The configuration of a proxy, with one field per key.
-    pub(crate) struct ProxyConfig with tls: TlsSettings;
+    pub struct ProxyConfig with tls: TlsSettings;
 
     "namesrvAddr" namesrv_addr: Option<String> = std::env::var("NAMESRV_ADDR").ok().filter(|text| !text.is_empty()), None, Start, "Name servers, separated by `;`.";
     "namesrvDomain" namesrv_domain: Option<String> = None, None, Start, "Domain of an address server, which is asked without namesrvAddr.";

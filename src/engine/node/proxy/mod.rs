@@ -6,12 +6,10 @@
 mod aim;
 mod brokers;
 mod calls;
-#[path = "released.rs"]
-pub mod config;
 mod directory;
-pub(crate) mod keys;
+pub mod keys;
 mod pipe;
-pub(crate) mod process;
+pub mod process;
 mod requests;
 
 use std::io;
@@ -28,23 +26,23 @@ use self::brokers::{Brokers, OwnAccount, PATIENCE};
 use self::calls::Calls;
 use self::directory::Directory;
 use self::requests::Requests;
-use crate::engine::client::error::ClientError;
-use crate::engine::client::session::config::NamesrvAddrs;
-use crate::engine::client::session::namesrv::NameServers;
-use crate::engine::node::proxy::keys::ProxyConfig;
-use crate::engine::remoting::address_server::AddressServer;
-use crate::engine::remoting::client::Client;
-use crate::engine::remoting::connection::Router;
-use crate::engine::remoting::exporter::{self, Exporter};
-use crate::engine::remoting::http::{Answering, Arrival, HttpService, boxed};
-use crate::engine::remoting::passing::liveness::Liveness;
-use crate::engine::remoting::server::{Admission, Ending, OnlyHttp, Server};
-use crate::engine::remoting::tls::{ClientTls, ServerTls, TlsError};
-use crate::engine::util::addresses::Ends;
-use crate::engine::util::addresses::listening::bindable;
-use crate::engine::util::generics;
-use crate::engine::util::generics::join_all;
-use crate::engine::util::monitor::{Labels, Metrics, Monitor, Monitored};
+use crate::proxy::keys::ProxyConfig;
+use rmq_client::error::ClientError;
+use rmq_client::session::config::NamesrvAddrs;
+use rmq_client::session::namesrv::NameServers;
+use rmq_remoting::address_server::AddressServer;
+use rmq_remoting::client::Client;
+use rmq_remoting::connection::Router;
+use rmq_remoting::exporter::{self, Exporter};
+use rmq_remoting::http::{Answering, Arrival, HttpService, boxed};
+use rmq_remoting::passing::liveness::Liveness;
+use rmq_remoting::server::{Admission, Ending, OnlyHttp, Server};
+use rmq_remoting::tls::{ClientTls, ServerTls, TlsError};
+use rmq_util::addresses::Ends;
+use rmq_util::addresses::listening::bindable;
+use rmq_util::monitor::{Labels, Metrics, Monitor, Monitored};
+use rmq_util::tasks;
+use rmq_util::tasks::join_all;
 
 /// A connection without traffic for this long is closed, as by a broker.
 const IDLE: Duration = Duration::from_secs(120);
@@ -131,7 +129,7 @@ impl Proxy {
             })?);
         }
         let mut tasks = JoinSet::new();
-        tasks.spawn(generics::boxed(upkeep(state, brokers.clone())));
+        tasks.spawn(tasks::boxed(upkeep(state, brokers.clone())));
         Ok(Self { servers, brokers, tasks })
     }
 

@@ -11,15 +11,13 @@ use tokio::time::timeout;
 
 use super::brokers::{Brokers, PATIENCE};
 use super::directory::Place;
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::connection::Connection;
-use crate::engine::remoting::frame::{Frame, Reply, Request};
-use crate::engine::remoting::limits::room::Taken;
-use crate::engine::remoting::passing::upstream::{
-    self, BEGIN_PROXY, LastHeartbeat, PROXIED_CLIENT, Upstream,
-};
-use crate::engine::util::generics::spawn;
+use rmq_protocol::frame::{Frame, Reply, Request};
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_remoting::connection::Connection;
+use rmq_remoting::limits::room::Taken;
+use rmq_remoting::passing::upstream::{self, BEGIN_PROXY, LastHeartbeat, PROXIED_CLIENT, Upstream};
+use rmq_util::tasks::spawn;
 
 /// A broker that owes answers and sends nothing for this long counts as gone. Pulls wait 30 s at most.
 const STALLED: Duration = Duration::from_secs(60);

@@ -5,21 +5,21 @@ use std::sync::Arc;
 
 use serde_json::{Map, Value};
 
-use crate::engine::broker::Broker;
-use crate::engine::broker::config::keys::BrokerConfig;
-use crate::engine::client::session::config::NamesrvAddrs;
-use crate::engine::node::host::signals::StopSignals;
-use crate::engine::node::proxy::keys::ProxyConfig;
-use crate::engine::node::proxy::{self, Proxy};
-use crate::engine::node::run_dir::{self, Registration, StartedNode};
-use crate::engine::node::settings::java_properties::Pairs;
-use crate::engine::node::settings::{self, Given, Origin, Warning};
-use crate::engine::node::{BrokerOptions, NodeKind, StartError};
-use crate::engine::protocol::request::signature::Credentials;
-use crate::engine::remoting::tls::ServerTls;
-use crate::engine::util::config_keys::{When, apache, protection};
-use crate::engine::util::generics::boxed;
-use crate::engine::util::text::reading::{MAX_FILE_LEN, read_text};
+use crate::host::signals::StopSignals;
+use crate::proxy::keys::ProxyConfig;
+use crate::proxy::{self, Proxy};
+use crate::run_dir::{self, Registration, StartedNode};
+use crate::settings::java_properties::Pairs;
+use crate::settings::{self, Given, Origin, Warning};
+use crate::{BrokerOptions, NodeKind, StartError};
+use rmq_broker::Broker;
+use rmq_broker::config::keys::BrokerConfig;
+use rmq_client::session::config::NamesrvAddrs;
+use rmq_protocol::request::signature::Credentials;
+use rmq_remoting::tls::ServerTls;
+use rmq_util::config_keys::{When, apache, protection};
+use rmq_util::tasks::boxed;
+use rmq_util::text::reading::{MAX_FILE_LEN, read_text};
 
 /// Keys of the file that have another name in rmq.
 const RENAMED: [(&str, &str); 4] = [
@@ -35,7 +35,7 @@ const ACCOUNT: &str = "innerClientAuthenticationCredentials";
 
 /// Options of `rmq proxy` and `mqproxy`.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct ProxyOptions {
+pub struct ProxyOptions {
     /// Java's system properties. File and options override them.
     pub defaults: Pairs,
     /// The JSON file.
@@ -135,7 +135,7 @@ impl ProxyOptions {
 }
 
 /// Whether the file of a proxy can have `key`, in rmq or in Apache.
-pub(in crate::engine::node) fn is_of_proxies(key: &str) -> bool {
+pub(crate) fn is_of_proxies(key: &str) -> bool {
     let own = ProxyConfig::key_names().chain([MODE]).chain(RENAMED.map(|(name, _)| name));
     own.chain(apache::PROXY.names()).any(|known| known == key)
 }
@@ -187,7 +187,7 @@ fn read(path: &Path) -> Result<Vec<Given>, StartError> {
 }
 
 /// A running proxy without a broker.
-pub(crate) struct ProxyNode {
+pub struct ProxyNode {
     proxy: Proxy,
     signals: StopSignals,
     /// Its ports, for stderr.
@@ -229,7 +229,7 @@ impl ProxyNode {
 }
 
 /// Describes the two ports, as far as they are open.
-pub(in crate::engine::node) fn port_lines(grpc: u16, remoting: u16) -> Vec<String> {
+pub(crate) fn port_lines(grpc: u16, remoting: u16) -> Vec<String> {
     let ports = [
         (grpc, "gRPC clients: grpcServerPort"),
         (remoting, "clients of a proxy: remotingListenPort"),
@@ -240,9 +240,7 @@ pub(in crate::engine::node) fn port_lines(grpc: u16, remoting: u16) -> Vec<Strin
 
 /// Starts the proxy for the `remotingListenPort` of `broker`, if that is set. Stops the broker if the
 /// proxy cannot start.
-pub(in crate::engine::node) async fn beside(
-    broker: &Arc<Broker>,
-) -> Result<Option<Proxy>, StartError> {
+pub(crate) async fn beside(broker: &Arc<Broker>) -> Result<Option<Proxy>, StartError> {
     let own = BrokerConfig::clone(&broker.settings());
     if own.remoting_listen_port == 0 {
         return Ok(None);

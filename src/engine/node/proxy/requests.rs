@@ -13,22 +13,22 @@ use tokio::sync::mpsc;
 use super::brokers::Brokers;
 use super::directory::Place;
 use super::pipe::{Answer, Passed, Pipe};
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::groups::heartbeat::HeartbeatData;
-use crate::engine::protocol::bodies::groups::lock_batch::LockBatchBody;
-use crate::engine::protocol::bodies::json::fastjson::Form;
-use crate::engine::protocol::bodies::route::TopicRouteData;
-use crate::engine::protocol::headers::route::GetRouteInfoHeader;
-use crate::engine::protocol::names::{BrokerName, GroupName, retry_topic};
-use crate::engine::protocol::request::kinds::{Execution, RequestKind};
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::connection::{Connection, Router};
-use crate::engine::remoting::frame::{Frame, Reply};
-use crate::engine::remoting::http::HttpService;
-use crate::engine::remoting::limits;
-use crate::engine::remoting::limits::room::Room;
-use crate::engine::remoting::passing::upstream::{LastHeartbeat, refuse};
-use crate::engine::util::generics::spawn;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::groups::heartbeat::HeartbeatData;
+use rmq_protocol::bodies::groups::lock_batch::LockBatchBody;
+use rmq_protocol::bodies::json::fastjson::Form;
+use rmq_protocol::bodies::route::TopicRouteData;
+use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::headers::route::GetRouteInfoHeader;
+use rmq_protocol::names::{BrokerName, GroupName, retry_topic};
+use rmq_protocol::request::kinds::{Execution, RequestKind};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_remoting::connection::{Connection, Router};
+use rmq_remoting::http::HttpService;
+use rmq_remoting::limits;
+use rmq_remoting::limits::room::Room;
+use rmq_remoting::passing::upstream::{LastHeartbeat, refuse};
+use rmq_util::tasks::spawn;
 
 /// Serves a port of the proxy.
 pub struct Requests {

@@ -6,15 +6,12 @@ use std::path::PathBuf;
 use super::java_properties::Pairs;
 use super::provenance::{Provenance, Setting};
 use super::{Given, Origin, Warning};
-use crate::engine::broker::config;
-use crate::engine::broker::config::keys::BrokerConfig;
-use crate::engine::node::StartError;
-use crate::engine::node::host::outgoing_address;
-use crate::engine::node::settings;
-use crate::engine::store;
-use crate::engine::util::config_keys::apache;
-
-pub use crate::engine::node::released::Loaded;
+use crate::StartError;
+use crate::host::outgoing_address;
+use crate::settings;
+use rmq_broker::config;
+use rmq_broker::config::keys::BrokerConfig;
+use rmq_util::config_keys::apache;
 
 /// Options of `rmq broker`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -40,10 +37,10 @@ pub struct BrokerOptions {
 /// Keys that never existed, although many files contain them. These paths are derived from
 /// `storePathRootDir` (Apache `StorePathConfigHelper`).
 pub const FIXED_PLACES: &[(&str, &str)] = &[
-    ("storePathConsumeQueue", store::CONSUME_QUEUE_DIR),
-    ("storePathIndex", store::INDEX_DIR),
-    ("storeCheckpoint", store::CHECKPOINT_FILE),
-    ("abortFile", store::ABORT_FILE),
+    ("storePathConsumeQueue", rmq_store::CONSUME_QUEUE_DIR),
+    ("storePathIndex", rmq_store::INDEX_DIR),
+    ("storeCheckpoint", rmq_store::CHECKPOINT_FILE),
+    ("abortFile", rmq_store::ABORT_FILE),
 ];
 
 /// The configuration, the origins of its values, and the warnings about it.
@@ -95,7 +92,8 @@ impl BrokerOptions {
         let mut config = BrokerConfig::default();
         let (mut given, mut literal) = self.given()?;
         let root = given.iter().rfind(|given| given.key == "storePathRootDir");
-        let was_served = store::was_served(root.map_or(config.root(), |root| root.value.as_ref()));
+        let was_served =
+            rmq_store::was_served(root.map_or(config.root(), |root| root.value.as_ref()));
         literal.extend(settings::check_supported(&given, &apache::BROKER, was_served)?);
         given.splice(..0, own_addresses(&given, config.namesrv_addr.as_deref()));
 

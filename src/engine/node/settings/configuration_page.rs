@@ -1,9 +1,9 @@
 //! Generates `docs/configuration.md` from the tables of configuration keys.
 
-use crate::engine::broker::config::keys::BrokerConfig;
-use crate::engine::namesrv::config::keys::NamesrvConfig;
-use crate::engine::node::proxy::keys::ProxyConfig;
-use crate::engine::util::config_keys::{Key, Unit, When};
+use crate::proxy::keys::ProxyConfig;
+use rmq_broker::config::keys::BrokerConfig;
+use rmq_namesrv::config::keys::NamesrvConfig;
+use rmq_util::config_keys::{Key, Unit, When};
 
 const INTRODUCTION: &str = "\
 # Configuration keys
@@ -36,7 +36,8 @@ const COMPUTED: &[(&str, &str)] = &[
 /// With `RMQ_GENERATE=1`, the test writes the page first.
 #[test]
 fn the_page_is_fresh() {
-    let path = &std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/configuration.md");
+    let path =
+        &std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/configuration.md");
     let expected = text();
     if std::env::var_os("RMQ_GENERATE").is_some() {
         std::fs::write(path, &expected).expect("a writable file");

@@ -1,6 +1,6 @@
 //! Converts Java's system properties (`-Dname=value`) to configuration keys of a node.
 
-use crate::engine::remoting::tls::TlsSettings;
+use rmq_remoting::tls::TlsSettings;
 
 /// Keys and values.
 pub type Pairs = Vec<(String, String)>;

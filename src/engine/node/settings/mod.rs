@@ -10,16 +10,16 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 use super::StartError;
-use crate::engine::broker::config::keys::BrokerConfig;
-use crate::engine::namesrv::config::keys::NamesrvConfig;
-use crate::engine::util::config_keys::apache::{self, Keys};
-use crate::engine::util::config_keys::protection;
-use crate::engine::util::config_keys::{Key, SetError};
-use crate::engine::util::nearest::nearest;
-use crate::engine::util::properties::literal::Trap;
-use crate::engine::util::properties::{self, Property};
-use crate::engine::util::text::escaping::one_line;
-use crate::engine::util::text::reading::Text;
+use rmq_broker::config::keys::BrokerConfig;
+use rmq_namesrv::config::keys::NamesrvConfig;
+use rmq_util::config_keys::apache::{self, Keys};
+use rmq_util::config_keys::protection;
+use rmq_util::config_keys::{Key, SetError};
+use rmq_util::nearest::nearest;
+use rmq_util::properties::literal::Trap;
+use rmq_util::properties::{self, Property};
+use rmq_util::text::escaping::one_line;
+use rmq_util::text::reading::Text;
 
 /// The values of all keys of a broker that have one.
 fn broker_values(config: &BrokerConfig) -> HashMap<&'static str, String> {
@@ -241,12 +241,12 @@ pub fn broker_keys() -> Vec<&'static str> {
 }
 
 /// The description of the broker's key `name`; `None` if rmq does not have the key.
-pub(crate) fn broker_key(name: &str) -> Option<&'static Key> {
+pub fn broker_key(name: &str) -> Option<&'static Key> {
     BrokerConfig::key(name)
 }
 
 /// Checks whether a broker accepts `value` for the key `name`.
-pub(crate) fn check_broker_value(name: &str, value: &str) -> Result<(), SetError> {
+pub fn check_broker_value(name: &str, value: &str) -> Result<(), SetError> {
     BrokerConfig::default().set(name, value)
 }
 
@@ -261,17 +261,17 @@ fn accepted_broker_keys() -> impl Iterator<Item = &'static str> {
 }
 
 /// Whether a broker accepts `key`, with or without an effect.
-pub(crate) fn is_broker_key(key: &str) -> bool {
+pub fn is_broker_key(key: &str) -> bool {
     accepted_broker_keys().any(|known| known == key)
 }
 
 /// Whether a name server accepts `key`, with or without an effect.
-pub(crate) fn is_namesrv_key(key: &str) -> bool {
+pub fn is_namesrv_key(key: &str) -> bool {
     NamesrvConfig::key_names().any(|known| known == key) || apache::NAMESRV.has(key)
 }
 
 /// The values of the key `name`, if it has a fixed set of them.
-pub(crate) fn values_of(name: &str) -> Vec<&'static str> {
+pub fn values_of(name: &str) -> Vec<&'static str> {
     let key = BrokerConfig::key(name).or_else(|| NamesrvConfig::key(name));
     // Such keys describe their values as `A, B or C`.
     let expected = key.map_or("", |key| key.expected).split([',', ' ']);

@@ -5,9 +5,9 @@ use std::collections::HashMap;
 use serde::Serialize;
 
 use super::{Given, Origin, broker_values};
-use crate::engine::broker::config::keys::BrokerConfig;
-use crate::engine::remoting::tls::TlsSettings;
-use crate::engine::util::config_keys::Key;
+use rmq_broker::config::keys::BrokerConfig;
+use rmq_remoting::tls::TlsSettings;
+use rmq_util::config_keys::Key;
 
 /// A configuration key with its value and origin.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, schemars::JsonSchema)]

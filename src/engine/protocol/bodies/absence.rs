@@ -5,7 +5,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::engine::protocol::names::{BrokerName, ClusterName, TopicName};
+use crate::names::{BrokerName, ClusterName, TopicName};
 
 /// A header field. If a request for a route, for all brokers or for all topics has it, the answer has it
 /// too, with a JSON array of [`AbsentMaster`]. Other name servers ignore the field.

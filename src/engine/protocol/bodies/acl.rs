@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::Body;
+use crate::bodies::impl_body;
 
 /// An account.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,4 +36,4 @@ pub struct AclConfig {
     pub plain_access_configs: Option<Vec<PlainAccessConfig>>,
 }
 
-impl Body for AclConfig {}
+impl_body!(AclConfig);

@@ -2,9 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::Body;
 use super::groups::heartbeat::SubscriptionData;
-use crate::engine::protocol::names::{PhysicalOffset, QueueOffset};
+use crate::bodies::impl_body;
+use crate::names::{PhysicalOffset, QueueOffset};
 
 /// One unit of a consume queue.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -44,4 +44,4 @@ pub struct ConsumeQueueBody {
     pub subscription_data: Option<SubscriptionData>,
 }
 
-impl Body for ConsumeQueueBody {}
+impl_body!(ConsumeQueueBody);

@@ -3,8 +3,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::Body;
-use crate::engine::util::clock::TimestampMs;
+use crate::bodies::impl_body;
+use rmq_util::clock::TimestampMs;
 
 /// Version of a table. Two are the same when both fields are.
 #[derive(
@@ -30,4 +30,4 @@ impl DataVersion {
     }
 }
 
-impl Body for DataVersion {}
+impl_body!(DataVersion);

@@ -6,10 +6,9 @@ use serde::{Deserialize, Serialize};
 
 use super::Body;
 use super::topic_config::TopicConfig;
-use crate::engine::protocol::names::{
-    ClientId, GroupName, PhysicalOffset, QueueId, QueueOffset, TopicName,
-};
-use crate::engine::util::clock::TimestampMs;
+use crate::bodies::impl_body;
+use crate::names::{ClientId, GroupName, PhysicalOffset, QueueId, QueueOffset, TopicName};
+use rmq_util::clock::TimestampMs;
 
 /// Attribute of `SELF_TEST_TOPIC` on a new broker that has yet to get the settings of its cluster.
 pub const JOINING: &str = "rmq.joining";
@@ -147,8 +146,7 @@ pub struct StoredAt {
     pub time: TimestampMs,
 }
 
-impl Body for AddedTopics {}
-impl Body for Reader {}
+impl_body!(AddedTopics, Reader);
 impl Body for Release {
     /// The dialect of Apache has no form for an enum with data.
     fn encode(&self) -> Vec<u8> {

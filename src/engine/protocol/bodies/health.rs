@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::str::FromStr;
 
 use super::BodyError;
-use crate::engine::util::clock::TimestampMs;
+use rmq_util::clock::TimestampMs;
 
 const DAMAGED_BYTES: &str = "damagedBytes";
 const REPAIRED_BYTES: &str = "repairedBytes";
@@ -36,14 +36,14 @@ const PAIR_OTHER_CONTROLLERS: &str = "pairOtherControllers";
 
 /// How a member refuses a leader with another log, and why it then abstains. Leaders and the doctor compare
 /// the text. Version 0.1.3 continues it.
-pub(crate) const CONTRADICTION: &str =
+pub const CONTRADICTION: &str =
     "this member has committed entries that the leader lacks, and does not follow it";
 
 type Figures = BTreeMap<String, String>;
 
 /// The health of a broker. The default is a sound one. Counts of repairs begin at its start.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct HealthReport {
+pub struct HealthReport {
     /// Bytes of the commit log that wait for a repair.
     pub damaged_bytes: u64,
     pub repaired_bytes: u64,
@@ -81,7 +81,7 @@ pub(crate) struct HealthReport {
 
 /// The health of a group in controller mode, as one of its members knows it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct PairHealth {
+pub struct PairHealth {
     /// The address of the controller that is the witness. A broker that is alone for long needs none.
     pub witness: Option<String>,
     /// The `controllerAddr` of another member that has no controller in common with this one.
@@ -97,7 +97,7 @@ pub(crate) struct PairHealth {
 
 /// What a leader does while no other copy keeps up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Alone {
+pub enum Alone {
     Serves,
     RefusesSends,
 }
@@ -150,7 +150,7 @@ impl PairHealth {
 
 /// Progress of the background check of the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct ScrubProgress {
+pub struct ScrubProgress {
     pub passes: u64,
     pub remaining_bytes: u64,
 }

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::Body;
-use crate::engine::protocol::names::{ClientId, GroupName, TopicName};
+use crate::bodies::impl_body;
+use crate::names::{ClientId, GroupName, TopicName};
 
 /// A list of topics.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -31,7 +31,7 @@ pub struct GroupList {
 /// Body of DELETE_SUBSCRIPTION_GROUP_LIST (5003).
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct GroupsToDelete {
+pub struct GroupsToDelete {
     pub group_name_list: Vec<GroupName>,
     pub clean_offset: bool,
 }
@@ -60,9 +60,4 @@ pub struct KvConfigFile {
     pub config_table: BTreeMap<String, BTreeMap<String, String>>,
 }
 
-impl Body for TopicList {}
-impl Body for GroupList {}
-impl Body for GroupsToDelete {}
-impl Body for ConsumerList {}
-impl Body for KvTable {}
-impl Body for KvConfigFile {}
+impl_body!(TopicList, GroupList, GroupsToDelete, ConsumerList, KvTable, KvConfigFile);

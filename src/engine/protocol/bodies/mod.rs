@@ -6,27 +6,27 @@
 //! ignored. When a body is written, an `Option` that is `None` is omitted. Maps are sorted, so that
 //! equal tables are written as equal bytes.
 
-pub(crate) mod absence;
+pub mod absence;
 pub mod acl;
 pub mod consume_queue;
 pub mod data_version;
-pub(crate) mod five;
+pub mod five;
 pub mod groups;
-pub(crate) mod growing;
-pub(crate) mod health;
+pub mod growing;
+pub mod health;
 pub mod json;
 pub mod lists;
-pub(crate) mod pair;
-pub(crate) mod policy;
+pub mod pair;
+pub mod policy;
 pub mod register_broker;
 pub mod route;
 pub mod stats;
-pub(crate) mod survey;
+pub mod survey;
 pub mod topic_config;
-pub(crate) mod users;
+pub mod users;
 
-use crate::engine::protocol::bodies::json::fastjson::to_standard;
-use crate::engine::util::text::unknown_keys::UnknownKeys;
+use crate::bodies::json::fastjson::to_standard;
+use rmq_util::text::unknown_keys::UnknownKeys;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::io;
@@ -55,6 +55,21 @@ pub trait Body: Serialize + DeserializeOwned {
     }
 }
 
+/// Implements [`Body`] for the types.
+///
+/// With an empty `impl`, each crate that decodes a type would compile its own copy of the decoder,
+/// and the crates of most commands would not optimise it.
+macro_rules! impl_body {
+    ($($body:ty),+) => {$(
+        impl $crate::bodies::Body for $body {
+            fn decode(bytes: &[u8]) -> Result<Self, $crate::bodies::BodyError> {
+                $crate::bodies::json::fastjson::read(bytes).map_err($crate::bodies::BodyError::new::<Self>)
+            }
+        }
+    )+};
+}
+pub(crate) use impl_body;
+
 /// Error returned when a body cannot be decoded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("not a {body}: {reason}")]
@@ -75,7 +90,7 @@ impl BodyError {
 }
 
 /// The content of a JSON file.
-pub(crate) struct DecodedFile<T> {
+pub struct DecodedFile<T> {
     pub content: T,
     /// The text of the file, unless this release would write exactly this text. Such a file has no
     /// unknown keys, the search for which takes several times as long as the decoding.
@@ -100,7 +115,7 @@ impl<T: Body> DecodedFile<T> {
 
 /// Like [`UnknownKeys::of_file`], for a `text` that may be in fastjson's dialect. After an error, the
 /// file must not be rewritten, because that would drop its unknown keys.
-pub(crate) fn unknown_keys(path: &Path, text: &str, understood: &[u8]) -> io::Result<UnknownKeys> {
+pub fn unknown_keys(path: &Path, text: &str, understood: &[u8]) -> io::Result<UnknownKeys> {
     let invalid = |problem: &dyn std::fmt::Display| {
         let problem = format!("{}: its unknown keys cannot be kept: {problem}", path.display());
         io::Error::new(io::ErrorKind::InvalidData, problem)

@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 
 use super::BodyError;
 use super::five::controller::Epoch;
-use crate::engine::protocol::names::BrokerName;
-use crate::engine::protocol::request::ext::FieldList;
+use crate::names::BrokerName;
+use crate::request::ext::FieldList;
 
 /// Request code at a controller: an [`Announcement`], answered with a [`AnnouncementReply`].
 pub const ANNOUNCE: i32 = 51_150;

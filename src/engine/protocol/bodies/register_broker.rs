@@ -22,8 +22,9 @@ use super::data_version::DataVersion;
 use super::json::fastjson::{Form, write};
 use super::topic_config::{TopicConfig, TopicConfigTable, TopicFilterType};
 use super::{Body, BodyError};
-use crate::engine::protocol::names::TopicName;
-use crate::engine::util::cursor::Cursor;
+use crate::bodies::impl_body;
+use crate::names::TopicName;
+use rmq_util::cursor::Cursor;
 
 /// Longest decompressed body in bytes: four times the longest frame.
 const MAX_INFLATED_LEN: u64 = 64 * 1024 * 1024;
@@ -38,7 +39,7 @@ pub struct RegisterBrokerBody {
     pub topic_config_serialize_wrapper: TopicConfigTable,
 }
 
-impl Body for RegisterBrokerBody {}
+impl_body!(RegisterBrokerBody);
 
 /// A [`RegisterBrokerBody`] without its topics, which takes much less time to read.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,7 +51,7 @@ pub struct RegisterBrokerHead {
     pub topic_config_serialize_wrapper: VersionOfTable,
 }
 
-impl Body for RegisterBrokerHead {}
+impl_body!(RegisterBrokerHead);
 
 /// A [`TopicConfigTable`] without its topics.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -6,11 +6,10 @@ use std::collections::BTreeMap;
 use md5::{Digest as _, Md5};
 use serde::{Deserialize, Serialize};
 
-use super::Body;
 use super::topic_config::PERM_WRITE;
-use crate::engine::protocol::names::{BrokerName, ClusterName};
-use crate::engine::util::generics::SortIndirect;
-use crate::engine::util::java_hash::{hash_map_order, jump_hash};
+use crate::bodies::impl_body;
+use crate::names::{BrokerName, ClusterName};
+use rmq_util::java_hash::{hash_map_order, jump_hash};
 
 /// Broker id of a master.
 pub const MASTER_ID: i64 = 0;
@@ -56,7 +55,8 @@ impl BrokerData {
     }
 
     /// The address for a request after `failed` attempts: the master first, then the other members in turn.
-    pub(crate) fn address_for(&self, failed: usize) -> Option<&str> {
+    #[doc(hidden)]
+    pub fn address_for(&self, failed: usize) -> Option<&str> {
         self.broker_addrs
             .values()
             .nth(failed.checked_rem(self.broker_addrs.len())?)
@@ -82,7 +82,8 @@ impl TopicRouteData {
     /// The broker and the queue in which Apache's proxy in cluster mode places the message group `key`.
     /// Unlike there, a broker counts while it has no master, so that a failover moves no message group.
     /// A broker of the order configuration counts even if the route lacks it.
-    pub(crate) fn queue_for(&self, key: &str) -> Option<(BrokerName, i32)> {
+    #[doc(hidden)]
+    pub fn queue_for(&self, key: &str) -> Option<(BrokerName, i32)> {
         let configured = self.order_topic_conf.iter().flat_map(|text| text.split(';'));
         let mut brokers = Vec::from_iter(configured.filter_map(|part| {
             let (name, queues) = part.split_once(':')?;
@@ -93,7 +94,7 @@ impl TopicRouteData {
             brokers.extend(writable.map(|data| (data.broker_name.as_str(), data.write_queue_nums)));
         }
         brokers.retain(|(_, queues)| *queues > 0);
-        brokers.order();
+        brokers.sort();
         let mut index =
             jump_hash(key, brokers.iter().map(|(_, queues)| *queues).fold(0, i32::saturating_add));
         for (name, queues) in brokers {
@@ -106,14 +107,16 @@ impl TopicRouteData {
     }
 
     /// Lists the queues in the order of Apache's name server. Some clients place message groups by it.
-    pub(crate) fn order_like_apache(&mut self) {
+    #[doc(hidden)]
+    pub fn order_like_apache(&mut self) {
         self.queue_datas =
             hash_map_order(std::mem::take(&mut self.queue_datas), |data| &data.broker_name);
     }
 
     /// The broker on which version 0.1.0 places the message group `key`: the writable one with the highest
     /// score (rendezvous hashing).
-    pub(crate) fn writable_broker_for(&self, key: &str) -> Option<&BrokerName> {
+    #[doc(hidden)]
+    pub fn writable_broker_for(&self, key: &str) -> Option<&BrokerName> {
         let is_writable =
             |queues: &&QueueData| queues.perm & PERM_WRITE != 0 && queues.write_queue_nums > 0;
         let names = self.queue_datas.iter().filter(is_writable).map(|queues| &queues.broker_name);
@@ -136,8 +139,7 @@ pub struct ClusterInfo {
     pub cluster_addr_table: BTreeMap<ClusterName, Vec<BrokerName>>,
 }
 
-impl Body for TopicRouteData {}
-impl Body for ClusterInfo {}
+impl_body!(TopicRouteData, ClusterInfo);
 
 #[cfg(test)]
 mod tests {

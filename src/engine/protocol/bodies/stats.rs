@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::Body;
 use super::json::queue_map::QueueMap;
-use crate::engine::protocol::names::{GroupName, QueueOffset};
-use crate::engine::util::clock::TimestampMs;
+use crate::bodies::impl_body;
+use crate::names::{GroupName, QueueOffset};
+use rmq_util::clock::TimestampMs;
 
 /// First and last offset of one queue.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -98,7 +98,4 @@ pub struct BrokerStatsData {
     pub stats_minute: BrokerStatsItem,
 }
 
-impl Body for TopicStatsTable {}
-impl Body for ConsumeStats {}
-impl Body for ConsumeStatsList {}
-impl Body for BrokerStatsData {}
+impl_body!(TopicStatsTable, ConsumeStats, ConsumeStatsList, BrokerStatsData);

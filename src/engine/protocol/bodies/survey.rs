@@ -5,22 +5,18 @@ use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
-use crate::engine::protocol::bodies::absence::{Absence, AbsentMaster};
-use crate::engine::protocol::bodies::five::reports::QueueProgress;
-use crate::engine::protocol::bodies::groups::connections::{Connection, ConsumerConnection};
-use crate::engine::protocol::bodies::groups::heartbeat::{
-    ConsumeType, MessageModel, SubscriptionData,
-};
-use crate::engine::protocol::bodies::growing::TopicAge;
-use crate::engine::protocol::bodies::policy::Limit;
-use crate::engine::protocol::bodies::route::MASTER_ID;
-use crate::engine::protocol::bodies::stats::BrokerStatsData;
-use crate::engine::protocol::bodies::{Body, BodyError};
-use crate::engine::protocol::names::{
-    BrokerName, ClientId, ClusterName, GroupName, QueueId, QueueOffset, TopicName,
-};
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::SortIndirect;
+use crate::bodies::absence::{Absence, AbsentMaster};
+use crate::bodies::five::reports::QueueProgress;
+use crate::bodies::groups::connections::{Connection, ConsumerConnection};
+use crate::bodies::groups::heartbeat::{ConsumeType, MessageModel, SubscriptionData};
+use crate::bodies::growing::TopicAge;
+use crate::bodies::impl_body;
+use crate::bodies::policy::Limit;
+use crate::bodies::route::MASTER_ID;
+use crate::bodies::stats::BrokerStatsData;
+use crate::bodies::{Body, BodyError};
+use crate::names::{BrokerName, ClientId, ClusterName, GroupName, QueueId, QueueOffset, TopicName};
+use rmq_util::clock::TimestampMs;
 
 /// Why a group does not get messages.
 #[derive(
@@ -134,7 +130,7 @@ impl MemberProfile {
             sub_string: own.sub_string.clone(),
             ..SubscriptionData::default()
         }));
-        essentials.order_by(|a, b| a.topic.cmp(&b.topic));
+        essentials.sort_by(|a, b| a.topic.cmp(&b.topic));
         essentials
     }
 }
@@ -408,5 +404,4 @@ impl<T: Serialize + serde::de::DeserializeOwned> Body for SurveyPage<T> {
     }
 }
 
-impl Body for MessageFate {}
-impl Body for NamesrvSurvey {}
+impl_body!(MessageFate, NamesrvSurvey);

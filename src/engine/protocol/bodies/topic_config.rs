@@ -6,10 +6,10 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::Body;
 use super::data_version::DataVersion;
 use super::json::wire_enum::wire_enum;
-use crate::engine::protocol::names::TopicName;
+use crate::bodies::impl_body;
+use crate::names::TopicName;
 
 /// Permission bit: readable.
 pub const PERM_READ: i32 = 4;
@@ -144,14 +144,13 @@ pub struct TopicConfigTable {
     pub topic_config_table: BTreeMap<TopicName, TopicConfig>,
 }
 
-impl Body for TopicConfig {}
-impl Body for TopicConfigTable {}
+impl_body!(TopicConfig, TopicConfigTable);
 
 /// Body of the request 18.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct TopicConfigList {
+pub struct TopicConfigList {
     pub topic_config_list: Vec<TopicConfig>,
 }
 
-impl Body for TopicConfigList {}
+impl_body!(TopicConfigList);

@@ -7,28 +7,28 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::Body;
+use crate::bodies::impl_body;
 
 /// Precedes the name of a user in [`AclInfo::subject`].
 const USER_SUBJECT: &str = "User:";
 
 /// Types of users.
-pub(crate) const SUPER: &str = "Super";
-pub(crate) const NORMAL: &str = "Normal";
+pub const SUPER: &str = "Super";
+pub const NORMAL: &str = "Normal";
 /// States of users.
-pub(crate) const ENABLED: &str = "enable";
-pub(crate) const DISABLED: &str = "disable";
+pub const ENABLED: &str = "enable";
+pub const DISABLED: &str = "disable";
 /// Types of policies.
-pub(crate) const CUSTOM: &str = "Custom";
-pub(crate) const DEFAULT: &str = "Default";
+pub const CUSTOM: &str = "Custom";
+pub const DEFAULT: &str = "Default";
 /// Decisions.
-pub(crate) const ALLOW: &str = "Allow";
-pub(crate) const DENY: &str = "Deny";
+pub const ALLOW: &str = "Allow";
+pub const DENY: &str = "Deny";
 
 /// A user. In an update, a missing field keeps its value.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct UserInfo {
+pub struct UserInfo {
     pub password: Option<String>,
     /// `enable` or `disable`.
     pub user_status: Option<String>,
@@ -46,7 +46,7 @@ impl fmt::Debug for UserInfo {
 /// The policies of a user.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct AclInfo {
+pub struct AclInfo {
     pub policies: Vec<PolicyInfo>,
     /// `User:NAME`.
     pub subject: String,
@@ -54,7 +54,7 @@ pub(crate) struct AclInfo {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct PolicyInfo {
+pub struct PolicyInfo {
     pub entries: Vec<EntryInfo>,
     /// `Custom`, or `Default` for entries that count only if no custom one matches.
     pub policy_type: Option<String>,
@@ -62,7 +62,7 @@ pub(crate) struct PolicyInfo {
 
 impl PolicyInfo {
     /// [`CUSTOM`] or [`DEFAULT`].
-    pub(crate) fn kind(&self) -> &str {
+    pub fn kind(&self) -> &str {
         self.policy_type.as_deref().unwrap_or(CUSTOM)
     }
 }
@@ -70,7 +70,7 @@ impl PolicyInfo {
 /// Allows or denies actions on a resource.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct EntryInfo {
+pub struct EntryInfo {
     /// `Pub`, `Sub`, `Create`, `Update`, `Delete`, `Get`, `List` or `All`.
     pub actions: Vec<String>,
     /// `Allow` or `Deny`.
@@ -83,7 +83,7 @@ pub(crate) struct EntryInfo {
 
 impl EntryInfo {
     /// The entry for a permission of RocketMQ 4. All but `PUB`, `SUB` and `PUB|SUB` deny everything.
-    pub(crate) fn of_permission(resource: String, permission: &str) -> Self {
+    pub fn of_permission(resource: String, permission: &str) -> Self {
         let (decision, actions): (_, &[&str]) = match permission.trim() {
             "PUB" => (ALLOW, &["Pub"]),
             "SUB" => (ALLOW, &["Sub"]),
@@ -97,7 +97,7 @@ impl EntryInfo {
 
 /// A user with its password and policies.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct UserRecord {
+pub struct UserRecord {
     #[serde(flatten)]
     pub user: UserInfo,
     #[serde(default)]
@@ -106,7 +106,7 @@ pub(crate) struct UserRecord {
 
 impl UserRecord {
     /// The entries, each with the type of its policy.
-    pub(crate) fn entries(&self) -> impl Iterator<Item = (&str, &EntryInfo)> {
+    pub fn entries(&self) -> impl Iterator<Item = (&str, &EntryInfo)> {
         self.policies
             .iter()
             .flat_map(|policy| policy.entries.iter().map(|entry| (policy.kind(), entry)))
@@ -115,17 +115,17 @@ impl UserRecord {
 
 /// All users of a broker: the content of `config/users.json`, which only rmq has.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct UserTable {
+pub struct UserTable {
     pub users: Vec<UserRecord>,
 }
 
 impl UserTable {
-    pub(crate) fn get(&self, name: &str) -> Option<&UserRecord> {
+    pub fn get(&self, name: &str) -> Option<&UserRecord> {
         self.users.iter().find(|record| record.user.username == name)
     }
 
     /// Joins the answers to 3005 and 3010.
-    pub(crate) fn join(users: Vec<UserInfo>, acls: Vec<AclInfo>) -> Self {
+    pub fn join(users: Vec<UserInfo>, acls: Vec<AclInfo>) -> Self {
         let mut policies: HashMap<String, _> =
             acls.into_iter().map(|acl| (acl.subject, acl.policies)).collect();
         let users = users.into_iter().map(|user| UserRecord {
@@ -136,18 +136,15 @@ impl UserTable {
     }
 }
 
-impl Body for UserInfo {}
-impl Body for Vec<UserInfo> {}
-impl Body for AclInfo {}
-impl Body for Vec<AclInfo> {}
+impl_body!(UserInfo, Vec<UserInfo>, AclInfo, Vec<AclInfo>);
 
 /// The subject for the user `name`.
-pub(crate) fn subject_of(name: &str) -> String {
+pub fn subject_of(name: &str) -> String {
     format!("{USER_SUBJECT}{name}")
 }
 
 /// The name of the user in a subject; `None` for another kind of subject.
-pub(crate) fn user_in(subject: &str) -> Option<&str> {
+pub fn user_in(subject: &str) -> Option<&str> {
     let (kind, name) = subject.split_at_checked(USER_SUBJECT.len())?;
     kind.eq_ignore_ascii_case(USER_SUBJECT).then_some(name)
 }

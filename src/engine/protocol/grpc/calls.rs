@@ -174,7 +174,7 @@ pub struct StatusResponse {
 pub struct HeartbeatRequest {
     #[prost(message, optional, tag = "1")]
     pub group: Option<Resource>,
-    #[prost(enumeration = "super::definition::ClientType", tag = "2")]
+    #[prost(enumeration = "super::released::ClientType", tag = "2")]
     pub client_type: i32,
 }
 
@@ -217,7 +217,7 @@ pub struct NotifyClientTerminationRequest {
 }
 
 #[derive(Clone, PartialEq, ProstMessage)]
-pub(crate) struct ChangeInvisibleDurationRequest {
+pub struct ChangeInvisibleDurationRequest {
     #[prost(message, optional, tag = "1")]
     pub group: Option<Resource>,
     #[prost(message, optional, tag = "2")]
@@ -296,7 +296,7 @@ pub struct RecoverOrphanedTransactionCommand {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, prost::Enumeration)]
 #[repr(i32)]
-pub(crate) enum SubscriptionAction {
+pub enum SubscriptionAction {
     PartialAdd = 0,
     PartialRemove = 1,
     CompleteAdd = 2,
@@ -305,7 +305,7 @@ pub(crate) enum SubscriptionAction {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, prost::Enumeration)]
 #[repr(i32)]
-pub(crate) enum OffsetPolicy {
+pub enum OffsetPolicy {
     /// Where the group stands.
     Last = 0,
     Min = 1,
@@ -313,13 +313,13 @@ pub(crate) enum OffsetPolicy {
 }
 
 #[derive(Clone, PartialEq, ProstMessage)]
-pub(crate) struct OffsetOption {
+pub struct OffsetOption {
     #[prost(oneof = "OffsetChoice", tags = "1, 2, 3, 4")]
     pub choice: Option<OffsetChoice>,
 }
 
 #[derive(Clone, Copy, PartialEq, prost::Oneof)]
-pub(crate) enum OffsetChoice {
+pub enum OffsetChoice {
     #[prost(enumeration = "OffsetPolicy", tag = "1")]
     Policy(i32),
     #[prost(int64, tag = "2")]
@@ -331,7 +331,7 @@ pub(crate) enum OffsetChoice {
 }
 
 #[derive(Clone, PartialEq, ProstMessage)]
-pub(crate) struct SyncLiteSubscriptionRequest {
+pub struct SyncLiteSubscriptionRequest {
     #[prost(enumeration = "SubscriptionAction", tag = "1")]
     pub action: i32,
     /// The parent.
@@ -347,14 +347,14 @@ pub(crate) struct SyncLiteSubscriptionRequest {
 
 /// Another member of an exclusive group has taken this name.
 #[derive(Clone, PartialEq, ProstMessage)]
-pub(crate) struct NotifyUnsubscribeLiteCommand {
+pub struct NotifyUnsubscribeLiteCommand {
     #[prost(string, tag = "1")]
     pub name: String,
 }
 
 /// What client and server send each other on the telemetry stream.
 #[derive(Clone, PartialEq, ProstMessage)]
-pub(crate) struct TelemetryCommand {
+pub struct TelemetryCommand {
     #[prost(message, optional, tag = "1")]
     pub status: Option<Status>,
     #[prost(oneof = "Command", tags = "2, 3, 4, 5, 6, 7, 9")]
@@ -362,7 +362,7 @@ pub(crate) struct TelemetryCommand {
 }
 
 #[derive(Clone, PartialEq, prost::Oneof)]
-pub(crate) enum Command {
+pub enum Command {
     #[prost(message, tag = "2")]
     Settings(Settings),
     #[prost(message, tag = "3")]
@@ -380,11 +380,12 @@ pub(crate) enum Command {
 }
 
 /// Precedes the name of the broker in the id that rmq gives to a transaction.
-pub(crate) const AT_BROKER: &str = "@@";
+pub const AT_BROKER: &str = "@@";
 
 impl EndTransactionRequest {
     /// The id of the transaction on its broker, and the name of that broker.
-    pub(crate) fn id_and_broker(&self) -> (&str, Option<&str>) {
+    #[doc(hidden)]
+    pub fn id_and_broker(&self) -> (&str, Option<&str>) {
         let named = self.transaction_id.rsplit_once(AT_BROKER);
         named.map_or((&self.transaction_id, None), |(id, broker)| (id, Some(broker)))
     }

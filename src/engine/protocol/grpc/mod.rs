@@ -3,8 +3,6 @@
 //! Names and numbers are those of Apache's `.proto` files. Messages and fields that neither clients
 //! nor this server use are left out; unknown fields of a request are ignored.
 
-pub(crate) mod calls;
-mod released;
-pub(crate) mod shared;
-
-pub use self::released::{definition, service};
+pub mod calls;
+pub mod released;
+pub mod shared;

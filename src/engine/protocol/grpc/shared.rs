@@ -8,7 +8,7 @@ use prost_types::{Duration, Timestamp};
 /// Result of a call or of a part of it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Enumeration)]
 #[repr(i32)]
-pub(crate) enum Code {
+pub enum Code {
     Unspecified = 0,
     Ok = 20_000,
     MultipleResults = 30_000,
@@ -55,7 +55,7 @@ pub(crate) enum Code {
 /// Result with an explanation.
 #[derive(Clone, PartialEq, ProstMessage)]
 pub struct Status {
-    #[prost(enumeration = "super::definition::Code", tag = "1")]
+    #[prost(enumeration = "super::released::Code", tag = "1")]
     pub code: i32,
     #[prost(string, tag = "2")]
     pub message: String,
@@ -118,7 +118,7 @@ pub enum Permission {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Enumeration)]
 #[repr(i32)]
-pub(crate) enum MessageType {
+pub enum MessageType {
     Unspecified = 0,
     Normal = 1,
     Fifo = 2,
@@ -139,7 +139,7 @@ pub struct MessageQueue {
     pub permission: i32,
     #[prost(message, optional, tag = "4")]
     pub broker: Option<Broker>,
-    #[prost(enumeration = "super::definition::MessageType", repeated, tag = "5")]
+    #[prost(enumeration = "super::released::MessageType", repeated, tag = "5")]
     pub accept_message_types: Vec<i32>,
 }
 
@@ -212,7 +212,7 @@ pub struct SystemProperties {
     pub body_digest: Option<Digest>,
     #[prost(enumeration = "Encoding", tag = "5")]
     pub body_encoding: i32,
-    #[prost(enumeration = "super::definition::MessageType", tag = "6")]
+    #[prost(enumeration = "super::released::MessageType", tag = "6")]
     pub message_type: i32,
     #[prost(message, optional, tag = "7")]
     pub born_timestamp: Option<Timestamp>,
@@ -267,7 +267,7 @@ pub struct Message {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Enumeration)]
 #[repr(i32)]
-pub(crate) enum ClientType {
+pub enum ClientType {
     Unspecified = 0,
     Producer = 1,
     PushConsumer = 2,
@@ -356,7 +356,7 @@ pub struct Publishing {
 
 /// Settings of a consumer.
 #[derive(Clone, PartialEq, ProstMessage)]
-pub(crate) struct Subscription {
+pub struct Subscription {
     #[prost(message, optional, tag = "1")]
     pub group: Option<Resource>,
     #[prost(message, repeated, tag = "2")]
@@ -386,7 +386,7 @@ pub struct Metric {
 }
 
 #[derive(Clone, PartialEq, ProstMessage)]
-pub(crate) struct Settings {
+pub struct Settings {
     #[prost(enumeration = "ClientType", optional, tag = "1")]
     pub client_type: Option<i32>,
     #[prost(message, optional, tag = "2")]
@@ -405,7 +405,7 @@ pub(crate) struct Settings {
 
 /// What a client does.
 #[derive(Clone, PartialEq, prost::Oneof)]
-pub(crate) enum Role {
+pub enum Role {
     #[prost(message, tag = "5")]
     Publishing(Publishing),
     #[prost(message, tag = "6")]
@@ -414,7 +414,8 @@ pub(crate) enum Role {
 
 impl Endpoints {
     /// Parses an address such as `10.0.0.1:10911`.
-    pub(crate) fn parse(address: &str) -> Option<Self> {
+    #[doc(hidden)]
+    pub fn parse(address: &str) -> Option<Self> {
         let (host, port) = address.rsplit_once(':')?;
         let host = host.trim_matches(['[', ']']);
         let scheme = match host.parse::<std::net::IpAddr>() {
@@ -429,7 +430,8 @@ impl Endpoints {
 
 impl Message {
     /// The message group or lite topic, which keeps this message in one queue with others.
-    pub(crate) fn order_key(&self) -> Option<&str> {
+    #[doc(hidden)]
+    pub fn order_key(&self) -> Option<&str> {
         let system = self.system_properties.as_ref()?;
         let keys = [system.message_group.as_deref(), system.lite_topic.as_deref()];
         keys.into_iter().flatten().find(|key| !key.is_empty())

@@ -1,8 +1,8 @@
 //! Headers of the requests 50, 51 and 53, which change the access control of a broker, and of the
 //! answer to the request 52.
 
-use crate::engine::protocol::names::{BrokerName, ClusterName};
-use crate::engine::protocol::request::header_macro::header;
+use crate::names::{BrokerName, ClusterName};
+use crate::request::header_macro::header;
 
 header! {
     /// UPDATE_AND_CREATE_ACL_CONFIG (50).

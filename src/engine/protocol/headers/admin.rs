@@ -1,7 +1,7 @@
 //! Headers of the answer to the request 26 (configuration of a broker) and of the request 315
 //! (statistics of a broker).
 
-use crate::engine::protocol::request::header_macro::header;
+use crate::request::header_macro::header;
 
 header! {
     /// Answer to GET_BROKER_CONFIG (26).

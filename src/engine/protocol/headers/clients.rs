@@ -1,8 +1,8 @@
 //! Headers of the requests 35, 38, 40, 203 and 204, which are about connected clients, and of the
 //! requests 221, 223, 307 and 309, which a broker forwards to a client.
 
-use crate::engine::protocol::names::{BrokerName, ClientId, GroupName, TopicName};
-use crate::engine::protocol::request::header_macro::header;
+use crate::names::{BrokerName, ClientId, GroupName, TopicName};
+use crate::request::header_macro::header;
 
 header! {
     /// UNREGISTER_CLIENT (35).

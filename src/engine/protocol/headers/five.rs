@@ -1,9 +1,9 @@
 //! Headers of the requests for controllers, and for features that only Apache RocketMQ 5 has: broker
 //! containers, lite topics and RocksDB.
 
-use crate::engine::protocol::names::{BrokerName, ClientId, ClusterName, GroupName, TopicName};
-use crate::engine::protocol::request::header_macro::header;
-use crate::engine::util::clock::TimestampMs;
+use crate::names::{BrokerName, ClientId, ClusterName, GroupName, TopicName};
+use crate::request::header_macro::header;
+use rmq_util::clock::TimestampMs;
 
 header! {
     /// Answer to CONTROLLER_GET_METADATA_INFO (1005).

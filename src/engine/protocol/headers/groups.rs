@@ -1,7 +1,7 @@
 //! Headers of requests about consumer groups (207, 208, 303, 308, 314, 317, 343, 345, 352 and 353).
 
-use crate::engine::protocol::names::{GroupName, TopicName};
-use crate::engine::protocol::request::header_macro::header;
+use crate::names::{GroupName, TopicName};
+use crate::request::header_macro::header;
 
 header! {
     /// DELETE_SUBSCRIPTIONGROUP (207).

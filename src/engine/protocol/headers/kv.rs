@@ -1,7 +1,7 @@
 //! Headers of requests that read or change the key-value configuration of a name server (100, 101,
 //! 102 and 219).
 
-use crate::engine::protocol::request::header_macro::header;
+use crate::request::header_macro::header;
 
 header! {
     /// PUT_KV_CONFIG (100). Namespace and key are optional, because the handler itself rejects

@@ -1,7 +1,7 @@
 //! Headers of requests about the members of a group of brokers (51005 and 51010). Members are named
 //! `n0`, `n1` and so on, as in `dLegerPeers`.
 
-use crate::engine::protocol::request::header_macro::header;
+use crate::request::header_macro::header;
 
 header! {
     /// LEADERSHIP_TRANSFER (51005).

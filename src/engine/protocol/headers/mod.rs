@@ -7,16 +7,15 @@
 pub mod acl;
 pub mod admin;
 pub mod clients;
-pub(crate) mod five;
+pub mod five;
 pub mod groups;
 pub mod kv;
 pub mod members;
 pub mod messages;
 pub mod offsets;
-pub(crate) mod own;
+pub mod own;
 pub mod register;
 pub mod route;
 
 pub mod topics;
-#[doc(hidden)]
 pub mod users;

@@ -3,9 +3,9 @@
 //! - offsets and store times of queues (29 to 32)
 //! - resets of consumer groups to another offset (220 and 222)
 
-use crate::engine::protocol::names::{GroupName, QueueId, QueueOffset, TopicName};
-use crate::engine::protocol::request::header_macro::header;
-use crate::engine::util::clock::TimestampMs;
+use crate::names::{GroupName, QueueId, QueueOffset, TopicName};
+use crate::request::header_macro::header;
+use rmq_util::clock::TimestampMs;
 
 header! {
     /// QUERY_CONSUMER_OFFSET (14).

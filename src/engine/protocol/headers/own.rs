@@ -1,8 +1,8 @@
 //! Fields that only rmq has: for repairs, surveys, purges, policies and the ledger of losses.
 
-use crate::engine::protocol::names::{GroupName, PhysicalOffset, QueueId, QueueOffset, TopicName};
-use crate::engine::protocol::request::header_macro::header;
-use crate::engine::util::clock::TimestampMs;
+use crate::names::{GroupName, PhysicalOffset, QueueId, QueueOffset, TopicName};
+use crate::request::header_macro::header;
+use rmq_util::clock::TimestampMs;
 
 /// With this field, GET_BROKER_RUNTIME_INFO (28) has the figure of the same name.
 pub const RMQ_VERSION: &str = "rmqVersion";
@@ -12,11 +12,11 @@ pub const IS_PROGRESS: &str = "isProgress";
 /// whether further ones match.
 pub const HAS_MORE: &str = "hasMore";
 /// With this field, UPDATE_BROKER_CONFIG (25) never takes `brokerIP1` and `listenPort` as an address to announce.
-pub(crate) const AT_NEXT_START: &str = "atNextStart";
+pub const AT_NEXT_START: &str = "atNextStart";
 /// With this field, GET_SUBSCRIPTIONGROUP_CONFIG (352) does not create a missing group.
-pub(crate) const EXISTING_ONLY: &str = "existingOnly";
+pub const EXISTING_ONLY: &str = "existingOnly";
 /// With this field, the answer to GET_ALL_TOPIC_CONFIG (21) also has the ages of the topics.
-pub(crate) const WITH_AGES: &str = "withAges";
+pub const WITH_AGES: &str = "withAges";
 
 /// With this field, FORGET_BROKER (51127) also applies to the next stop of a master that is read-only.
 pub const IS_RETIRED: &str = "isRetired";

@@ -1,7 +1,7 @@
 //! Headers of requests to a name server about brokers (103, 104, 205, 322 and 327).
 
-use crate::engine::protocol::names::{BrokerName, ClusterName};
-use crate::engine::protocol::request::header_macro::header;
+use crate::names::{BrokerName, ClusterName};
+use crate::request::header_macro::header;
 
 header! {
     /// REGISTER_BROKER (103).
@@ -82,4 +82,4 @@ header! {
 }
 
 /// Field of a registration (rmq only): its address leads to any member of a group with failover.
-pub(crate) const IS_GROUP_ADDRESS: &str = "isGroupAddress";
+pub const IS_GROUP_ADDRESS: &str = "isGroupAddress";

@@ -1,7 +1,7 @@
 //! Headers of requests to a name server about topics (105, 216 and 224).
 
-use crate::engine::protocol::names::{ClusterName, TopicName};
-use crate::engine::protocol::request::header_macro::header;
+use crate::names::{ClusterName, TopicName};
+use crate::request::header_macro::header;
 
 header! {
     /// GET_ROUTEINFO_BY_TOPIC (105).
@@ -33,4 +33,4 @@ header! {
 
 /// Field of a request for a route (rmq only): the remote and the local address of the client on whose
 /// behalf a broker asks, separated by a space.
-pub(crate) const FOR_CLIENT: &str = "forClient";
+pub const FOR_CLIENT: &str = "forClient";

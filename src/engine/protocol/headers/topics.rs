@@ -1,7 +1,7 @@
 //! Headers of requests to a broker about topics (17, 202, 215, 300 and 351).
 
-use crate::engine::protocol::names::TopicName;
-use crate::engine::protocol::request::header_macro::header;
+use crate::names::TopicName;
+use crate::request::header_macro::header;
 
 header! {
     /// UPDATE_AND_CREATE_TOPIC (17).

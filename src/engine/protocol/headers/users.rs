@@ -1,6 +1,6 @@
 //! Headers of the requests 3001 to 3010, which manage the users of ACL 2.0 and their policies.
 
-use crate::engine::protocol::request::header_macro::header;
+use crate::request::header_macro::header;
 
 header! {
     /// AUTH_CREATE_USER (3001), AUTH_UPDATE_USER (3002), AUTH_DELETE_USER (3003) and AUTH_GET_USER

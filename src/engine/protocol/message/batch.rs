@@ -12,7 +12,7 @@
 
 use super::properties::PROPERTY_SEPARATOR;
 use super::record::{MAX_PROPERTIES_LEN, RecordLimit};
-use crate::engine::util::cursor::{Cursor, OutOfBytes};
+use rmq_util::cursor::{Cursor, OutOfBytes};
 
 /// Bytes of a message with empty body and properties.
 const FIXED_LEN: usize = 4 + 4 + 4 + 4 + 4 + 2;
@@ -84,7 +84,7 @@ impl BatchMessage<'_> {
 /// no separator before them. Up to 5.3.3, it does not check the resulting length. If the length
 /// overflows, the broker acknowledges the message, and delivers neither it nor the next messages.
 #[derive(Default)]
-pub(crate) struct BatchBody {
+pub struct BatchBody {
     bytes: Vec<u8>,
     /// Buffer for the properties of one message.
     properties: String,
@@ -92,7 +92,7 @@ pub(crate) struct BatchBody {
 
 /// Error returned when a message cannot be added to a [`BatchBody`].
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Unbatchable {
+pub enum Unbatchable {
     /// No request can contain the message.
     #[error(transparent)]
     TooLong(#[from] RecordLimit),
@@ -105,12 +105,12 @@ pub(crate) enum Unbatchable {
 }
 
 impl BatchBody {
-    pub(crate) fn with_capacity(len: usize) -> Self {
+    pub fn with_capacity(len: usize) -> Self {
         Self { bytes: Vec::with_capacity(len), properties: String::new() }
     }
 
     /// Appends `message`, with a separator after its last property.
-    pub(crate) fn push(&mut self, message: BatchMessage<'_>) -> Result<(), Unbatchable> {
+    pub fn push(&mut self, message: BatchMessage<'_>) -> Result<(), Unbatchable> {
         let len = message.properties.len();
         if len > MAX_PROPERTIES_LEN {
             return Err(RecordLimit::Properties(len).into());
@@ -128,7 +128,7 @@ impl BatchBody {
         Ok(terminated.encode(&mut self.bytes)?)
     }
 
-    pub(crate) fn into_bytes(self) -> Vec<u8> {
+    pub fn into_bytes(self) -> Vec<u8> {
         self.bytes
     }
 }

@@ -7,8 +7,8 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 use super::record::{MIN_RECORD_LEN, Record, body_crc};
 use super::sys_flag;
-use crate::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset};
-use crate::engine::util::clock::TimestampMs;
+use crate::names::{PhysicalOffset, QueueId, QueueOffset};
+use rmq_util::clock::TimestampMs;
 
 /// Topic, queue and offset of a message.
 pub type Place<'a> = (&'a str, QueueId, QueueOffset);
@@ -52,16 +52,17 @@ fn place_crc(record: &Record<'_>) -> i32 {
     body_crc(format!("{topic} {queue_id} {queue_offset} {physical_offset}").as_bytes())
 }
 
+#[doc(hidden)]
 impl<'a> Record<'a> {
     /// Whether this record replaces a lost message.
-    pub(crate) fn is_lost(&self) -> bool {
+    pub fn is_lost(&self) -> bool {
         self.sys_flag == sys_flag::TRANSACTION_ROLLBACK
             && self.store_host.port() == 0
             && self.flag == place_crc(self)
     }
 
     /// The place of the message in its queue. `None` for a record that belongs to no queue.
-    pub(crate) fn place(&self) -> Option<Place<'a>> {
+    pub fn place(&self) -> Option<Place<'a>> {
         let has_place =
             sys_flag::is_queued(self.sys_flag) || (self.is_lost() && self.topic != NO_PLACE.0);
         has_place.then_some((self.topic, self.queue_id, self.queue_offset))

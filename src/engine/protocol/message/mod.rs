@@ -2,7 +2,7 @@
 
 pub mod batch;
 pub mod compression;
-pub(crate) mod lost;
+pub mod lost;
 pub mod properties;
 pub mod recall_handle;
 pub mod receipt_handle;

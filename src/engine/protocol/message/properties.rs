@@ -1,7 +1,7 @@
 //! Reads and writes message properties as text. Each property has the form `name 0x01 value`, and
 //! `0x02` separates the properties (`remoting.md` 3.3).
 
-use crate::engine::util::text::search::first_of;
+use rmq_util::text::search::first_of;
 
 /// Separates the name of a property from its value.
 pub const NAME_VALUE_SEPARATOR: char = '\u{1}';
@@ -10,26 +10,25 @@ pub const PROPERTY_SEPARATOR: char = '\u{2}';
 
 /// Producer group of a message whose message group a command has placed. Such a message does not
 /// show by which rule the brokers place message groups.
-pub(crate) const PLACED_BY_TOOL: &str = "rmq:produce";
+pub const PLACED_BY_TOOL: &str = "rmq:produce";
 
 /// Start of the producer group of a dead letter that was resent to its lite topic. The rest names the
 /// only lite group that receives the message. Applications neither see nor set a producer group, so
 /// they cannot pass the restriction on to other messages.
-pub(crate) const RESENT_TO: &str = "rmq:resend:";
+pub const RESENT_TO: &str = "rmq:resend:";
 
 /// The properties by which a message keeps its order. The first one that a message has counts.
-pub(crate) const ORDER_KEYS: [&str; 2] = [property::LITE_TOPIC, property::SHARDING_KEY];
+pub const ORDER_KEYS: [&str; 2] = [property::LITE_TOPIC, property::SHARDING_KEY];
 
 /// The lite topic or the message group in the properties `text`.
-pub(crate) fn order_key(text: &str) -> Option<&str> {
+pub fn order_key(text: &str) -> Option<&str> {
     property_values(text, ORDER_KEYS).into_iter().flatten().next()
 }
 
 /// Well-known property names.
 pub mod property {
     /// The properties with which a producer delays a message.
-    pub(crate) const DELAYS: [&str; 4] =
-        [DELAY, TIMER_DELAY_SECONDS, TIMER_DELAY_MS, TIMER_DELIVER_MS];
+    pub const DELAYS: [&str; 4] = [DELAY, TIMER_DELAY_SECONDS, TIMER_DELAY_MS, TIMER_DELIVER_MS];
     /// Space-separated business keys.
     pub const KEYS: &str = "KEYS";
     /// The tag.
@@ -97,13 +96,13 @@ pub mod property {
     /// Context for tracing that the producer has set.
     pub const TRACE_CONTEXT: &str = "TRACE_CONTEXT";
     /// The name under which version 0.1.0 stores the trace context.
-    pub(crate) const OLD_TRACE_CONTEXT: &str = "__TRACECONTEXT";
+    pub const OLD_TRACE_CONTEXT: &str = "__TRACECONTEXT";
     /// Delay in seconds.
     pub const TIMER_DELAY_SECONDS: &str = "TIMER_DELAY_SEC";
     /// Delay in milliseconds.
     pub const TIMER_DELAY_MS: &str = "TIMER_DELAY_MS";
     /// On a batch for rmq: its messages have delays of their own, which count instead of that of the batch.
-    pub(crate) const OWN_DELAYS: &str = "RMQ_OWN_DELAYS";
+    pub const OWN_DELAYS: &str = "RMQ_OWN_DELAYS";
     /// Time at which the message must be delivered, in milliseconds.
     pub const TIMER_DELIVER_MS: &str = "TIMER_DELIVER_MS";
     /// Time at which a message in the timer topic is due.
@@ -111,13 +110,13 @@ pub mod property {
     /// Topic and unique id of a recalled message, in a note about it.
     pub const TIMER_DELETED_KEY: &str = "TIMER_DEL_UNIQKEY";
     /// How often Apache 5 has appended a waiting timer message again.
-    pub(crate) const TIMER_ROLL_TIMES: &str = "TIMER_ROLL_TIMES";
+    pub const TIMER_ROLL_TIMES: &str = "TIMER_ROLL_TIMES";
     /// The original of a message that a restore or a mirror has copied.
-    pub(crate) const COPY_ORIGIN: &str = "RMQ_ORIGIN";
+    pub const COPY_ORIGIN: &str = "RMQ_ORIGIN";
     /// Priority of a message (RocketMQ 5).
-    pub(crate) const PRIORITY: &str = "_SYS_MSG_PRIORITY_";
+    pub const PRIORITY: &str = "_SYS_MSG_PRIORITY_";
     /// Lite topic of a message (RocketMQ 5).
-    pub(crate) const LITE_TOPIC: &str = "__LITE_TOPIC";
+    pub const LITE_TOPIC: &str = "__LITE_TOPIC";
     /// Names of additional queues that contain the message.
     pub const INNER_MULTI_DISPATCH: &str = "INNER_MULTI_DISPATCH";
     /// Offsets of the message in these additional queues.

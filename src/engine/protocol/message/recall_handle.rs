@@ -5,7 +5,7 @@ use std::fmt;
 use base64::Engine;
 use base64::engine::general_purpose::{URL_SAFE, URL_SAFE_NO_PAD};
 
-use crate::engine::util::clock::TimestampMs;
+use rmq_util::clock::TimestampMs;
 
 /// Version of the format.
 const VERSION: &str = "v1";
@@ -50,7 +50,7 @@ impl fmt::Display for RecallHandle {
 #[cfg(test)]
 mod tests {
     use super::RecallHandle;
-    use crate::engine::util::clock::TimestampMs;
+    use rmq_util::clock::TimestampMs;
 
     #[test]
     fn a_handle_is_read_as_it_was_written() {

@@ -5,8 +5,8 @@ use std::fmt;
 
 use smallvec::SmallVec;
 
-use crate::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset};
-use crate::engine::util::clock::TimestampMs;
+use crate::names::{PhysicalOffset, QueueId, QueueOffset};
+use rmq_util::clock::TimestampMs;
 
 /// Number of fields that every handle has.
 const FIELDS: usize = 8;
@@ -36,7 +36,8 @@ pub struct ReceiptHandle {
 
 impl ReceiptHandle {
     /// The name of the broker in the handle `text`, whose other fields are not checked.
-    pub(crate) fn broker_in(text: &str) -> Option<&str> {
+    #[doc(hidden)]
+    pub fn broker_in(text: &str) -> Option<&str> {
         text.split(' ').nth(5)
     }
 

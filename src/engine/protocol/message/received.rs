@@ -7,11 +7,12 @@ use bytes::Bytes;
 use super::compression::{Compression, InflateError};
 use super::properties::{properties, property, property_value};
 use super::record::{Record, RecordError, offset_message_id};
-use crate::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset, TopicName};
-use crate::engine::util::clock::TimestampMs;
+use crate::names::topic_of_pop_retries;
+use crate::names::{PhysicalOffset, QueueId, QueueOffset, TopicName};
+use rmq_util::clock::TimestampMs;
 
 /// Most bytes that decompressing may add to the messages of one listing.
-pub(crate) const MAX_LISTED_LEN: usize = 256 << 20;
+pub const MAX_LISTED_LEN: usize = 256 << 20;
 
 /// A message with its position and metadata.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -68,6 +69,13 @@ pub enum ReceiveError {
 }
 
 impl ReceivedMessage {
+    /// The topic from which `group` first received this retry or dead letter.
+    #[doc(hidden)]
+    pub fn consumed_topic(&self, group: &str) -> &str {
+        let topic = self.property(property::RETRY_TOPIC).unwrap_or(&self.topic);
+        topic_of_pop_retries(group, topic).unwrap_or(topic)
+    }
+
     /// Decodes the record at the start of `bytes`. An uncompressed body is not copied, but shares
     /// the memory of `bytes`.
     pub fn decode(bytes: &Bytes) -> Result<Self, ReceiveError> {
@@ -98,7 +106,8 @@ impl ReceivedMessage {
     }
 
     /// Bytes by which the decompressed body is longer than the record.
-    pub(crate) fn inflated_len(&self) -> usize {
+    #[doc(hidden)]
+    pub fn inflated_len(&self) -> usize {
         self.body.len().saturating_sub(self.store_size)
     }
 
@@ -145,7 +154,7 @@ pub fn decode_records(mut bytes: Bytes) -> (Vec<ReceivedMessage>, Option<Receive
 
 /// Like [`decode_records`], but also stops when decompressing has added more than `limit` bytes.
 /// Removes the decoded records from `bytes`.
-pub(crate) fn decode_some(
+pub fn decode_some(
     bytes: &mut Bytes,
     limit: usize,
 ) -> (Vec<ReceivedMessage>, Option<ReceiveError>) {

@@ -6,9 +6,9 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use super::sys_flag;
-use crate::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset};
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::cursor::{Cursor, OutOfBytes};
+use crate::names::{PhysicalOffset, QueueId, QueueOffset};
+use rmq_util::clock::TimestampMs;
+use rmq_util::cursor::{Cursor, OutOfBytes};
 
 /// Magic number of a message record, `0xDAA320A7`.
 pub const MESSAGE_MAGIC: i32 = -626_843_481;
@@ -37,7 +37,7 @@ const SYS_FLAG_AT: usize = 36;
 const BORN_HOST_AT: usize = 48;
 
 /// Whether `magic` is the magic number of a message record, in either format.
-pub(crate) fn is_message_magic(magic: i32) -> bool {
+pub fn is_message_magic(magic: i32) -> bool {
     magic == MESSAGE_MAGIC || magic == MESSAGE_MAGIC_V2
 }
 
@@ -177,7 +177,8 @@ impl<'a> Record<'a> {
     }
 
     /// Like [`Record::encode`], but also writes format V2.
-    pub(crate) fn encode_in_any_format(&self, out: &mut Vec<u8>) -> Result<(), RecordLimit> {
+    #[doc(hidden)]
+    pub fn encode_in_any_format(&self, out: &mut Vec<u8>) -> Result<(), RecordLimit> {
         let topic_len =
             i16::try_from(self.topic.len()).map_err(|_| RecordLimit::Topic(self.topic.len()))?;
         let properties_len = i16::try_from(self.properties.len())
@@ -448,7 +449,7 @@ fn text<'a>(field: &'static str, bytes: &'a [u8]) -> Result<&'a str, RecordError
 /// Topic, queue and offset of a record, several times faster than [`Record::decode`]. Checks nothing
 /// else. `None` if the record is cut short or belongs to no queue.
 #[inline]
-pub(crate) fn peek_place(record: &[u8]) -> Option<(&[u8], QueueId, QueueOffset)> {
+pub fn peek_place(record: &[u8]) -> Option<(&[u8], QueueId, QueueOffset)> {
     let int = |at: usize| Some(i32::from_be_bytes(*record.get(at..)?.first_chunk()?));
     let flags = int(SYS_FLAG_AT).filter(|flags| sys_flag::is_queued(*flags))?;
     let hosts = host_len(flags & sys_flag::BORN_HOST_V6 != 0)
@@ -469,7 +470,7 @@ pub(crate) fn peek_place(record: &[u8]) -> Option<(&[u8], QueueId, QueueOffset)>
 
 /// Splits bytes of the commit log into records, and the head of a blank record if one ends them. Stops
 /// at anything else.
-pub(crate) fn split_log(mut bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
+pub fn split_log(mut bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
     std::iter::from_fn(move || {
         let head = RecordHead::read(bytes)?;
         if head.magic == BLANK_MAGIC {

@@ -37,6 +37,6 @@ pub const PULL_CLASS_FILTER: i32 = 0x8;
 pub const PULL_LITE: i32 = 0x10;
 
 /// Whether a stored record with these flags belongs to a queue: it is neither prepared nor rolled back.
-pub(crate) fn is_queued(flags: i32) -> bool {
+pub fn is_queued(flags: i32) -> bool {
     flags & TRANSACTION_PREPARED == 0
 }

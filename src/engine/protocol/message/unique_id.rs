@@ -19,7 +19,7 @@ use jiff::{Span, Timestamp, Zoned};
 use parking_lot::RwLock;
 
 use super::record::upper_hex;
-use crate::engine::util::clock::TimestampMs;
+use rmq_util::clock::TimestampMs;
 
 /// Length in bytes of the part after the address.
 const TAIL_LEN: usize = 12;
@@ -135,7 +135,7 @@ mod tests {
     use jiff::tz::TimeZone;
 
     use super::{UniqueIds, unique_id_time_in};
-    use crate::engine::util::clock::TimestampMs;
+    use rmq_util::clock::TimestampMs;
 
     /// Unique id that a Java client 4.9.7 created in UTC. The message has a born timestamp 1 ms
     /// later.

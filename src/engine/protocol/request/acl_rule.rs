@@ -91,7 +91,7 @@ const OPEN: &[RequestKind] = &[
 
 impl RequestKind {
     /// Whether the request reads the secrets of accounts, or changes accounts or their white list.
-    pub(crate) fn is_about_accounts(self) -> bool {
+    pub fn is_about_accounts(self) -> bool {
         matches!(
             self,
             Self::UpdateAndCreateAclConfig

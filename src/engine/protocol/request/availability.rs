@@ -6,27 +6,23 @@ use std::fmt;
 
 use super::ext::FieldList;
 use super::kinds::RequestKind;
-use crate::engine::protocol::version::version_name;
+use crate::version::version_name;
 
 /// The field with which a client asks a server of rmq for its abilities, in the request for its settings. The
 /// answer has the same field, with names separated by commas.
-pub(crate) const ABILITIES: &str = "rmqAbilities";
+pub const ABILITIES: &str = "rmqAbilities";
 /// The broker has the requests with which a retirement moves messages.
-pub(crate) const RELEASE_MESSAGES: &str = "release-messages";
+pub const RELEASE_MESSAGES: &str = "release-messages";
 /// The broker reports what is unread in its light queues.
-pub(crate) const REPORT_LIGHT_QUEUES: &str = "report-light-queues";
+pub const REPORT_LIGHT_QUEUES: &str = "report-light-queues";
 /// The broker delivers a resent dead letter only to the lite group that it names.
-pub(crate) const RESEND_LITE: &str = "resend-lite";
+pub const RESEND_LITE: &str = "resend-lite";
 
 /// The name server reports the masters that are absent.
-pub(crate) const REMEMBER_BROKERS: &str = "remember-brokers";
+pub const REMEMBER_BROKERS: &str = "remember-brokers";
 
 /// Adds the `abilities` of a server to the fields of its answer, if the request `is_asking` for them.
-pub(crate) fn with_abilities(
-    mut fields: FieldList,
-    is_asking: bool,
-    abilities: &[&str],
-) -> FieldList {
+pub fn with_abilities(mut fields: FieldList, is_asking: bool, abilities: &[&str]) -> FieldList {
     if is_asking {
         fields.set(ABILITIES, abilities.join(","));
     }
@@ -35,11 +31,11 @@ pub(crate) fn with_abilities(
 
 /// A release of Apache RocketMQ, by the version number in the headers of its frames.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Release(pub(crate) i32);
+pub struct Release(pub i32);
 
 impl Release {
     /// The lowest number of a release from 4.1.0 on, which is the number of its snapshot.
-    pub(crate) const fn new(major: i32, minor: i32, patch: i32) -> Self {
+    pub const fn new(major: i32, minor: i32, patch: i32) -> Self {
         Self(232 + (major * 10 + minor - 41) * 20 + patch * 2)
     }
 }
@@ -55,7 +51,7 @@ impl fmt::Display for Release {
 
 /// The servers that have a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Availability {
+pub enum Availability {
     Everywhere,
     /// This release of Apache has added it.
     Since(Release),
@@ -63,7 +59,7 @@ pub(crate) enum Availability {
 }
 
 impl RequestKind {
-    pub(crate) fn availability(self) -> Availability {
+    pub fn availability(self) -> Availability {
         let since = |major, minor, patch| Availability::Since(Release::new(major, minor, patch));
         match self {
             Self::UpdateAndCreateAclConfig
@@ -110,12 +106,12 @@ impl RequestKind {
     }
 
     /// Whether the request shows or changes the users of ACL 2.0 or their policies.
-    pub(crate) fn is_about_users(self) -> bool {
+    pub fn is_about_users(self) -> bool {
         (Self::CreateUser.code()..=Self::ListAcls.code()).contains(&self.code())
     }
 
     /// Whether a proxy needs the field `bname` to forward the request. Sends have it in their header.
-    pub(crate) fn is_forwarded_by_name(self) -> bool {
+    pub fn is_forwarded_by_name(self) -> bool {
         matches!(
             self,
             Self::PullMessage
@@ -133,7 +129,7 @@ impl RequestKind {
     }
 
     /// Advice for a user whose server does not have the request.
-    pub(crate) fn advice(self) -> String {
+    pub fn advice(self) -> String {
         let instead = match self {
             Self::GetBrokerClusterAclConfig => {
                 return "read conf/plain_acl.yml on the broker".to_owned();
@@ -165,7 +161,7 @@ impl RequestKind {
     }
 }
 
-pub(crate) const USE_NAME_SERVER: &str =
+pub const USE_NAME_SERVER: &str =
     "a proxy serves only the requests of clients, so give -n the address of a name server";
 
 #[cfg(test)]

@@ -4,12 +4,12 @@ use std::borrow::Cow;
 use std::fmt;
 
 use super::json_pairs::for_each_pair;
-use crate::engine::protocol::names::{
+use crate::names::{
     BrokerName, ClientId, ClusterName, GroupName, NameTooLong, PhysicalOffset, QueueId,
     QueueOffset, TopicName, check_len,
 };
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::cursor::Cursor;
+use rmq_util::clock::TimestampMs;
+use rmq_util::cursor::Cursor;
 
 /// Error returned when header fields cannot be decoded.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -27,7 +27,7 @@ pub enum FieldError {
         /// Text that was sent, shortened to 64 characters.
         found: String,
     },
-    /// A name is longer than [`MAX_NAME_LEN`](crate::engine::protocol::names::MAX_NAME_LEN).
+    /// A name is longer than [`MAX_NAME_LEN`](crate::names::MAX_NAME_LEN).
     #[error("header field `{key}`: {source}")]
     NameTooLong {
         /// Name of the field as it was sent.

@@ -19,13 +19,13 @@ macro_rules! header {
             $( $(#[$doc])* pub $field: $type, )*
         }
 
-        impl<'a> $crate::engine::protocol::request::ext::Header<'a> for $name $(<$life>)? {
+        impl<'a> $crate::request::ext::Header<'a> for $name $(<$life>)? {
             fn set(
                 &mut self,
                 key: &str,
                 value: ::std::borrow::Cow<'a, str>,
-            ) -> Result<(), $crate::engine::protocol::request::ext::FieldError> {
-                use $crate::engine::protocol::request::ext::FieldValue;
+            ) -> Result<(), $crate::request::ext::FieldError> {
+                use $crate::request::ext::FieldValue;
                 match key {
                     $( $key $(| $short)? => self.$field = <$type as FieldValue<'a>>::read(key, value)?, )*
                     _ => {}
@@ -36,14 +36,14 @@ macro_rules! header {
             #[allow(unused_variables, reason = "headers without short names ignore the spelling")]
             fn write(
                 &self,
-                spelling: $crate::engine::protocol::request::ext::Spelling,
-                sink: &mut dyn $crate::engine::protocol::request::ext::FieldSink,
+                spelling: $crate::request::ext::Spelling,
+                sink: &mut dyn $crate::request::ext::FieldSink,
             ) {
                 $(
                     #[allow(unused_mut, reason = "only fields with a short name change it")]
                     let mut key = $key;
-                    $( if spelling == $crate::engine::protocol::request::ext::Spelling::Short { key = $short; } )?
-                    <$type as $crate::engine::protocol::request::ext::FieldValue<'_>>::write(&self.$field, key, sink);
+                    $( if spelling == $crate::request::ext::Spelling::Short { key = $short; } )?
+                    <$type as $crate::request::ext::FieldValue<'_>>::write(&self.$field, key, sink);
                 )*
             }
         }

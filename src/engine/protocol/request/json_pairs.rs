@@ -10,7 +10,7 @@ use serde::Deserialize;
 use serde::de::{Error as _, IgnoredAny};
 use serde_json::{Deserializer, Error};
 
-use crate::engine::util::text::search::first_of;
+use rmq_util::text::search::first_of;
 
 /// A key or a value, as it is in the text.
 #[derive(Clone, Copy, Debug)]
@@ -33,7 +33,8 @@ impl<'a> Json<'a> {
 
     /// Reads the value as an integer.
     #[inline(always)]
-    pub(crate) fn integer(self) -> Result<i32, Error> {
+    #[doc(hidden)]
+    pub fn integer(self) -> Result<i32, Error> {
         let digits = self.text.as_bytes();
         // The reader has checked the number, and nine digits always fit.
         if digits.len() > 9 || !digits.iter().all(u8::is_ascii_digit) {

@@ -25,6 +25,7 @@
 //! for the request and for its answer.
 
 /// Calls `$callback! { [$($head)*] rows }`.
+#[macro_export]
 macro_rules! for_each_kind {
     ($callback:ident $($head:tt)*) => {
         $callback! { [$($head)*]
@@ -185,7 +186,7 @@ macro_rules! for_each_kind {
         }
     };
 }
-pub(crate) use for_each_kind;
+pub use for_each_kind;
 
 /// Where the handler of a request runs; see the table at the top of this module.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -230,7 +231,7 @@ macro_rules! define_kinds {
         namesrv [$($n:tt)*] broker $b:tt client $c:tt;)*) => {
         /// What a request asks for.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-        pub(crate) enum RequestKind {
+        pub enum RequestKind {
             $( #[doc = $apache] $name, )*
             /// A code without a row. Controllers and the ports of failover groups have such codes.
             Other(i32),
@@ -254,7 +255,7 @@ macro_rules! define_kinds {
             }
 
             /// Whether the request has a row.
-            pub(crate) fn is_known(self) -> bool {
+            pub fn is_known(self) -> bool {
                 !matches!(self, Self::Other(_))
             }
 

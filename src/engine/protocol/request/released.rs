@@ -2,9 +2,11 @@
 //! [`RequestCode::Unknown`] with its number.
 
 use super::acl_rule::AclRule;
+use super::ext::Header;
 use super::kinds::RequestKind;
+use crate::frame::{Frame, Request};
 
-pub use super::kinds::Execution;
+use super::kinds::Execution;
 
 /// Calls `$callback! { [$($head)*] rows }`. These rows are the variants of [`RequestCode`], which
 /// programs can match in full, so they are frozen.
@@ -192,7 +194,7 @@ impl RequestCode {
 
 impl RequestKind {
     /// The value for a public field.
-    pub(crate) fn to_code(self) -> RequestCode {
+    pub fn to_code(self) -> RequestCode {
         self.code().into()
     }
 }
@@ -200,5 +202,29 @@ impl RequestKind {
 impl From<RequestCode> for RequestKind {
     fn from(code: RequestCode) -> Self {
         code.code().into()
+    }
+}
+
+impl Frame {
+    /// The code of a request.
+    pub fn request_code(&self) -> RequestCode {
+        self.code.into()
+    }
+}
+
+impl Request {
+    /// A request with a typed header and no body.
+    pub fn new<'a>(code: RequestCode, header: &impl Header<'a>) -> Self {
+        Self::with_header(code.into(), header)
+    }
+
+    /// A request whose header fields have short names (310, 320).
+    pub fn short<'a>(code: RequestCode, header: &impl Header<'a>) -> Self {
+        Self::with_short_header(code.into(), header)
+    }
+
+    /// A request without header fields.
+    pub fn bare(code: RequestCode) -> Self {
+        Self { code, ..Self::of(code.into()) }
     }
 }

@@ -77,11 +77,14 @@ impl ResponseCode {
     /// POLLING_TIMEOUT of RocketMQ 5, which uses this number again: no message arrived in time.
     pub const POLLING_TIMEOUT: Self = Self::DeleteAclConfigFailed;
     /// A value in a request that only RocketMQ 5 has is invalid.
-    pub(crate) const INVALID_PARAMETER: Self = Self::Unknown(29);
+    #[doc(hidden)]
+    pub const INVALID_PARAMETER: Self = Self::Unknown(29);
     /// The broker has as many light queues as it may.
-    pub(crate) const LIGHT_QUEUE_QUOTA: Self = Self::Unknown(2017);
+    #[doc(hidden)]
+    pub const LIGHT_QUEUE_QUOTA: Self = Self::Unknown(2017);
     /// The client or the broker has as many subscriptions to lite topics as it may.
-    pub(crate) const LITE_SUBSCRIPTION_QUOTA: Self = Self::Unknown(2018);
+    #[doc(hidden)]
+    pub const LITE_SUBSCRIPTION_QUOTA: Self = Self::Unknown(2018);
 }
 
 impl std::fmt::Display for ResponseCode {

@@ -10,8 +10,7 @@ use base64::engine::general_purpose::STANDARD;
 use hmac::{Hmac, KeyInit, Mac};
 use sha1::Sha1;
 
-use crate::engine::protocol::message::record::from_hex;
-use crate::engine::util::generics::SortIndirect;
+use crate::message::record::from_hex;
 
 /// Header field with the name of the account.
 pub const ACCESS_KEY: &str = "AccessKey";
@@ -22,7 +21,7 @@ pub const SIGNATURE: &str = "Signature";
 pub const SECURITY_TOKEN: &str = "SecurityToken";
 
 /// Header field with the address of the browser for which a console sends a request.
-pub(crate) const BROWSER: &str = "rmqBrowser";
+pub const BROWSER: &str = "rmqBrowser";
 
 /// An account with its secret key. The `Debug` output does not contain the secret.
 #[derive(Clone, PartialEq, Eq)]
@@ -31,7 +30,8 @@ pub struct Credentials {
     pub access_key: String,
     secret_key: String,
     /// The browser from which the holder of the account uses a console.
-    pub(crate) browser: Option<IpAddr>,
+    #[doc(hidden)]
+    pub browser: Option<IpAddr>,
 }
 
 impl Credentials {
@@ -41,7 +41,8 @@ impl Credentials {
     }
 
     /// Reads a value such as that of `initAuthenticationUser`. The error says what it must be.
-    pub(crate) fn from_json(json: &str) -> Result<Self, &'static str> {
+    #[doc(hidden)]
+    pub fn from_json(json: &str) -> Result<Self, &'static str> {
         #[derive(serde::Deserialize)]
         struct Pair {
             #[serde(alias = "accessKey")]
@@ -59,7 +60,8 @@ impl Credentials {
         }
     }
 
-    pub(crate) fn secret(&self) -> &str {
+    #[doc(hidden)]
+    pub fn secret(&self) -> &str {
         &self.secret_key
     }
 
@@ -109,7 +111,7 @@ fn mac<'f>(
     secret_key: &str,
 ) -> Option<Hmac<Sha1>> {
     let mut fields: Vec<_> = fields.filter(|(name, _)| *name != SIGNATURE).collect();
-    fields.order_by(|a, b| a.0.encode_utf16().cmp(b.0.encode_utf16()));
+    fields.sort_by(|a, b| a.0.encode_utf16().cmp(b.0.encode_utf16()));
     let mut mac = Hmac::<Sha1>::new_from_slice(secret_key.as_bytes()).ok()?;
     for (at, (name, value)) in fields.iter().enumerate() {
         if fields.get(at + 1).is_none_or(|(next, _)| next != name) {

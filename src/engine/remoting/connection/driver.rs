@@ -13,9 +13,9 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 
 use super::{CloseReason, Connection, Ended, Router, Side};
-use crate::engine::remoting::frame::{Frame, FrameError};
-use crate::engine::remoting::outbox::Writing;
-use crate::engine::remoting::unread::MOST_OF_ONE;
+use crate::outbox::Writing;
+use crate::unread::MOST_OF_ONE;
+use rmq_protocol::frame::{Frame, FrameError};
 
 /// Smallest read buffer in bytes, for connections with little traffic.
 const LEAST_READ_ROOM: usize = 4 * 1024;

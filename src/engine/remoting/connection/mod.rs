@@ -26,13 +26,13 @@ use parking_lot::Mutex;
 use tokio::net::TcpStream;
 use tokio::sync::{Notify, oneshot};
 
-use super::frame::{Frame, FrameError, HeaderForm, Reply, Request};
 use super::http::HttpService;
 use super::outbox::Outbox;
 use super::socket::{self, SharedStream};
 use super::unread::{MOST_OF_ONE, STEP, Unread};
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::util::addresses::Ends;
+use rmq_protocol::frame::{Frame, FrameError, HeaderForm, Reply, Request};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_util::addresses::Ends;
 
 /// Handles the requests that arrive on connections.
 pub trait Router: Send + Sync + 'static {
@@ -139,7 +139,7 @@ enum Side {
 pub(crate) type Encode<'e> = &'e (dyn Fn(i32, &mut Vec<u8>) + Sync);
 
 /// Is told the answer to each request, and how long it has taken.
-pub(crate) trait AnswerLog: Send + Sync {
+pub trait AnswerLog: Send + Sync {
     fn answered(&self, connection: u64, request: &Frame, answer: ResponseCode, took: Duration);
 }
 
@@ -156,7 +156,8 @@ pub struct Connection {
     unread: Arc<Unread>,
     /// The client, if it is in this process.
     receiver: Option<Receiver>,
-    pub(crate) answer_log: OnceLock<Arc<dyn AnswerLog>>,
+    #[doc(hidden)]
+    pub answer_log: OnceLock<Arc<dyn AnswerLog>>,
     outbox: Outbox,
     closing: AtomicBool,
     /// Whether the connection ends with a TCP reset.
@@ -170,7 +171,8 @@ pub struct Connection {
     /// Requests of the peer, other than polls, that were passed on to another node and have no answer yet.
     pub(super) passed_on: AtomicUsize,
     /// False while a gRPC client has no telemetry stream.
-    pub(crate) takes_questions: AtomicBool,
+    #[doc(hidden)]
+    pub takes_questions: AtomicBool,
     /// Bytes that were taken from the outbox, but are not written to the socket yet.
     unwritten: AtomicUsize,
     written: Notify,
@@ -271,22 +273,26 @@ impl Connection {
     }
 
     /// Makes `client` the peer, because the other end relays its connection. Only the first call counts.
-    pub(crate) fn relay_for(&self, client: SocketAddr) {
+    #[doc(hidden)]
+    pub fn relay_for(&self, client: SocketAddr) {
         self.relayed_for.get_or_init(|| client);
     }
 
     /// Whether [`Connection::relay_for`] was called.
-    pub(crate) fn is_relayed(&self) -> bool {
+    #[doc(hidden)]
+    pub fn is_relayed(&self) -> bool {
         self.relayed_for.get().is_some()
     }
 
     /// Whether another node has yet to answer a request of the peer. Polls do not count.
-    pub(crate) fn awaits_other_node(&self) -> bool {
+    #[doc(hidden)]
+    pub fn awaits_other_node(&self) -> bool {
         self.passed_on.load(Ordering::Acquire) > 0
     }
 
     /// Sets a flag for the router. Returns whether it was not set before.
-    pub(crate) fn mark(&self) -> bool {
+    #[doc(hidden)]
+    pub fn mark(&self) -> bool {
         !self.is_marked.load(Ordering::Relaxed) && !self.is_marked.swap(true, Ordering::Relaxed)
     }
 
@@ -314,14 +320,16 @@ impl Connection {
     }
 
     /// Tells the [`AnswerLog`], if there is one, that `request` is answered with `code`.
-    pub(crate) fn log_answer(&self, request: &Frame, code: ResponseCode) {
+    #[doc(hidden)]
+    pub fn log_answer(&self, request: &Frame, code: ResponseCode) {
         if let Some((log, arrived)) = self.answer_log.get().zip(request.arrived) {
             log.answered(self.id(), request, code, arrived.elapsed());
         }
     }
 
     /// Whether the client is in this process, and stands for a gRPC client.
-    pub(crate) fn is_in_process(&self) -> bool {
+    #[doc(hidden)]
+    pub fn is_in_process(&self) -> bool {
         self.receiver.is_some()
     }
 
@@ -347,7 +355,8 @@ impl Connection {
     }
 
     /// Sends a frame as it was received.
-    pub(crate) fn pass_on(&self, frame: Frame) {
+    #[doc(hidden)]
+    pub fn pass_on(&self, frame: Frame) {
         let bytes = frame.into_bytes();
         // A frame has at most 16 MiB.
         let len = (bytes.len() as u32).to_be_bytes();
@@ -469,7 +478,8 @@ impl Connection {
 
     /// Like [`Connection::close`], but with a TCP reset if the server was bound for that. After an
     /// orderly close, Java 4.9 clients wait for their open requests until the timeout.
-    pub(crate) fn reset(&self) {
+    #[doc(hidden)]
+    pub fn reset(&self) {
         self.resets.store(true, Ordering::Release);
         self.close();
     }

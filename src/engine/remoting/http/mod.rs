@@ -30,9 +30,9 @@ use tokio::time::timeout;
 use self::calls::Calls;
 use super::stalled::{Activity, Busy, Waiting, WatchedStream};
 use super::tls::ClientTls;
-use crate::engine::util::addresses::Ends;
-use crate::engine::util::generics::spawn;
-use crate::engine::util::monitor::Metrics;
+use rmq_util::addresses::Ends;
+use rmq_util::monitor::Metrics;
+use rmq_util::tasks::spawn;
 
 /// Size in bytes of the buffer through which the start of a TLS connection is read. Larger reads
 /// bypass it.
@@ -86,13 +86,13 @@ where
 }
 
 /// Whether `request` is a call of a gRPC client.
-pub(crate) fn is_grpc(request: &Request<Incoming>) -> bool {
+pub fn is_grpc(request: &Request<Incoming>) -> bool {
     let kind = request.headers().get(CONTENT_TYPE);
     kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
 }
 
 /// Answers a gRPC call that has arrived at the port of `server`, which serves none.
-pub(crate) fn misdirected_grpc(server: &str) -> Answering {
+pub fn misdirected_grpc(server: &str) -> Answering {
     let status = tonic::Status::unimplemented(format!(
         "this is the port of {server}; set the endpoint to a broker (usually port 10911, see \
          `rmq cluster list`) or a proxy"
@@ -140,20 +140,20 @@ struct Unanswered {
 ///
 /// Until then, the idle limit applies to a request with a body: the server cannot tell whether its service
 /// still waits for the client. A service whose answers can take longer drops this value with the body.
-pub(crate) struct Arrival(Weak<Unanswered>);
+pub struct Arrival(Weak<Unanswered>);
 
 impl Arrival {
     /// Lets a gRPC call report its arrival. tonic drops the extensions when a handler takes the decoded
     /// request, so a long poll has no time limit. A telemetry stream keeps its limit until its settings are
     /// accepted.
-    pub(crate) fn attach_to_call(request: &mut Request<Incoming>) {
+    pub fn attach_to_call(request: &mut Request<Incoming>) {
         if !request.uri().path().ends_with("/Telemetry") {
             let arrival = Arc::new(Self::of(request));
             request.extensions_mut().insert(arrival);
         }
     }
 
-    pub(crate) fn of(request: &Request<Incoming>) -> Self {
+    pub fn of(request: &Request<Incoming>) -> Self {
         Self(request.extensions().get::<Weak<Unanswered>>().cloned().unwrap_or_default())
     }
 }
@@ -167,15 +167,15 @@ impl Drop for Arrival {
 }
 
 /// Identifies the connection of a request, and tells whether it is still open.
-pub(crate) struct Lifeline(Weak<Activity>);
+pub struct Lifeline(Weak<Activity>);
 
 impl Lifeline {
-    pub(crate) fn of(request: &Request<Incoming>) -> Self {
+    pub fn of(request: &Request<Incoming>) -> Self {
         let unanswered = request.extensions().get::<Weak<Unanswered>>().and_then(Weak::upgrade);
         Self(unanswered.map(|request| Arc::downgrade(&request.activity)).unwrap_or_default())
     }
 
-    pub(crate) fn is_alive(&self) -> bool {
+    pub fn is_alive(&self) -> bool {
         self.0.strong_count() > 0
     }
 }
@@ -302,7 +302,7 @@ pub(super) async fn serve_within(
 }
 
 /// Serves a port on which clients speak only HTTP. Dropping the future ends all connections.
-pub(crate) async fn serve_port(listener: TcpListener, http: Arc<dyn HttpService>) {
+pub async fn serve_port(listener: TcpListener, http: Arc<dyn HttpService>) {
     let limits = Limits::new(IDLE_LIMIT);
     let (_stop, stopped) = watch::channel(false);
     loop {

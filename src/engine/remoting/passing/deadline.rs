@@ -7,12 +7,12 @@ use hyper::HeaderMap;
 const HEADER: &str = "grpc-timeout";
 
 /// The deadline of a call that has just arrived.
-pub(crate) fn deadline_of(headers: &HeaderMap) -> Option<Instant> {
+pub fn deadline_of(headers: &HeaderMap) -> Option<Instant> {
     Instant::now().checked_add(timeout(headers.get(HEADER)?.to_str().ok()?)?)
 }
 
 /// Sets the header to the time that is left now. Call it for each attempt to pass a call on.
-pub(crate) fn set_deadline(headers: &mut HeaderMap, deadline: Instant) {
+pub fn set_deadline(headers: &mut HeaderMap, deadline: Instant) {
     let left = deadline.saturating_duration_since(Instant::now()).as_millis();
     // The header has at most 8 digits.
     if let Ok(timeout) = format!("{}m", left.min(99_999_999)).parse() {

@@ -12,10 +12,10 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::frame::Frame;
-use crate::engine::util::generics::spawn;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::frame::Frame;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_util::tasks::spawn;
 
 /// Age from which an answer is fetched again in the background.
 const FRESH: Duration = Duration::from_secs(5);

@@ -30,10 +30,10 @@ use tonic_prost::ProstCodec;
 
 use super::streams::ClientStream;
 use super::undecoded::Undecoded;
-use crate::engine::protocol::grpc::calls::{Command, TelemetryCommand};
-use crate::engine::remoting::http;
-use crate::engine::remoting::tls::ClientTls;
-use crate::engine::util::generics::{boxed, spawn};
+use crate::http;
+use crate::tls::ClientTls;
+use rmq_protocol::grpc::calls::{Command, TelemetryCommand};
+use rmq_util::tasks::{boxed, spawn};
 
 /// Path of all calls, before the name of the call.
 pub const SERVICE: &str = "/apache.rocketmq.v2.MessagingService/";
@@ -132,7 +132,7 @@ impl Links {
     }
 
     /// Passes an answer of the client on if another broker has asked. Otherwise returns it.
-    pub(crate) fn pass_answer(&self, mut answer: TelemetryCommand) -> Option<TelemetryCommand> {
+    pub fn pass_answer(&self, mut answer: TelemetryCommand) -> Option<TelemetryCommand> {
         let asked = nonce_of_answer(&mut answer).and_then(|nonce| {
             let at = nonce.rfind(ASKED_BY)?;
             Some(nonce.split_off(at))

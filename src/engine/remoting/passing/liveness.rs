@@ -14,10 +14,10 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::link::Link;
-use crate::engine::protocol::bodies::route::{BrokerData, QueueData, TopicRouteData};
-use crate::engine::protocol::bodies::topic_config::PERM_WRITE;
-use crate::engine::remoting::tls::ClientTls;
-use crate::engine::util::generics::boxed;
+use crate::tls::ClientTls;
+use rmq_protocol::bodies::route::{BrokerData, QueueData, TopicRouteData};
+use rmq_protocol::bodies::topic_config::PERM_WRITE;
+use rmq_util::tasks::boxed;
 
 /// Pause between two probes.
 const PERIOD: Duration = Duration::from_millis(250);

@@ -4,7 +4,7 @@
 //! users only decide which broker is meant, and what happens when it fails.
 
 pub mod balancer;
-pub(crate) mod deadline;
+pub mod deadline;
 pub mod last_known;
 pub mod link;
 pub mod liveness;

@@ -9,8 +9,8 @@ use std::net::{Ipv4Addr, SocketAddr};
 use hyper::HeaderMap;
 use hyper::header::HeaderValue;
 
-use crate::engine::protocol::request::signature::Credentials;
-use crate::engine::util::addresses::Ends;
+use rmq_protocol::request::signature::Credentials;
+use rmq_util::addresses::Ends;
 
 /// Header with the addresses of the client's connection, the number of hops,
 /// [`Origin::is_placed`] and the number of the [`Entrance`].

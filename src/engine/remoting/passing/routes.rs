@@ -6,13 +6,13 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 
 use super::last_known::{Answer, LastKnown};
-use crate::engine::protocol::bodies::route::TopicRouteData;
-use crate::engine::protocol::headers::route::{FOR_CLIENT, GetRouteInfoHeader};
-use crate::engine::protocol::name_rules::check_topic;
-use crate::engine::protocol::names::TopicName;
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::remoting::frame::Request;
-use crate::engine::util::addresses::Ends;
+use rmq_protocol::bodies::route::TopicRouteData;
+use rmq_protocol::frame::Request;
+use rmq_protocol::headers::route::{FOR_CLIENT, GetRouteInfoHeader};
+use rmq_protocol::name_rules::check_topic;
+use rmq_protocol::names::TopicName;
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_util::addresses::Ends;
 
 /// Asks a name server for the route of `topic`.
 pub fn route_request(topic: &str) -> Request {

@@ -11,8 +11,8 @@ use hyper::HeaderMap;
 use tokio::sync::mpsc;
 
 use super::origin::MAX_HOPS;
-use crate::engine::protocol::grpc::calls::TelemetryCommand;
-use crate::engine::protocol::grpc::shared::Settings;
+use rmq_protocol::grpc::calls::TelemetryCommand;
+use rmq_protocol::grpc::shared::Settings;
 
 /// Most streams of one client that a node remembers.
 const MAX_STREAMS: usize = 64;
@@ -22,10 +22,10 @@ pub type Telemetry = mpsc::Sender<Result<TelemetryCommand, tonic::Status>>;
 
 /// A telemetry stream on which a client has sent its settings.
 pub struct ClientStream {
-    pub(crate) settings: Settings,
+    pub settings: Settings,
     /// The headers with which the stream is opened on other brokers.
     pub headers: HeaderMap,
-    pub(crate) commands: Telemetry,
+    pub commands: Telemetry,
     /// Whether the client has got the answer to its settings. Otherwise it gets those of the brokers.
     pub is_answered: bool,
     /// Number of nodes between the client and this one.
@@ -45,7 +45,7 @@ impl ClientStreams {
         self.0.truncate(MAX_STREAMS);
     }
 
-    pub(crate) fn remove(&mut self, commands: &Telemetry) {
+    pub fn remove(&mut self, commands: &Telemetry) {
         self.0.retain(|known| !known.commands.same_channel(commands));
     }
 
@@ -59,7 +59,7 @@ impl ClientStreams {
     }
 
     /// Sends `command` on the first stream that has room. Returns whether one had.
-    pub(crate) fn send(&self, command: TelemetryCommand) -> bool {
+    pub fn send(&self, command: TelemetryCommand) -> bool {
         let Some(room) = self.0.iter().find_map(|stream| stream.commands.try_reserve().ok()) else {
             return false;
         };
@@ -69,31 +69,28 @@ impl ClientStreams {
 }
 
 #[cfg(test)]
-impl ClientStream {
-    pub(crate) fn without_settings(commands: &Telemetry, hops: u8) -> Self {
-        Self {
-            settings: Settings::default(),
-            headers: HeaderMap::new(),
+mod tests {
+    use tokio::sync::mpsc;
+
+    use super::{ClientStream, ClientStreams, MAX_HOPS, Telemetry, TelemetryCommand};
+
+    fn stream(commands: &Telemetry, hops: u8) -> ClientStream {
+        ClientStream {
+            settings: Default::default(),
+            headers: Default::default(),
             commands: commands.clone(),
             is_answered: true,
             hops,
         }
     }
-}
-
-#[cfg(test)]
-mod tests {
-    use tokio::sync::mpsc;
-
-    use super::{ClientStream, ClientStreams, MAX_HOPS, TelemetryCommand};
 
     #[test]
     fn a_copy_is_used_only_if_the_stream_of_the_client_is_full_or_has_ended() {
         let (direct, on_direct) = mpsc::channel(1);
         let (copy, on_copy) = mpsc::channel(1);
         let mut streams = ClientStreams::default();
-        streams.add(ClientStream::without_settings(&direct, 0));
-        streams.add(ClientStream::without_settings(&copy, MAX_HOPS));
+        streams.add(stream(&direct, 0));
+        streams.add(stream(&copy, MAX_HOPS));
         assert_eq!(streams.to_mirror().unwrap().hops, 0);
         for waiting in [[1, 0], [1, 1]] {
             assert!(streams.send(TelemetryCommand::default()));

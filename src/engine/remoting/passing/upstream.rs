@@ -12,15 +12,15 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf, split};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
-use crate::engine::protocol::names::BrokerName;
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::remoting::connection::Connection;
-use crate::engine::remoting::frame::{Frame, Reply, Request};
-use crate::engine::remoting::http::{self, HttpStream};
-use crate::engine::remoting::limits;
-use crate::engine::remoting::limits::room::Taken;
-use crate::engine::remoting::tls::ClientTls;
-use crate::engine::util::generics::spawn;
+use crate::connection::Connection;
+use crate::http::{self, HttpStream};
+use crate::limits;
+use crate::limits::room::Taken;
+use crate::tls::ClientTls;
+use rmq_protocol::frame::{Frame, Reply, Request};
+use rmq_protocol::names::BrokerName;
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_util::tasks::spawn;
 
 /// Request code, the first one from a proxy: all further requests are those of the named client.
 pub const BEGIN_PROXY: i32 = 51_120;

@@ -20,7 +20,7 @@ use super::renewal::Renewed;
 use super::settings::{ClientAuth, Files, Mode, TlsSettings};
 use super::trust::Anyone;
 use super::{HANDSHAKE, TlsError, authority, pem, provider};
-use crate::engine::util::clock::TimestampMs;
+use rmq_util::clock::TimestampMs;
 
 /// Time limit for a handshake (Netty's `SslHandler`).
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -80,7 +80,8 @@ struct InForce {
 
 impl ServerTls {
     /// When the configured certificate that clients get expires. Blocks.
-    pub(crate) fn expires(&self) -> Option<TimestampMs> {
+    #[doc(hidden)]
+    pub fn expires(&self) -> Option<TimestampMs> {
         self.has_files.then(|| self.config.refresh().ok()?.expires)?
     }
 

@@ -83,7 +83,8 @@ impl ClientTls {
     }
 
     /// Like [`ClientTls::new`], if the trusted authorities are those in the file `own.trust`.
-    pub(crate) fn with_trust_file(dialling: Dialling) -> Result<Arc<Self>, TlsError> {
+    #[doc(hidden)]
+    pub fn with_trust_file(dialling: Dialling) -> Result<Arc<Self>, TlsError> {
         let any_name = matches!(dialling.trust, ServerTrust::Everyone);
         let config = Renewed::new(dialling.own.clone(), move || Self::build(dialling.clone()));
         config.refresh()?;

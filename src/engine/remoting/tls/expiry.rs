@@ -5,11 +5,11 @@ use std::path::Path;
 use pkcs8::der::asn1::{AnyRef, GeneralizedTime, UtcTime};
 use pkcs8::der::{Decode, SliceReader, Tag, Tagged};
 
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::text::INPUT_LOG;
+use rmq_util::clock::TimestampMs;
+use rmq_util::text::INPUT_LOG;
 
 /// How long before its end a certificate is reported.
-pub(crate) const EXPIRY_NOTICE_MS: i64 = 14 * 24 * 3_600_000;
+pub const EXPIRY_NOTICE_MS: i64 = 14 * 24 * 3_600_000;
 
 fn elements(der: &[u8]) -> impl Iterator<Item = AnyRef<'_>> {
     let mut reader = SliceReader::new(der).ok();

@@ -6,7 +6,7 @@
 //! ring, which runs on any processor.
 
 mod accept;
-pub(crate) mod authority;
+pub mod authority;
 mod dial;
 mod expiry;
 mod pem;
@@ -22,7 +22,7 @@ use rustls::crypto::CryptoProvider;
 
 pub use accept::{Accepted, Refusal, ServerTls};
 pub use dial::{ClientTls, Dialling};
-pub(crate) use expiry::EXPIRY_NOTICE_MS;
+pub use expiry::EXPIRY_NOTICE_MS;
 pub use pem::certificates;
 pub use settings::{Files, Mode, Named, Secret, TlsSettings};
 pub use trust::ServerTrust;

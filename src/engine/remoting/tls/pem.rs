@@ -12,7 +12,7 @@ use rustls::{Error, InconsistentKeys};
 
 use super::TlsError;
 use super::settings::{Files, Named, Secret};
-use crate::engine::util::text::reading::{MAX_FILE_LEN, read_text};
+use rmq_util::text::reading::{MAX_FILE_LEN, read_text};
 
 /// First line of an encrypted private key, a section that rustls does not support.
 const SEALED_BEGIN: &str = "-----BEGIN ENCRYPTED PRIVATE KEY-----";

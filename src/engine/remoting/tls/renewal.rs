@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use super::TlsError;
 use super::settings::Files;
-use crate::engine::util::generics::spawn_blocking;
+use rmq_util::tasks::spawn_blocking;
 
 /// Shortest time between two checks of the files (`FileWatchService`).
 const LOOK_AGAIN: Duration = Duration::from_millis(500);

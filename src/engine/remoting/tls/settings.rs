@@ -8,11 +8,12 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use super::TlsError;
-use crate::engine::util::config_keys::values::named_value;
-use crate::engine::util::config_keys::{Key, SetError, config_keys, protection};
-use crate::engine::util::properties::{self, Property};
+use rmq_util::config_keys;
+use rmq_util::config_keys::values::named_value;
+use rmq_util::config_keys::{Key, SetError, protection};
+use rmq_util::properties::{self, Property};
 
-pub use crate::engine::util::config_keys::values::Secret;
+pub use rmq_util::config_keys::values::Secret;
 
 /// Default of `tls.config.file`. This file may be missing.
 const DEFAULT_FILE: &str = "/etc/rocketmq/tls.properties";

@@ -21,16 +21,16 @@ use super::reports::Reports;
 use super::space::FreeSpace;
 use super::waiting_groups::HelperTurn;
 use super::writer::LogWriter;
-use crate::engine::protocol::message::record;
-use crate::engine::protocol::message::record::{BLANK_HEAD_LEN, MIN_RECORD_LEN};
-use crate::engine::protocol::names::{PhysicalOffset, QueueOffset};
-use crate::engine::store::config::{FlushMode, StoreConfig};
-use crate::engine::store::disk::Disk;
-use crate::engine::store::dispatch::dispatch_thread::DispatchThread;
-use crate::engine::store::dispatch::waiting_rounds::AppendedRound;
-use crate::engine::store::log::segments::Segment;
-use crate::engine::store::threads::PanicGuard;
-use crate::engine::util::clock::TimestampMs;
+use crate::config::{FlushMode, StoreConfig};
+use crate::disk::Disk;
+use crate::dispatch::dispatch_thread::DispatchThread;
+use crate::dispatch::waiting_rounds::AppendedRound;
+use crate::log::segments::Segment;
+use crate::threads::PanicGuard;
+use rmq_protocol::message::record;
+use rmq_protocol::message::record::{BLANK_HEAD_LEN, MIN_RECORD_LEN};
+use rmq_protocol::names::{PhysicalOffset, QueueOffset};
+use rmq_util::clock::TimestampMs;
 
 /// A group of the current round, with its results.
 struct Work {

@@ -14,10 +14,10 @@ use parking_lot::{Condvar, Mutex};
 
 use super::group::{AppendSink, AppendStatus, Results};
 use super::refusals::Refusals;
-use crate::engine::store::config::{FlushMode, LiveConfig};
-use crate::engine::store::dispatch::waiting_rounds::{AppendedRound, Unflushed, WaitingRounds};
-use crate::engine::store::log::CommitLog;
-use crate::engine::store::recovery::checkpoint::Checkpoint;
+use crate::config::{FlushMode, LiveConfig};
+use crate::dispatch::waiting_rounds::{AppendedRound, Unflushed, WaitingRounds};
+use crate::log::CommitLog;
+use crate::recovery::checkpoint::Checkpoint;
 
 /// Page size in bytes, the unit of `flushCommitLogLeastPages`.
 const PAGE: i64 = 4096;

@@ -7,11 +7,11 @@ use std::time::{Duration, Instant};
 
 use smallvec::SmallVec;
 
-use crate::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset};
-use crate::engine::store::layout::{KeyHashes, Kind, UnitTag};
-use crate::engine::store::light::names::{Blanks, Names};
-use crate::engine::store::queues::consume_queue::queue::Queue;
-use crate::engine::util::clock::TimestampMs;
+use crate::layout::{KeyHashes, Kind, UnitTag};
+use crate::light::names::{Blanks, Names};
+use crate::queues::consume_queue::queue::Queue;
+use rmq_protocol::names::{PhysicalOffset, QueueId, QueueOffset};
+use rmq_util::clock::TimestampMs;
 
 /// Encoded records that are submitted together.
 pub struct Group {
@@ -80,7 +80,7 @@ pub struct Entry {
     /// Transaction type, from the record's `sysFlag`.
     pub kind: Kind,
     /// Whether the result is reported only after the flush. Only used under
-    /// [`FlushMode::Sync`](crate::engine::store::FlushMode).
+    /// [`FlushMode::Sync`](crate::FlushMode).
     pub waits_for_flush: bool,
     /// Whether the record must be in the same file as the previous one (batch messages, code 320).
     pub joined: bool,
@@ -125,11 +125,11 @@ impl Entries {
         }
     }
 
-    pub(in crate::engine::store) fn blanks(&self) -> Option<&Blanks> {
+    pub(crate) fn blanks(&self) -> Option<&Blanks> {
         self.blanks.as_deref()
     }
 
-    pub(in crate::engine::store) fn blanks_mut(&mut self, names: &Arc<Names>) -> &mut Blanks {
+    pub(crate) fn blanks_mut(&mut self, names: &Arc<Names>) -> &mut Blanks {
         self.blanks.get_or_insert_with(|| Box::new(Blanks::new(names.clone())))
     }
 
@@ -174,7 +174,7 @@ pub trait AppendSink: Send {
     }
 
     /// Reports that the group was not appended. Called by the submitter if
-    /// [`Store::submit`](crate::engine::store::Store::submit) refused the group, and by the store if the group
+    /// [`Store::submit`](crate::Store::submit) refused the group, and by the store if the group
     /// waited too long for the append thread.
     fn refused(&mut self, reason: RefusedReason) {
         tracing::warn!(%reason, "a group of messages was not taken");

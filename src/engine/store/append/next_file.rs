@@ -10,10 +10,10 @@ use std::sync::Arc;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use super::space::{FreeSpace, RESERVE_STEP};
-use crate::engine::protocol::names::PhysicalOffset;
-use crate::engine::store::error::StoreError;
-use crate::engine::store::log::CommitLog;
-use crate::engine::store::log::segments::Segment;
+use crate::error::StoreError;
+use crate::log::CommitLog;
+use crate::log::segments::Segment;
+use rmq_protocol::names::PhysicalOffset;
 
 /// Disk space for the next file is reserved in advance only if there is more than this many times
 /// as much.

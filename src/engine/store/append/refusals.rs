@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use parking_lot::RwLock;
 
 use super::group::RefusedReason;
-use crate::engine::store::disk::DiskSpace;
-use crate::engine::store::error::StoreError;
+use crate::disk::DiskSpace;
+use crate::error::StoreError;
 
 /// A disk that is too full for new messages.
 #[derive(Clone, Debug, PartialEq)]

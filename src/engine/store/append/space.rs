@@ -5,12 +5,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::refusals::{FullDisk, Refusals};
-use crate::engine::store::config::LiveConfig;
-use crate::engine::store::disk::{Disk, DiskSpace};
-use crate::engine::store::error::{IoContext, StoreError};
-use crate::engine::store::log::CommitLog;
-use crate::engine::store::threads::wakeup::Wakeup;
-use crate::engine::util::platform;
+use crate::config::LiveConfig;
+use crate::disk::{Disk, DiskSpace};
+use crate::error::{IoContext, StoreError};
+use crate::log::CommitLog;
+use crate::threads::wakeup::Wakeup;
+use rmq_util::platform;
 
 /// Disk space for the log is reserved in steps of up to this many bytes. A file of 1 GiB takes 16
 /// calls of some tens of microseconds each. Without `fallocate`, sends wait while a step is filled

@@ -37,7 +37,7 @@ pub type BlockListener = Box<dyn Fn() + Send + Sync>;
 pub enum AppendedBy {
     /// The append thread.
     AppendThread,
-    /// A thread that calls [`Store::help_append`](crate::engine::store::Store::help_append).
+    /// A thread that calls [`Store::help_append`](crate::Store::help_append).
     Helper,
 }
 

@@ -12,15 +12,15 @@ use std::time::Instant;
 use super::group::AppendStatus;
 use super::next_file::NextFile;
 use super::space::{FreeSpace, reserve_step};
-use crate::engine::protocol::message::record::{BLANK_HEAD_LEN, split_log};
-use crate::engine::protocol::names::PhysicalOffset;
-use crate::engine::store::error::{IoContext, StoreError, is_no_space};
-use crate::engine::store::log::CommitLog;
-use crate::engine::store::log::checksums::{self, Sum};
-use crate::engine::store::log::records::consistent_record;
-use crate::engine::store::log::segments::Segment;
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::platform;
+use crate::error::{IoContext, StoreError, is_no_space};
+use crate::log::CommitLog;
+use crate::log::checksums::{self, Sum};
+use crate::log::records::consistent_record;
+use crate::log::segments::Segment;
+use rmq_protocol::message::record::{BLANK_HEAD_LEN, split_log};
+use rmq_protocol::names::PhysicalOffset;
+use rmq_util::clock::TimestampMs;
+use rmq_util::platform;
 
 /// Writes at the end of the log.
 pub struct LogWriter {

@@ -35,11 +35,11 @@ use super::queues::consume_queue::queue::Queue;
 use super::queues::fit::{Target, UnitReader};
 use super::recovery::checkpointer::Checkpointer;
 use super::threads::wakeup::Wakeup;
-use crate::engine::protocol::name_rules::holds_state;
-use crate::engine::protocol::names::PhysicalOffset;
-use crate::engine::store::error::Unavailable;
-use crate::engine::store::log::removed::{self, REMOVED_BY_HAND};
-use crate::engine::util::clock::TimestampMs;
+use crate::error::Unavailable;
+use crate::log::removed::{self, REMOVED_BY_HAND};
+use rmq_protocol::name_rules::holds_state;
+use rmq_protocol::names::PhysicalOffset;
+use rmq_util::clock::TimestampMs;
 
 /// Most commit log files deleted in one round.
 const MAX_FILES: usize = 10;

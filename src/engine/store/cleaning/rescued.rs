@@ -13,13 +13,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use crate::engine::protocol::message::record::Record;
-use crate::engine::protocol::names::PhysicalOffset;
-use crate::engine::store::disk::{Disk, create_dir_durably};
-use crate::engine::store::error::{IoContext, StoreError, is_no_space};
-use crate::engine::store::layout::{RESCUED_DIR, UNFINISHED};
-use crate::engine::store::log::scan::next_candidate;
-use crate::engine::util::generics::CollectSorted;
+use crate::disk::{Disk, create_dir_durably};
+use crate::error::{IoContext, StoreError, is_no_space};
+use crate::layout::{RESCUED_DIR, UNFINISHED};
+use crate::log::scan::next_candidate;
+use rmq_protocol::message::record::Record;
+use rmq_protocol::names::PhysicalOffset;
 
 /// First bytes of a file, with the version of the format.
 const HEAD: &[u8] = b"rmq rescued 1\n";
@@ -29,7 +28,7 @@ const RESERVE: &str = "reserve";
 const RESERVE_LEN: u64 = 32 << 20;
 
 /// The rescued records of one store.
-pub(crate) struct Rescued {
+pub struct Rescued {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
     names: Mutex<BTreeSet<PhysicalOffset>>,
@@ -37,14 +36,11 @@ pub(crate) struct Rescued {
 }
 
 impl Rescued {
-    pub(in crate::engine::store) fn load(
-        disk: Arc<dyn Disk>,
-        root: &Path,
-    ) -> Result<Self, StoreError> {
+    pub(crate) fn load(disk: Arc<dyn Disk>, root: &Path) -> Result<Self, StoreError> {
         let dir = root.join(RESCUED_DIR);
         let entries = disk.list(&dir).or_io("list", &dir)?.into_iter();
         let names = entries.filter_map(|entry| entry.name.parse().ok().map(PhysicalOffset));
-        let names = Mutex::new(names.collect_sorted());
+        let names = Mutex::new(names.collect());
         let rescued = Self { disk, dir, names, has_reserve: AtomicBool::new(false) };
         // A file that cannot be read would stop all deliveries later.
         rescued.names().into_iter().try_for_each(|name| rescued.read(name).map(drop))?;

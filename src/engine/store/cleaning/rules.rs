@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::engine::util::clock::TimestampMs;
+use rmq_util::clock::TimestampMs;
 
 /// Settings of cleaning. Names in backticks are Apache's configuration keys.
 #[derive(Clone, Debug, PartialEq)]

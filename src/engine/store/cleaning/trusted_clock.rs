@@ -6,7 +6,7 @@
 
 use std::time::{Duration, Instant};
 
-use crate::engine::util::clock::TimestampMs;
+use rmq_util::clock::TimestampMs;
 
 /// A larger step forward counts as a jump, in milliseconds.
 const LARGEST_STEP_MS: i64 = 60_000;

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::{Disk, Replacing, create_dir_durably};
-use crate::engine::util::platform;
-use crate::engine::util::text_file::{damaged_path, with_suffix};
+use rmq_util::platform;
+use rmq_util::text_file::{damaged_path, with_suffix};
 
 /// Number of failed reads after which a sector counts as bad.
 const READ_ATTEMPTS: usize = 16;

@@ -115,8 +115,8 @@ mod pages {
     use nix::sys::signal::{SaFlags, SigAction, SigHandler, SigSet, Signal, sigaction};
     use nix::unistd::{SysconfVar, sysconf};
 
-    use crate::engine::store::disk::mapped_ranges;
-    pub(super) use crate::engine::store::disk::mapped_ranges::Listed;
+    use crate::disk::mapped_ranges;
+    pub(super) use crate::disk::mapped_ranges::Listed;
 
     /// Number of bytes at the start of `mapped` that are in memory, so that reading them does not wait for
     /// the disk. 0 if the system does not say it.

@@ -23,10 +23,9 @@ use bytes::Bytes;
 
 use self::mmap::WritableRegion;
 use super::layout;
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::SortIndirect;
-use crate::engine::util::platform::{self, LockMode};
-use crate::engine::util::text_file::Replacement;
+use rmq_util::clock::TimestampMs;
+use rmq_util::platform::{self, LockMode};
+use rmq_util::text_file::Replacement;
 
 /// A file or folder in a folder.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -416,7 +415,7 @@ impl Disk for OsDisk {
                 is_dir: meta.is_none_or(|meta| meta.is_dir()),
             });
         }
-        list.order_by(|a, b| a.name.cmp(&b.name));
+        list.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(list)
     }
 

@@ -80,7 +80,7 @@ impl Inner {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::engine::store::disk::{Disk, OsDisk};
+    use crate::disk::{Disk, OsDisk};
 
     #[test]
     fn closes_the_least_recently_used() {

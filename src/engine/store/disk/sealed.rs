@@ -8,10 +8,10 @@ use super::Disk;
 use super::durable_file::{DurableFile, FileContent};
 use super::envelope::{Envelope, Opened};
 use super::two_copies::{Codec, Numbered, Stored, TwoCopies, UNNUMBERED};
-use crate::engine::store::error::{IoContext, StoreError};
-use crate::engine::store::layout::{SECOND_COPY, UNFINISHED};
-use crate::engine::util::platform;
-use crate::engine::util::text_file::with_suffix;
+use crate::error::{IoContext, StoreError};
+use crate::layout::{SECOND_COPY, UNFINISHED};
+use rmq_util::platform;
+use rmq_util::text_file::with_suffix;
 
 /// Start of the first line of a list in two copies. The generation follows.
 const GENERATION_LABEL: &str = "version=";

@@ -12,14 +12,15 @@ use parking_lot::Mutex;
 use super::dispatcher::{ArrivalListener, Dispatcher, Replaying};
 use super::progress::{DispatchProgress, dispatch_limit};
 use super::waiting_rounds::{AppendedRound, WaitingRounds, Work};
-use crate::engine::store::append::next_file::NextFile;
-use crate::engine::store::append::refusals::Refusals;
-use crate::engine::store::config::LiveConfig;
-use crate::engine::store::error::StoreError;
-use crate::engine::store::error::Unavailable;
-use crate::engine::store::log::CommitLog;
-use crate::engine::store::log::scan::ScanItem;
-use crate::engine::store::log::scan::{AtDamage, Scan};
+use crate::append::next_file::NextFile;
+use crate::append::refusals::Refusals;
+use crate::config::LiveConfig;
+use crate::error::StoreError;
+use crate::error::Unavailable;
+use crate::log::CommitLog;
+use crate::log::cut::AtDamage;
+use crate::log::scan::Scan;
+use crate::log::scan::ScanItem;
 
 /// Number of messages after which queue units are written. A smaller number makes the first of them
 /// readable sooner; a larger one needs fewer writes when there are many queues.

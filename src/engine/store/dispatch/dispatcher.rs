@@ -9,24 +9,24 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 
-use crate::engine::protocol::delay_level::stored_delay_ms;
-use crate::engine::protocol::message::properties;
-use crate::engine::protocol::message::properties::property;
-use crate::engine::protocol::message::record::{MIN_RECORD_LEN, Record};
-use crate::engine::protocol::name_rules::{REVIVE_TOPIC_PREFIX, SCHEDULE_TOPIC, TIMER_TOPIC};
-use crate::engine::protocol::names::{PhysicalOffset, QueueOffset, TopicName};
-use crate::engine::store::append::group::{Appended, Entry};
-use crate::engine::store::config::StoreConfig;
-use crate::engine::store::error::StoreError;
-use crate::engine::store::index::Index;
-use crate::engine::store::index::file::IndexedKey;
-use crate::engine::store::layout;
-use crate::engine::store::layout::{ExtUnit, Kind, UNIT_LEN, Unit, UnitTag};
-use crate::engine::store::log::CommitLog;
-use crate::engine::store::log::scan::ScannedRecord;
-use crate::engine::store::queues::Queues;
-use crate::engine::store::queues::consume_queue::queue::Queue;
-use crate::engine::util::clock::TimestampMs;
+use crate::append::group::{Appended, Entry};
+use crate::config::StoreConfig;
+use crate::error::StoreError;
+use crate::index::Index;
+use crate::index::file::IndexedKey;
+use crate::layout;
+use crate::layout::{ExtUnit, Kind, UNIT_LEN, Unit, UnitTag};
+use crate::log::CommitLog;
+use crate::log::scan::ScannedRecord;
+use crate::queues::Queues;
+use crate::queues::consume_queue::queue::Queue;
+use rmq_protocol::delay_level::stored_delay_ms;
+use rmq_protocol::message::properties;
+use rmq_protocol::message::properties::property;
+use rmq_protocol::message::record::{MIN_RECORD_LEN, Record};
+use rmq_protocol::name_rules::{REVIVE_TOPIC_PREFIX, SCHEDULE_TOPIC, TIMER_TOPIC};
+use rmq_protocol::names::{PhysicalOffset, QueueOffset, TopicName};
+use rmq_util::clock::TimestampMs;
 
 /// Messages of one queue that became readable at the same time.
 pub struct Arrivals {

@@ -6,10 +6,10 @@ use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
 
-use crate::engine::protocol::names::PhysicalOffset;
-use crate::engine::store::config::{FlushMode, StoreConfig};
-use crate::engine::store::log::CommitLog;
-use crate::engine::util::clock::TimestampMs;
+use crate::config::{FlushMode, StoreConfig};
+use crate::log::CommitLog;
+use rmq_protocol::names::PhysicalOffset;
+use rmq_util::clock::TimestampMs;
 
 /// Offset up to which records may be dispatched, and thus read by consumers. Under
 /// [`FlushMode::Sync`] only flushed records are: after a power cut, another message could get the

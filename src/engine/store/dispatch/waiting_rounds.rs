@@ -9,8 +9,8 @@ use std::collections::VecDeque;
 
 use parking_lot::{Condvar, Mutex};
 
-use crate::engine::protocol::names::PhysicalOffset;
-use crate::engine::store::append::group::{Entries, Results};
+use crate::append::group::{Entries, Results};
+use rmq_protocol::names::PhysicalOffset;
 
 /// The records written in one round of the append thread.
 pub struct AppendedRound {

@@ -2,12 +2,13 @@
 
 use super::Index;
 use super::file::IndexedKey;
-use crate::engine::store::error::StoreError;
-use crate::engine::store::layout::{self, Kind};
-use crate::engine::store::log::CommitLog;
-use crate::engine::store::log::scan::{AtDamage, ScannedRecord};
-use crate::engine::store::log::scan::{EndCause, Scan};
-use crate::engine::store::threads::wakeup::Wakeup;
+use crate::error::StoreError;
+use crate::layout::{self, Kind};
+use crate::log::CommitLog;
+use crate::log::cut::AtDamage;
+use crate::log::scan::ScannedRecord;
+use crate::log::scan::{EndCause, Scan};
+use crate::threads::wakeup::Wakeup;
 
 /// Most bytes of the log that one call reads, because its thread has other work too.
 const STEP: i64 = 256 << 20;

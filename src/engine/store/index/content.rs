@@ -6,8 +6,8 @@
 use std::io::{self, IoSlice};
 use std::sync::Arc;
 
-use crate::engine::store::disk::DiskFile;
-use crate::engine::store::disk::mmap::WritableRegion;
+use crate::disk::DiskFile;
+use crate::disk::mmap::WritableRegion;
 
 /// The bytes of an index file.
 pub enum Content {

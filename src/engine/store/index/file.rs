@@ -20,14 +20,14 @@ use std::sync::Arc;
 use parking_lot::RwLock;
 
 use super::content::Content;
-use crate::engine::protocol::names::PhysicalOffset;
-use crate::engine::store::config::StoreConfig;
-use crate::engine::store::disk::DiskFile;
-use crate::engine::store::error::{IoContext, StoreError};
-use crate::engine::store::layout;
-use crate::engine::store::layout::{INDEX_ENTRY_LEN, INDEX_HEADER_LEN, IndexEntry, IndexHeader};
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::platform;
+use crate::config::StoreConfig;
+use crate::disk::DiskFile;
+use crate::error::{IoContext, StoreError};
+use crate::layout;
+use crate::layout::{INDEX_ENTRY_LEN, INDEX_HEADER_LEN, IndexEntry, IndexHeader};
+use rmq_protocol::names::PhysicalOffset;
+use rmq_util::clock::TimestampMs;
+use rmq_util::platform;
 
 /// Number of entries for which disk space is reserved at once: 1.25 MiB.
 const RESERVE_ENTRIES: u32 = 1 << 16;

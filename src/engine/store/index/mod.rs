@@ -18,9 +18,9 @@ use self::trust::Trust;
 use super::disk::{DirEntry, Disk};
 use super::error::{IoContext, StoreError};
 use super::layout::{self, CheckpointTimes, IndexedPart};
-use crate::engine::protocol::names::PhysicalOffset;
-use crate::engine::store::disk::restore_file;
-use crate::engine::util::clock::TimestampMs;
+use crate::disk::restore_file;
+use rmq_protocol::names::PhysicalOffset;
+use rmq_util::clock::TimestampMs;
 
 /// The index of one store.
 pub struct Index {

@@ -1,8 +1,8 @@
 //! Decides after a crash which index files are flushed, according to the checkpoint.
 
 use super::file::IndexFile;
-use crate::engine::protocol::names::PhysicalOffset;
-use crate::engine::store::layout::CheckpointTimes;
+use crate::layout::CheckpointTimes;
+use rmq_protocol::names::PhysicalOffset;
 
 /// Examines the index files in their order.
 pub struct Trust {

@@ -3,20 +3,21 @@
 use super::finding::Findings;
 use super::queue_units::QueueUnits;
 use super::{Inspector, folder};
-use crate::engine::protocol::name_rules::is_system_topic;
-use crate::engine::store::error::StoreError;
-use crate::engine::store::layout::{ABORT_FILE, CONSUME_QUEUE_DIR};
+use crate::error::StoreError;
+use crate::layout::{ABORT_FILE, CONSUME_QUEUE_DIR};
+use rmq_protocol::name_rules::is_system_topic;
 
 /// The messages in the topics of users.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum MessageCount {
+pub enum MessageCount {
     Exact(usize),
     /// After a crash, the queues lack the newest messages until the next start.
     AtLeast(usize),
 }
 
 impl Inspector {
-    pub(crate) fn count_messages(&self) -> Result<MessageCount, StoreError> {
+    #[doc(hidden)]
+    pub fn count_messages(&self) -> Result<MessageCount, StoreError> {
         let disk = &*self.disk;
         let mut findings = Findings::default();
         let log_begin = self.log_files(&mut findings)?.first().map_or(0, |file| file.base as i64);

@@ -12,16 +12,15 @@ use std::sync::Arc;
 use serde::Serialize;
 
 use super::{Inspector, OnProgress, RebuildReport};
-use crate::engine::protocol::message::record::{
+use crate::config::StoreConfig;
+use crate::disk::{Disk, DiskFile, OsDisk, create_dir_durably};
+use crate::error::{IoContext, StoreError};
+use crate::layout::{UNFINISHED, offset_file_name, parse_offset_file_name};
+use crate::recovery::ownership::Ownership;
+use rmq_protocol::message::record::{
     BLANK_HEAD_LEN, RecordHead, blank_head, is_message_magic, set_physical_offset,
 };
-use crate::engine::protocol::names::PhysicalOffset;
-use crate::engine::store::config::StoreConfig;
-use crate::engine::store::disk::{Disk, DiskFile, OsDisk, create_dir_durably};
-use crate::engine::store::error::{IoContext, StoreError};
-use crate::engine::store::layout::{UNFINISHED, offset_file_name, parse_offset_file_name};
-use crate::engine::store::recovery::ownership::Ownership;
-use crate::engine::util::generics::SortIndirect;
+use rmq_protocol::names::PhysicalOffset;
 
 /// Length in bytes of the header of an entry.
 const HEAD_LEN: usize = 48;
@@ -85,7 +84,7 @@ fn copy_records(
     let files = disk.list(old_log).or_io("list", old_log)?;
     let places = files.iter().filter_map(|e| Some((parse_offset_file_name(&e.name)?, &e.name)));
     let mut places: Vec<(u64, &String)> = places.collect();
-    places.order();
+    places.sort();
     let first = places.first().map_or(0, |(base, _)| *base);
     let start = first - first % config.commit_log_file_size;
     // A broker that was changed to DLedger keeps its earlier files.

@@ -9,16 +9,14 @@ use super::index_entries::IndexEntries;
 use super::log_walk::{files_in_use, walk_file};
 use super::queue_units::QueueUnits;
 use super::{Inspector, MessagePlace};
-use crate::engine::protocol::message::properties::{property, property_value};
-use crate::engine::protocol::message::record::Record;
-use crate::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset, TopicName};
-use crate::engine::store::error::{IoContext, StoreError};
-use crate::engine::store::index::file::IndexShape;
-use crate::engine::store::layout::{
-    CHECKPOINT_FILE, CONSUME_QUEUE_DIR, CheckpointTimes, INDEX_DIR,
-};
-use crate::engine::store::log::scan::ScanItem;
-use crate::engine::util::clock::TimestampMs;
+use crate::error::{IoContext, StoreError};
+use crate::index::file::IndexShape;
+use crate::layout::{CHECKPOINT_FILE, CONSUME_QUEUE_DIR, CheckpointTimes, INDEX_DIR};
+use crate::log::scan::ScanItem;
+use rmq_protocol::message::properties::{property, property_value};
+use rmq_protocol::message::record::Record;
+use rmq_protocol::names::{PhysicalOffset, QueueId, QueueOffset, TopicName};
+use rmq_util::clock::TimestampMs;
 
 /// Selects the records, units and entries to list.
 #[derive(Clone, Debug, Default)]

@@ -5,13 +5,12 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 
 use super::finding::{Finding, Findings, Severity};
-use crate::engine::protocol::light::is_light_queue;
-use crate::engine::protocol::names::{PhysicalOffset, QueueId, TopicName};
-use crate::engine::store::disk::Disk;
-use crate::engine::store::error::{IoContext, StoreError};
-use crate::engine::store::layout;
-use crate::engine::util::generics::SortIndirect;
-use crate::engine::util::platform;
+use crate::disk::Disk;
+use crate::error::{IoContext, StoreError};
+use crate::layout;
+use rmq_protocol::light::is_light_queue;
+use rmq_protocol::names::{PhysicalOffset, QueueId, TopicName};
+use rmq_util::platform;
 
 /// A file that is named after the offset of its first byte.
 #[derive(Clone, Debug)]
@@ -64,7 +63,7 @@ pub(super) fn log_files(
     for dir in dirs {
         files.extend(placed_files(disk, dir, &kind, findings)?);
     }
-    files.order_by_key(|file| file.base);
+    files.sort_by_key(|file| file.base);
     check_row(&files, &kind, findings);
     Ok(files)
 }

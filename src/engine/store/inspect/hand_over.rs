@@ -12,20 +12,20 @@ use serde::Serialize;
 use super::finding::Findings;
 use super::log_walk::{files_in_use, walk_file};
 use super::{Inspector, OnProgress};
-use crate::engine::protocol::light::{self, Place};
-use crate::engine::protocol::message::properties::{property, property_value};
-use crate::engine::protocol::message::record::Record;
-use crate::engine::store::config::StoreConfig;
-use crate::engine::store::disk::Disk;
-use crate::engine::store::error::{IoContext, StoreError};
-use crate::engine::store::layout::{
+use crate::config::StoreConfig;
+use crate::disk::Disk;
+use crate::error::{IoContext, StoreError};
+use crate::layout::{
     CONSUME_QUEUE_DIR, UNFINISHED, UNIT_LEN, Unit, is_folder_name, offset_file_name, tags_hash,
 };
-use crate::engine::store::light::apache_folders;
-use crate::engine::store::log::scan::{ScanItem, ScannedRecord};
-use crate::engine::store::queues::deleted_topics::DeletedTopics;
-use crate::engine::store::recovery::ownership::Ownership;
-use crate::engine::store::recovery::unsupported::check_supported;
+use crate::light::apache_folders;
+use crate::log::scan::{ScanItem, ScannedRecord};
+use crate::queues::deleted_topics::DeletedTopics;
+use crate::recovery::ownership::Ownership;
+use crate::recovery::unsupported::check_supported;
+use rmq_protocol::light::{self, Place};
+use rmq_protocol::message::properties::{property, property_value};
+use rmq_protocol::message::record::Record;
 
 /// Number of units after which all are written.
 const ROUND: usize = 1 << 20;
@@ -35,29 +35,30 @@ const LONGEST_GAP: u64 = 1 << 16;
 /// What `hand-over` has written.
 #[derive(Clone, Debug, Default, Serialize, schemars::JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct HandOverReport {
+pub struct HandOverReport {
     /// Number of light queues, with the lite topics.
-    pub(crate) queues: u64,
+    pub queues: u64,
     /// Number of their messages. A message in two queues counts twice.
-    pub(crate) messages: u64,
+    pub messages: u64,
 }
 
 /// The progress in the light queues, which Apache needs together with their folders.
-pub(crate) trait Readers {
+pub trait Readers {
     /// Learns of each message of a light queue, in the order of the log.
     fn note(&mut self, record: &Record<'_>, place: &Place<'_>);
 
     fn save(&mut self) -> Result<(), StoreError>;
 }
 
+#[doc(hidden)]
 impl Inspector {
     /// Whether Apache has kept light queues in this store.
-    pub(crate) fn had_light_folders(&self) -> Result<bool, StoreError> {
+    pub fn had_light_folders(&self) -> Result<bool, StoreError> {
         apache_folders::were_used(&*self.disk, self.root())
     }
 
     /// Writes the folders of all light queues, and saves their `readers`.
-    pub(crate) fn write_light_folders(
+    pub fn write_light_folders(
         self,
         readers: &mut dyn Readers,
         progress: OnProgress<'_>,

@@ -4,14 +4,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::finding::{Finding, Findings, Severity};
-use crate::engine::protocol::names::PhysicalOffset;
-use crate::engine::store::disk::{Disk, DiskFile};
-use crate::engine::store::error::{IoContext, StoreError};
-use crate::engine::store::index::file::IndexShape;
-use crate::engine::store::layout::{
+use crate::disk::{Disk, DiskFile};
+use crate::error::{IoContext, StoreError};
+use crate::index::file::IndexShape;
+use crate::layout::{
     self, INDEX_ENTRY_LEN, INDEX_HEADER_LEN, INDEX_SLOT_LEN, IndexEntry, IndexHeader,
 };
-use crate::engine::util::clock::TimestampMs;
+use rmq_protocol::names::PhysicalOffset;
+use rmq_util::clock::TimestampMs;
 
 /// Number of entries or slots that are read at once.
 const WINDOW: usize = 1 << 12;

@@ -4,13 +4,14 @@
 use std::sync::Arc;
 
 use super::folder::PlacedFile;
-use crate::engine::protocol::names::PhysicalOffset;
-use crate::engine::store::disk::{Disk, DiskFile};
-use crate::engine::store::error::{IoContext, StoreError};
-use crate::engine::store::log::CommitLog;
-use crate::engine::store::log::checksums::Table;
-use crate::engine::store::log::scan::{AtDamage, EndCause, Scan, ScanItem};
-use crate::engine::store::log::segments::Segments;
+use crate::disk::{Disk, DiskFile};
+use crate::error::{IoContext, StoreError};
+use crate::log::CommitLog;
+use crate::log::checksums::Table;
+use crate::log::cut::AtDamage;
+use crate::log::scan::{EndCause, Scan, ScanItem};
+use crate::log::segments::Segments;
+use rmq_protocol::names::PhysicalOffset;
 
 /// Number of bytes that are read at once in the search for data.
 const CHUNK: usize = 1 << 16;

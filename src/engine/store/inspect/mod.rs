@@ -22,13 +22,13 @@ mod verify;
 use std::path::Path;
 use std::sync::Arc;
 
-use crate::engine::store::recovery::ownership::check_format;
+use crate::recovery::ownership::check_format;
 
-pub(crate) use count::MessageCount;
+pub use count::MessageCount;
 pub use dledger::{ConvertReport, convert, dledger_log, unconverted_log};
 pub use dump::{DumpFilter, DumpedEntry, DumpedMessage, DumpedRecord, DumpedTime, DumpedUnit};
 pub use finding::{Finding, MessagePlace, Severity};
-pub(crate) use hand_over::{HandOverReport, Readers};
+pub use hand_over::{HandOverReport, Readers};
 pub use rebuild::RebuildReport;
 pub use repair::{Repair, RepairReport};
 pub use sizes::StoreSizes;
@@ -95,7 +95,8 @@ impl Inspector {
         folder::log_files(&*self.disk, &dirs, size, findings)
     }
 
-    pub(crate) fn root(&self) -> &Path {
+    #[doc(hidden)]
+    pub fn root(&self) -> &Path {
         &self.config.root_dir
     }
 }

@@ -5,10 +5,10 @@ use std::path::PathBuf;
 use super::finding::{Finding, Findings, Severity};
 use super::folder::{PlacedFile, QueueFolder};
 use super::log_walk::first_data;
-use crate::engine::protocol::names::{QueueId, TopicName};
-use crate::engine::store::disk::Disk;
-use crate::engine::store::error::{IoContext, StoreError};
-use crate::engine::store::layout::{UNIT_LEN, Unit};
+use crate::disk::Disk;
+use crate::error::{IoContext, StoreError};
+use crate::layout::{UNIT_LEN, Unit};
+use rmq_protocol::names::{QueueId, TopicName};
 
 /// Number of units that are read at once. It is small because many queues are read at a time.
 const WINDOW: usize = 64;
@@ -50,8 +50,7 @@ impl QueueUnits {
         match self.file_of(byte) {
             Some(file) => (file.path.clone(), byte - file.base),
             None => {
-                let name =
-                    crate::engine::store::layout::offset_file_name(byte - byte % self.file_size);
+                let name = crate::layout::offset_file_name(byte - byte % self.file_size);
                 (self.folder.dir.join(name), byte % self.file_size)
             }
         }

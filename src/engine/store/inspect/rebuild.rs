@@ -17,25 +17,23 @@ use super::finding::Findings;
 use super::folder::PlacedFile;
 use super::log_walk::{files_in_use, walk_file};
 use super::{Inspector, OnProgress};
-use crate::engine::protocol::names::PhysicalOffset;
-use crate::engine::store::config::StoreConfig;
-use crate::engine::store::disk::Disk;
-use crate::engine::store::dispatch::dispatcher::{Dispatcher, Replaying};
-use crate::engine::store::error::{IoContext, StoreError};
-use crate::engine::store::index::Index;
-use crate::engine::store::index::file::IndexShape;
-use crate::engine::store::layout::{
-    CHECKPOINT_FILE, CONSUME_QUEUE_DIR, CheckpointTimes, INDEX_DIR, UNFINISHED,
-};
-use crate::engine::store::light::apache_folders;
-use crate::engine::store::log::scan::{Damage, ScanItem, ScannedRecord};
-use crate::engine::store::queues::Queues;
-use crate::engine::store::queues::deleted_topics::DeletedTopics;
-use crate::engine::store::queues::loading::Loading;
-use crate::engine::store::recovery::loading;
-use crate::engine::store::recovery::ownership::Ownership;
-use crate::engine::store::recovery::unsupported::check_supported;
-use crate::engine::util::clock::TimestampMs;
+use crate::config::StoreConfig;
+use crate::disk::Disk;
+use crate::dispatch::dispatcher::{Dispatcher, Replaying};
+use crate::error::{IoContext, StoreError};
+use crate::index::Index;
+use crate::index::file::IndexShape;
+use crate::layout::{CHECKPOINT_FILE, CONSUME_QUEUE_DIR, CheckpointTimes, INDEX_DIR, UNFINISHED};
+use crate::light::apache_folders;
+use crate::log::scan::{Damage, ScanItem, ScannedRecord};
+use crate::queues::Queues;
+use crate::queues::deleted_topics::DeletedTopics;
+use crate::queues::loading::Loading;
+use crate::recovery::loading;
+use crate::recovery::ownership::Ownership;
+use crate::recovery::unsupported::check_supported;
+use rmq_protocol::names::PhysicalOffset;
+use rmq_util::clock::TimestampMs;
 
 /// Number of messages after which their units are written.
 const ROUND: usize = 1 << 14;

@@ -16,21 +16,21 @@ use super::finding::Findings;
 use super::folder::{self, PlacedFile};
 use super::log_walk::{FileEnd, files_in_use, first_data, walk_file};
 use super::queue_units::QueueUnits;
-use crate::engine::protocol::message::record::{BLANK_HEAD_LEN, blank_head};
-use crate::engine::protocol::names::PhysicalOffset;
-use crate::engine::store::disk::DiskFile;
-use crate::engine::store::error::{IoContext, StoreError};
-use crate::engine::store::layout::{
+use crate::disk::DiskFile;
+use crate::error::{IoContext, StoreError};
+use crate::layout::{
     CHECKPOINT_FILE, CHECKPOINT_LEN, CONSUME_QUEUE_DIR, CheckpointTimes, UNFINISHED, UNIT_LEN,
 };
-use crate::engine::store::log::CommitLog;
-use crate::engine::store::log::scan::ScanItem;
-use crate::engine::store::log::segments::Segments;
-use crate::engine::store::recovery::ownership::Ownership;
-use crate::engine::store::recovery::set_aside::set_aside;
-use crate::engine::store::recovery::unsupported::check_supported;
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::text_file::backup_path;
+use crate::log::CommitLog;
+use crate::log::scan::ScanItem;
+use crate::log::segments::Segments;
+use crate::recovery::ownership::Ownership;
+use crate::recovery::set_aside::set_aside;
+use crate::recovery::unsupported::check_supported;
+use rmq_protocol::message::record::{BLANK_HEAD_LEN, blank_head};
+use rmq_protocol::names::PhysicalOffset;
+use rmq_util::clock::TimestampMs;
+use rmq_util::text_file::backup_path;
 
 /// One thing that was put right, or would be.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, schemars::JsonSchema)]

@@ -4,13 +4,10 @@
 use std::collections::HashMap;
 use std::path::Path;
 
-use crate::engine::store::config::StoreConfig;
-use crate::engine::store::disk::Disk;
-use crate::engine::store::error::{IoContext, StoreError};
-use crate::engine::store::layout::{
-    self, INDEX_ENTRY_LEN, INDEX_HEADER_LEN, INDEX_SLOT_LEN, index_file_len,
-};
-use crate::engine::util::generics::SortIndirect;
+use crate::config::StoreConfig;
+use crate::disk::Disk;
+use crate::error::{IoContext, StoreError};
+use crate::layout::{self, INDEX_ENTRY_LEN, INDEX_HEADER_LEN, INDEX_SLOT_LEN, index_file_len};
 
 /// Number of index entries per slot, in Apache's defaults and in most other configurations.
 const ENTRIES_PER_SLOT: u32 = 4;
@@ -41,7 +38,7 @@ impl StoreSizes {
         for dir in config.log_dirs() {
             log_files.extend(lengths(disk, dir)?);
         }
-        log_files.order();
+        log_files.sort();
         Ok(Self {
             commit_log_file: commit_log_size(&log_files),
             consume_queue_file: most_common(queue_lengths.into_iter()),
@@ -50,7 +47,8 @@ impl StoreSizes {
     }
 
     /// Whether the store has index files whose length does not show their slots and entries.
-    pub(crate) fn has_unknown_index_shape(
+    #[doc(hidden)]
+    pub fn has_unknown_index_shape(
         disk: &dyn Disk,
         config: &StoreConfig,
     ) -> Result<bool, StoreError> {

@@ -9,15 +9,15 @@ use super::checks::rest_check;
 use super::finding::{Finding, Findings, Severity};
 use super::index_entries::IndexEntries;
 use super::{Inspector, OnProgress, folder};
-use crate::engine::protocol::names::PhysicalOffset;
-use crate::engine::store::error::{IoContext, StoreError};
-use crate::engine::store::index::file::IndexShape;
-use crate::engine::store::layout;
-use crate::engine::store::layout::{CHECKPOINT_FILE, CheckpointTimes};
-use crate::engine::store::log::checksum_files::ChecksumFiles;
-use crate::engine::store::queues::deleted_topics::DeletedTopics;
-use crate::engine::store::recovery::unsupported::check_supported;
-use crate::engine::util::clock::TimestampMs;
+use crate::error::{IoContext, StoreError};
+use crate::index::file::IndexShape;
+use crate::layout;
+use crate::layout::{CHECKPOINT_FILE, CheckpointTimes};
+use crate::log::checksum_files::ChecksumFiles;
+use crate::queues::deleted_topics::DeletedTopics;
+use crate::recovery::unsupported::check_supported;
+use rmq_protocol::names::PhysicalOffset;
+use rmq_util::clock::TimestampMs;
 
 /// What was looked at.
 #[derive(Clone, Debug, Serialize, schemars::JsonSchema)]

@@ -6,10 +6,10 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::engine::protocol::light::is_light_queue;
-use crate::engine::store::disk::{Disk, create_dir_durably};
-use crate::engine::store::error::{IoContext, StoreError};
-use crate::engine::store::layout::{CONSUME_QUEUE_DIR, UNFINISHED, offset_file_name};
+use crate::disk::{Disk, create_dir_durably};
+use crate::error::{IoContext, StoreError};
+use crate::layout::{CONSUME_QUEUE_DIR, UNFINISHED, offset_file_name};
+use rmq_protocol::light::is_light_queue;
 
 /// Apache logs this name with its error.
 const BARRIER: &str = "%LMQ%run-rmq-store-hand-over-first";

@@ -11,16 +11,17 @@ use super::index::LightIndex;
 use super::names::{Head, Heads};
 use super::snapshot::{Extent, Snapshots};
 use super::units::{FIRST_UNIT, LightMessage, Links, Unit};
-use crate::engine::protocol::light::{self, Place};
-use crate::engine::protocol::message::record::{MIN_RECORD_LEN, Record};
-use crate::engine::protocol::names::PhysicalOffset;
-use crate::engine::store::append::flush::Flusher;
-use crate::engine::store::disk::create_dir_durably;
-use crate::engine::store::dispatch::progress::DispatchProgress;
-use crate::engine::store::error::{IoContext, StoreError};
-use crate::engine::store::log::scan::{AtDamage, Scan, ScanItem};
-use crate::engine::store::mending::Mender;
-use crate::engine::store::threads::wakeup::Wakeup;
+use crate::append::flush::Flusher;
+use crate::disk::create_dir_durably;
+use crate::dispatch::progress::DispatchProgress;
+use crate::error::{IoContext, StoreError};
+use crate::log::cut::AtDamage;
+use crate::log::scan::{Scan, ScanItem};
+use crate::mending::Mender;
+use crate::threads::wakeup::Wakeup;
+use rmq_protocol::light::{self, Place};
+use rmq_protocol::message::record::{MIN_RECORD_LEN, Record};
+use rmq_protocol::names::PhysicalOffset;
 
 /// Longest wait for new records, after which the thread looks for other work.
 const IDLE: Duration = Duration::from_millis(100);

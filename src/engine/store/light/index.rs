@@ -9,15 +9,15 @@ use parking_lot::{Mutex, MutexGuard};
 
 use super::names::{Blank, Head, Names, Table};
 use super::units::{LightMessage, Links, Units};
-use crate::engine::protocol::light::{self, Digest, LightName, NO_PARENT, UNNUMBERED};
-use crate::engine::protocol::message::properties::property;
-use crate::engine::protocol::message::record::Record;
-use crate::engine::protocol::names::{PhysicalOffset, TopicName};
-use crate::engine::store::append::group::Entries;
-use crate::engine::store::disk::Disk;
-use crate::engine::store::error::{StoreError, Unavailable};
-use crate::engine::store::layout::LIGHT_DIR;
-use crate::engine::store::log::CommitLog;
+use crate::append::group::Entries;
+use crate::disk::Disk;
+use crate::error::{StoreError, Unavailable};
+use crate::layout::LIGHT_DIR;
+use crate::log::CommitLog;
+use rmq_protocol::light::{self, Digest, LightName, NO_PARENT, UNNUMBERED};
+use rmq_protocol::message::properties::property;
+use rmq_protocol::message::record::Record;
+use rmq_protocol::names::{PhysicalOffset, TopicName};
 
 /// A file has as many units as a log file has records of this size.
 const USUAL_RECORD_LEN: u64 = 256;
@@ -42,11 +42,7 @@ pub struct LightIndex {
 }
 
 impl LightIndex {
-    pub(in crate::engine::store) fn new(
-        disk: Arc<dyn Disk>,
-        root: &Path,
-        log: Arc<CommitLog>,
-    ) -> Self {
+    pub(crate) fn new(disk: Arc<dyn Disk>, root: &Path, log: Arc<CommitLog>) -> Self {
         let dir = root.join(LIGHT_DIR);
         let in_file = (log.segments.file_size() / USUAL_RECORD_LEN).max(2);
         Self {

@@ -19,21 +19,22 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use self::follower::Follower;
-pub(crate) use self::index::{LightIndex, LightQueue};
-pub(crate) use self::names::Head;
+pub use self::index::{LightIndex, LightQueue};
+pub use self::names::Head;
 use self::snapshot::Snapshots;
-pub(crate) use self::units::LightMessage;
+pub use self::units::LightMessage;
 use super::threads::wakeup::Wakeup;
 use super::{Store, StoreError};
-use crate::engine::protocol::names::PhysicalOffset;
+use rmq_protocol::names::PhysicalOffset;
 
+#[doc(hidden)]
 impl Store {
-    pub(crate) fn light(&self) -> &LightIndex {
+    pub fn light(&self) -> &LightIndex {
         &self.light
     }
 
     /// Keeps the light queues of the records from `from` on, until the store is closed.
-    pub(crate) fn keep_light_queues(&self, from: PhysicalOffset) -> Result<(), StoreError> {
+    pub fn keep_light_queues(&self, from: PhysicalOffset) -> Result<(), StoreError> {
         let mut running = self.running.lock();
         let running = running.as_mut().ok_or(StoreError::Closed)?;
         let earlier = *self.light.wanted_from.lock();

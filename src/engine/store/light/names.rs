@@ -15,10 +15,9 @@ use std::time::Instant;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 
-use crate::engine::protocol::light::{Digest, LightName, NO_PARENT, UNNUMBERED};
-use crate::engine::protocol::names::{PhysicalOffset, QueueOffset, TopicName};
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::CollectSorted;
+use rmq_protocol::light::{Digest, LightName, NO_PARENT, UNNUMBERED};
+use rmq_protocol::names::{PhysicalOffset, QueueOffset, TopicName};
+use rmq_util::clock::TimestampMs;
 
 /// Most light queues with messages that are appended and not indexed yet.
 const MAX_RESERVED: usize = 1 << 18;
@@ -154,9 +153,9 @@ impl Table {
     pub(super) fn set(&mut self, name: LightName<'_>, head: Head) {
         match self.heads.get_mut(name.parent) {
             Some(heads) => drop(heads.insert(name.digest, head)),
-            None => {
-                drop(self.heads.insert(name.parent.into(), [(name.digest, head)].collect_sorted()))
-            }
+            None => drop(
+                self.heads.insert(name.parent.into(), [(name.digest, head)].into_iter().collect()),
+            ),
         }
         if self.reserved.get(&name.digest).is_some_and(|next| *next <= head.end) {
             self.reserved.remove(&name.digest);

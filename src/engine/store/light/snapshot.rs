@@ -11,11 +11,11 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::names::{Head, Heads, Names, UnitId};
-use crate::engine::protocol::light::Digest;
-use crate::engine::protocol::names::{PhysicalOffset, TopicName};
-use crate::engine::store::disk::{Disk, DiskFile};
-use crate::engine::store::error::{IoContext, StoreError};
-use crate::engine::store::layout::UNFINISHED;
+use crate::disk::{Disk, DiskFile};
+use crate::error::{IoContext, StoreError};
+use crate::layout::UNFINISHED;
+use rmq_protocol::light::Digest;
+use rmq_protocol::names::{PhysicalOffset, TopicName};
 
 /// The digit is the version of the format.
 const FILE_PREFIX: &str = "names1-";
@@ -188,10 +188,10 @@ mod tests {
     use std::sync::Arc;
 
     use super::{Extent, Head, Names, PhysicalOffset, Snapshots, UnitId, read};
-    use crate::engine::protocol::light::LightName;
-    use crate::engine::protocol::names::QueueOffset;
-    use crate::engine::store::disk::OsDisk;
-    use crate::engine::util::clock::TimestampMs;
+    use crate::disk::OsDisk;
+    use rmq_protocol::light::LightName;
+    use rmq_protocol::names::QueueOffset;
+    use rmq_util::clock::TimestampMs;
 
     #[test]
     fn a_snapshot_with_any_changed_byte_is_not_used() {

@@ -13,11 +13,11 @@ use std::sync::Arc;
 use parking_lot::RwLock;
 
 use super::names::UnitId;
-use crate::engine::protocol::light::Digest;
-use crate::engine::protocol::names::{PhysicalOffset, QueueOffset};
-use crate::engine::store::disk::{Disk, DiskFile};
-use crate::engine::store::error::{IoContext, StoreError, Unavailable};
-use crate::engine::store::layout::UNFINISHED;
+use crate::disk::{Disk, DiskFile};
+use crate::error::{IoContext, StoreError, Unavailable};
+use crate::layout::UNFINISHED;
+use rmq_protocol::light::Digest;
+use rmq_protocol::names::{PhysicalOffset, QueueOffset};
 
 const UNIT_LEN: usize = 36;
 const FIELDS_LEN: usize = 32;
@@ -325,9 +325,9 @@ mod tests {
     use std::sync::Arc;
 
     use super::{FIRST_UNIT, LightMessage, Links, Unit, Units};
-    use crate::engine::protocol::light::LightName;
-    use crate::engine::protocol::names::{PhysicalOffset, QueueOffset};
-    use crate::engine::store::disk::OsDisk;
+    use crate::disk::OsDisk;
+    use rmq_protocol::light::LightName;
+    use rmq_protocol::names::{PhysicalOffset, QueueOffset};
 
     fn message(offset: i64) -> LightMessage {
         LightMessage { at: PhysicalOffset(100 + offset), offset: QueueOffset(offset) }

@@ -13,10 +13,10 @@ use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 
 use super::checksums::{ENTRY_LEN, Entry, Table, end_of, without_torn_end};
-use crate::engine::protocol::names::PhysicalOffset;
-use crate::engine::store::disk::{Disk, create_dir_durably};
-use crate::engine::store::error::{IoContext, StoreError};
-use crate::engine::store::layout::{self, CHECKSUMS_DIR, UNFINISHED};
+use crate::disk::{Disk, create_dir_durably};
+use crate::error::{IoContext, StoreError};
+use crate::layout::{self, CHECKSUMS_DIR, UNFINISHED};
+use rmq_protocol::names::PhysicalOffset;
 
 /// The checksums of a whole log.
 pub struct ChecksumFiles {

@@ -9,10 +9,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::RwLock;
 
-use crate::engine::protocol::message::record::{BLANK_HEAD_LEN, Record, peek_place};
-use crate::engine::protocol::name_rules::TIMER_TOPIC;
-use crate::engine::protocol::names::{QueueId, QueueOffset};
-use crate::engine::store::layout::timer_code;
+use crate::layout::timer_code;
+use rmq_protocol::message::record::{BLANK_HEAD_LEN, Record, peek_place};
+use rmq_protocol::name_rules::TIMER_TOPIC;
+use rmq_protocol::names::{QueueId, QueueOffset};
 
 pub const ENTRY_LEN: usize = 14;
 

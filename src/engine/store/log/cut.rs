@@ -4,7 +4,7 @@
 //! acknowledged as flushed. After damage to older data, it would remove all later messages.
 //! [`judge`] does no I/O: it asks for the evidence that it needs, and `scan.rs` reads it.
 
-use crate::engine::protocol::names::PhysicalOffset;
+use rmq_protocol::names::PhysicalOffset;
 
 /// What a scan does at data that is not an intact record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

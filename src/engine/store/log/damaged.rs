@@ -8,7 +8,7 @@ use std::ops::Range;
 
 use parking_lot::{Mutex, RwLock};
 
-use crate::engine::protocol::names::PhysicalOffset;
+use rmq_protocol::names::PhysicalOffset;
 
 /// Length up to which neighbouring ranges are joined, in bytes.
 const JOINED: i64 = 1 << 20;

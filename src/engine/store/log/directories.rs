@@ -4,9 +4,8 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::engine::store::disk::{Disk, DiskSpace, create_dir_durably};
-use crate::engine::store::error::{IoContext, StoreError};
-use crate::engine::util::generics::SortIndirect;
+use crate::disk::{Disk, DiskSpace, create_dir_durably};
+use crate::error::{IoContext, StoreError};
 
 /// Used share of a disk, in percent, above which it gets no new files if another disk has space
 /// (`diskSpaceCleanForciblyRatio`).
@@ -25,7 +24,7 @@ impl LogDirs {
     pub fn new(mut paths: Vec<PathBuf>, read_only: Vec<PathBuf>) -> Result<Self, StoreError> {
         paths.retain(|path| !read_only.contains(path));
         // Compares text: paths would compare component by component.
-        paths.order_by(|a, b| a.as_os_str().cmp(b.as_os_str()));
+        paths.sort_by(|a, b| a.as_os_str().cmp(b.as_os_str()));
         paths.dedup();
         if paths.is_empty() {
             return Err(StoreError::Setting {

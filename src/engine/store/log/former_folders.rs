@@ -7,11 +7,11 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use crate::engine::store::config::StoreConfig;
-use crate::engine::store::disk::Disk;
-use crate::engine::store::disk::sealed::{self, Content};
-use crate::engine::store::error::{IoContext, StoreError};
-use crate::engine::store::layout::{self, LOG_FOLDERS_FILE};
+use crate::config::StoreConfig;
+use crate::disk::Disk;
+use crate::disk::sealed::{self, Content};
+use crate::error::{IoContext, StoreError};
+use crate::layout::{self, LOG_FOLDERS_FILE};
 
 /// The sizes of log files, by their first offsets.
 type LogFiles = BTreeMap<u64, u64>;

@@ -7,7 +7,7 @@
 
 pub mod checksum_files;
 pub mod checksums;
-mod cut;
+pub mod cut;
 pub mod damaged;
 pub mod directories;
 pub mod former_folders;
@@ -29,8 +29,8 @@ use self::segments::{Segment, Segments};
 use super::config::FlushMode;
 use super::disk::mmap::loaded_len;
 use super::error::{IoContext, StoreError};
-use crate::engine::protocol::names::PhysicalOffset;
-use crate::engine::util::clock::TimestampMs;
+use rmq_protocol::names::PhysicalOffset;
+use rmq_util::clock::TimestampMs;
 
 /// Bytes that become unreadable together.
 const PAGE: usize = 4096;

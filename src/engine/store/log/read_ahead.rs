@@ -6,8 +6,8 @@ use std::sync::mpsc::{self, Receiver, Sender};
 
 use super::CommitLog;
 use super::segments::Segment;
-use crate::engine::protocol::names::PhysicalOffset;
-use crate::engine::store::error::StoreError;
+use crate::error::StoreError;
+use rmq_protocol::names::PhysicalOffset;
 
 /// Bytes read at once.
 const CHUNK: usize = 1 << 20;

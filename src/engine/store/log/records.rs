@@ -8,8 +8,8 @@ use bytes::Bytes;
 use super::CommitLog;
 use super::checksums::{Cursor, Sum};
 use super::segments::Segment;
-use crate::engine::protocol::message::record::{Record, peek_place, split_log};
-use crate::engine::protocol::names::PhysicalOffset;
+use rmq_protocol::message::record::{Record, peek_place, split_log};
+use rmq_protocol::names::PhysicalOffset;
 
 pub const WRONG_SUM: &str = "the record does not match its checksum";
 

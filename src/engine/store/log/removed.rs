@@ -11,11 +11,11 @@ use super::CommitLog;
 use super::checksum_files::ChecksumFiles;
 use super::directories::LogDirs;
 use super::segments::{Segment, scratch_dir};
-use crate::engine::protocol::names::PhysicalOffset;
-use crate::engine::store::config::StoreConfig;
-use crate::engine::store::disk::{Disk, create_dir_durably, data_len, restore_file};
-use crate::engine::store::error::{IoContext, StoreError};
-use crate::engine::store::layout::{self, UNFINISHED};
+use crate::config::StoreConfig;
+use crate::disk::{Disk, create_dir_durably, data_len, restore_file};
+use crate::error::{IoContext, StoreError};
+use crate::layout::{self, UNFINISHED};
+use rmq_protocol::names::PhysicalOffset;
 
 /// Most files that a log can have after its last saved checksum.
 const MOST_UNSAVED: i64 = 64;

@@ -8,16 +8,16 @@ use std::sync::Arc;
 
 use super::CommitLog;
 use super::checksums::Sum;
-pub use super::cut::AtDamage;
+use super::cut::AtDamage;
 use super::cut::{Evidence, Follower, NextRecord, Remains, Verdict, judge};
 use super::read_ahead::{Chunk, ReadAhead};
 use super::records::{Records, WRONG_SUM, is_lost_record};
 use super::segments::Segment;
-use crate::engine::protocol::message::record::{
+use crate::error::{IoContext, StoreError};
+use rmq_protocol::message::record::{
     BLANK_HEAD_LEN, BLANK_MAGIC, MESSAGE_MAGIC, Record, is_message_magic,
 };
-use crate::engine::protocol::names::PhysicalOffset;
-use crate::engine::store::error::{IoContext, StoreError};
+use rmq_protocol::names::PhysicalOffset;
 
 /// Bytes read at once when searching for the next record.
 const CHUNK: usize = 1 << 20;
@@ -523,7 +523,7 @@ fn lost_sector(bytes: &[u8], record: &Record<'_>, position: u64) -> Option<Strin
 }
 
 /// Whether [`lost_sector`] could take the inside of `text` for a torn write, and so cut the log there.
-pub(crate) fn resembles_lost_sector(text: &str) -> bool {
+pub fn resembles_lost_sector(text: &str) -> bool {
     let fills_sector = |part: &[u8]| part.len() as u64 >= SECTOR;
     let text = text.as_bytes();
     fills_sector(text) && text.contains(&0) && text.split(|byte| *byte != 0).any(fills_sector)

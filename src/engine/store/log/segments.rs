@@ -14,11 +14,10 @@ use parking_lot::RwLock;
 use super::checksum_files::ChecksumFiles;
 use super::checksums::Table;
 use super::directories::LogDirs;
-use crate::engine::protocol::names::PhysicalOffset;
-use crate::engine::store::disk::{DirEntry, Disk, DiskFile};
-use crate::engine::store::error::{IoContext, StoreError};
-use crate::engine::store::layout;
-use crate::engine::util::generics::SortIndirect;
+use crate::disk::{DirEntry, Disk, DiskFile};
+use crate::error::{IoContext, StoreError};
+use crate::layout;
+use rmq_protocol::names::PhysicalOffset;
 
 /// One file of the commit log.
 pub struct Segment {
@@ -121,7 +120,7 @@ impl Segments {
                 files.push((dir.join(&entry.name), entry));
             }
         }
-        files.order_by(|(_, a), (_, b)| a.name.cmp(&b.name));
+        files.sort_by(|(_, a), (_, b)| a.name.cmp(&b.name));
         let mut row: VecDeque<Arc<Segment>> = VecDeque::new();
         for (path, entry) in files {
             let base = PhysicalOffset(base_of_file(&path, &entry, file_size)?);

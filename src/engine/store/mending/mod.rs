@@ -26,7 +26,7 @@ use super::error::{StoreError, Unavailable};
 use super::index::Index;
 use super::queues::consume_queue::queue::Queue;
 use super::threads::wakeup::Wakeup;
-use crate::engine::protocol::names::{PhysicalOffset, QueueOffset};
+use rmq_protocol::names::{PhysicalOffset, QueueOffset};
 
 /// Pause of the thread if the scrubber rests, and after a failure.
 const TICK: Duration = Duration::from_secs(1);

@@ -8,12 +8,12 @@ use std::sync::Arc;
 use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 
-use crate::engine::protocol::message::lost::Place;
-use crate::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset};
-use crate::engine::store::disk::Disk;
-use crate::engine::store::disk::sealed::ListCopies;
-use crate::engine::store::error::StoreError;
-use crate::engine::store::layout::HEALTH_FILE;
+use crate::disk::Disk;
+use crate::disk::sealed::ListCopies;
+use crate::error::StoreError;
+use crate::layout::HEALTH_FILE;
+use rmq_protocol::message::lost::Place;
+use rmq_protocol::names::{PhysicalOffset, QueueId, QueueOffset};
 
 const FORMAT: u32 = 1;
 

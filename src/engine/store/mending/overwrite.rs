@@ -1,8 +1,8 @@
 //! Decides what overwrites a damaged record of the commit log: the bytes of a copy, or else a record
 //! that marks the message as lost. The functions do no I/O; `repair.rs` reads and writes the log.
 
-use crate::engine::protocol::message::lost::MIN_LOST_LEN;
-use crate::engine::protocol::message::record::BLANK_HEAD_LEN;
+use rmq_protocol::message::lost::MIN_LOST_LEN;
+use rmq_protocol::message::record::BLANK_HEAD_LEN;
 
 /// Longest record for lost bytes of which the messages are unknown.
 const LONGEST_UNKNOWN: usize = 1 << 20;

@@ -17,23 +17,21 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use super::notes::NotesFile;
 use super::overwrite::{History, Identity, Offer, Overwrite, Ruin, identify, plan};
-use crate::engine::protocol::message::lost::{self, Place};
-use crate::engine::protocol::message::record::{
-    BLANK_HEAD_LEN, MIN_RECORD_LEN, Record, blank_head,
-};
-use crate::engine::protocol::names::{PhysicalOffset, QueueOffset};
-use crate::engine::store::append::refusals::Refusals;
-use crate::engine::store::config::FlushMode;
-use crate::engine::store::disk::{Disk, create_dir_durably, data_len};
-use crate::engine::store::error::{IoContext, StoreError, Unavailable};
-use crate::engine::store::layout::{self, DAMAGED_DIR, UNFINISHED, Unit};
-use crate::engine::store::log::CommitLog;
-use crate::engine::store::log::records::{Records, consistent_record, is_lost_record};
-use crate::engine::store::log::scan::{AtDamage, Scan, next_candidate};
-use crate::engine::store::log::segments::Segment;
-use crate::engine::store::queues::consume_queue::queue::Queue;
-use crate::engine::store::queues::{Queues, ends};
-use crate::engine::util::generics::CollectSorted;
+use crate::append::refusals::Refusals;
+use crate::config::FlushMode;
+use crate::disk::{Disk, create_dir_durably, data_len};
+use crate::error::{IoContext, StoreError, Unavailable};
+use crate::layout::{self, DAMAGED_DIR, UNFINISHED, Unit};
+use crate::log::CommitLog;
+use crate::log::cut::AtDamage;
+use crate::log::records::{Records, consistent_record, is_lost_record};
+use crate::log::scan::{Scan, next_candidate};
+use crate::log::segments::Segment;
+use crate::queues::consume_queue::queue::Queue;
+use crate::queues::{Queues, ends};
+use rmq_protocol::message::lost::{self, Place};
+use rmq_protocol::message::record::{BLANK_HEAD_LEN, MIN_RECORD_LEN, Record, blank_head};
+use rmq_protocol::names::{PhysicalOffset, QueueOffset};
 
 /// Most bytes that are handled at once: twice the longest frame, and so at least one record.
 const WINDOW: i64 = 32 << 20;
@@ -359,7 +357,7 @@ impl Repair {
         let last_messages: BTreeMap<_, _> = ends::awaited(&self.queues)
             .filter(|end| end.physical_end <= window.at(window.bytes.len()))
             .map(|end| (end.physical_end, end.last()))
-            .collect_sorted();
+            .collect();
         loop {
             let position = replacement.bytes.len();
             let at = window.at(position);

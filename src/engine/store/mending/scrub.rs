@@ -9,21 +9,22 @@ use std::sync::Arc;
 
 use super::repair::Repair;
 use super::units::{Rebuild, unit_of};
-use crate::engine::protocol::message::record::blank_head;
-use crate::engine::protocol::names::{PhysicalOffset, QueueOffset};
-use crate::engine::store::config::StoreConfig;
-use crate::engine::store::dispatch::dispatch_thread::DispatchThread;
-use crate::engine::store::error::{IoContext, StoreError};
-use crate::engine::store::index::Index;
-use crate::engine::store::index::catch_up::keys_of;
-use crate::engine::store::index::file::links::{self, LinkCheck};
-use crate::engine::store::layout::Unit;
-use crate::engine::store::log::checksums::Sum;
-use crate::engine::store::log::records::Records;
-use crate::engine::store::log::scan::{AtDamage, Scan, ScanItem};
-use crate::engine::store::log::segments::Segment;
-use crate::engine::store::queues::consume_queue::queue::Queue;
-use crate::engine::store::queues::fit::{Target, UnitReader, is_wrong};
+use crate::config::StoreConfig;
+use crate::dispatch::dispatch_thread::DispatchThread;
+use crate::error::{IoContext, StoreError};
+use crate::index::Index;
+use crate::index::catch_up::keys_of;
+use crate::index::file::links::{self, LinkCheck};
+use crate::layout::Unit;
+use crate::log::checksums::Sum;
+use crate::log::cut::AtDamage;
+use crate::log::records::Records;
+use crate::log::scan::{Scan, ScanItem};
+use crate::log::segments::Segment;
+use crate::queues::consume_queue::queue::Queue;
+use crate::queues::fit::{Target, UnitReader, is_wrong};
+use rmq_protocol::message::record::blank_head;
+use rmq_protocol::names::{PhysicalOffset, QueueOffset};
 
 /// One pass over the log.
 #[derive(Clone, Copy)]

@@ -5,16 +5,17 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use crate::engine::protocol::names::{PhysicalOffset, QueueOffset};
-use crate::engine::store::config::StoreConfig;
-use crate::engine::store::dispatch::dispatcher::tags_code_of;
-use crate::engine::store::error::{StoreError, Unavailable};
-use crate::engine::store::layout::Unit;
-use crate::engine::store::log::CommitLog;
-use crate::engine::store::log::scan::{AtDamage, Scan, ScanItem, ScannedRecord};
-use crate::engine::store::queues::Queues;
-use crate::engine::store::queues::consume_queue::queue::Queue;
-use crate::engine::store::queues::fit::{Target, UnitReader, is_wrong};
+use crate::config::StoreConfig;
+use crate::dispatch::dispatcher::tags_code_of;
+use crate::error::{StoreError, Unavailable};
+use crate::layout::Unit;
+use crate::log::CommitLog;
+use crate::log::cut::AtDamage;
+use crate::log::scan::{Scan, ScanItem, ScannedRecord};
+use crate::queues::Queues;
+use crate::queues::consume_queue::queue::Queue;
+use crate::queues::fit::{Target, UnitReader, is_wrong};
+use rmq_protocol::names::{PhysicalOffset, QueueOffset};
 
 /// Most units on each side of a damaged one that are rebuilt with it.
 const REACH: i64 = 300_000;

@@ -25,13 +25,13 @@ use self::removal::Removal;
 use self::unwritten::Unwritten;
 use super::extension::ExtFiles;
 use super::scan::{Found, QueueScan};
-use crate::engine::protocol::names::{PhysicalOffset, QueueOffset};
-use crate::engine::store::disk::open_files::OpenFiles;
-use crate::engine::store::disk::{Disk, DiskFile};
-use crate::engine::store::error::{IoContext, StoreError};
-use crate::engine::store::layout;
-use crate::engine::store::layout::{ExtUnit, UNIT_LEN, Unit};
-use crate::engine::util::platform;
+use crate::disk::open_files::OpenFiles;
+use crate::disk::{Disk, DiskFile};
+use crate::error::{IoContext, StoreError};
+use crate::layout;
+use crate::layout::{ExtUnit, UNIT_LEN, Unit};
+use rmq_protocol::names::{PhysicalOffset, QueueOffset};
+use rmq_util::platform;
 
 /// If at least this number of queues must be flushed, the whole file system is flushed instead.
 /// This is faster: 32,000 single flushes take seconds.

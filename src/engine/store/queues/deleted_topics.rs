@@ -11,12 +11,11 @@ use std::sync::Arc;
 
 use parking_lot::RwLock;
 
-use crate::engine::protocol::names::{PhysicalOffset, TopicName};
-use crate::engine::store::disk::Disk;
-use crate::engine::store::disk::sealed::ListCopies;
-use crate::engine::store::error::StoreError;
-use crate::engine::store::layout;
-use crate::engine::util::generics::CollectSorted;
+use crate::disk::Disk;
+use crate::disk::sealed::ListCopies;
+use crate::error::StoreError;
+use crate::layout;
+use rmq_protocol::names::{PhysicalOffset, TopicName};
 
 /// The deleted topics of one store.
 pub struct DeletedTopics {
@@ -35,7 +34,7 @@ impl DeletedTopics {
             let (offset, topic) = line.split_once(' ')?;
             Some((TopicName::from(topic), PhysicalOffset(offset.parse().ok()?)))
         });
-        let table = RwLock::new(lines.collect_sorted());
+        let table = RwLock::new(lines.collect());
         Ok(Self { file, table })
     }
 

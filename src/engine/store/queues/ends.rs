@@ -9,13 +9,12 @@ use std::sync::atomic::Ordering;
 
 use super::consume_queue::queue::Queue;
 use super::{LastUnit, Queues};
-use crate::engine::protocol::message::lost::Place;
-use crate::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset, TopicName};
-use crate::engine::store::disk::Disk;
-use crate::engine::store::disk::sealed::{self, Content};
-use crate::engine::store::error::{IoContext, StoreError};
-use crate::engine::store::layout;
-use crate::engine::util::generics::SortIndirect;
+use crate::disk::Disk;
+use crate::disk::sealed::{self, Content};
+use crate::error::{IoContext, StoreError};
+use crate::layout;
+use rmq_protocol::message::lost::Place;
+use rmq_protocol::names::{PhysicalOffset, QueueId, QueueOffset, TopicName};
 
 /// Start of the first line in version 2 of the file.
 const VERSION: &str = "v2 ";
@@ -91,7 +90,7 @@ impl QueueEnds {
             Some(QueueEnd { topic: words.next()?.into(), id, min, max, physical_end })
         });
         let mut queues: Vec<QueueEnd> = queues.collect::<Option<_>>()?;
-        queues.order_by(|a, b| a.key().cmp(&b.key()));
+        queues.sort_by(|a, b| a.key().cmp(&b.key()));
         queues.dedup_by(|a, b| a.key() == b.key());
         Some(Self { log_end, is_binding, queues })
     }
@@ -167,7 +166,7 @@ pub fn text(queues: &Queues, log_end: PhysicalOffset) -> String {
     }));
     all.retain(|end| end.max > QueueOffset(0));
     // The next start then has nothing to sort.
-    all.order_by(|a, b| a.key().cmp(&b.key()).then(b.max.cmp(&a.max)));
+    all.sort_by(|a, b| a.key().cmp(&b.key()).then(b.max.cmp(&a.max)));
     all.dedup_by(|a, b| a.key() == b.key());
     let mut text = format!("{VERSION}{log_end}\n");
     for QueueEnd { topic, id, min, max, physical_end } in all {

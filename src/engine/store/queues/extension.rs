@@ -15,12 +15,12 @@ use std::sync::{Arc, OnceLock};
 use parking_lot::Mutex;
 
 use super::consume_queue::queue::Queue;
-use crate::engine::store::disk::open_files::OpenFiles;
-use crate::engine::store::disk::{Disk, DiskFile, create_dir_durably, restore_file};
-use crate::engine::store::error::{IoContext, StoreError};
-use crate::engine::store::layout;
-use crate::engine::store::layout::{EXT_END_LEN, EXT_UNIT_HEAD_LEN, ExtUnit, UNIT_LEN, Unit};
-use crate::engine::util::platform;
+use crate::disk::open_files::OpenFiles;
+use crate::disk::{Disk, DiskFile, create_dir_durably, restore_file};
+use crate::error::{IoContext, StoreError};
+use crate::layout;
+use crate::layout::{EXT_END_LEN, EXT_UNIT_HEAD_LEN, ExtUnit, UNIT_LEN, Unit};
+use rmq_util::platform;
 
 /// Bytes of the first read of a unit; a bit map for 32 groups takes 14 of them.
 const USUAL_LEN: usize = 64;

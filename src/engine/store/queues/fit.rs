@@ -4,14 +4,14 @@ use bytes::Bytes;
 
 use super::consume_queue::queue::Queue;
 use super::extension::ExtFiles;
-use crate::engine::protocol::message::properties::{self, property};
-use crate::engine::protocol::message::record::{Record, peek_place};
-use crate::engine::protocol::name_rules::{SCHEDULE_TOPIC, TIMER_TOPIC};
-use crate::engine::protocol::names::QueueOffset;
-use crate::engine::store::layout::{self, Unit};
-use crate::engine::store::log::CommitLog;
-use crate::engine::store::log::checksums::unit_hash;
-use crate::engine::store::log::records::{Records, Stored};
+use crate::layout::{self, Unit};
+use crate::log::CommitLog;
+use crate::log::checksums::unit_hash;
+use crate::log::records::{Records, Stored};
+use rmq_protocol::message::properties::{self, property};
+use rmq_protocol::message::record::{Record, peek_place};
+use rmq_protocol::name_rules::{SCHEDULE_TOPIC, TIMER_TOPIC};
+use rmq_protocol::names::QueueOffset;
 
 /// What a unit leads to.
 pub enum Target {

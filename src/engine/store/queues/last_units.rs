@@ -4,12 +4,11 @@
 use super::consume_queue::queue::Queue;
 use super::fit::{UnitReader, is_of};
 use super::{LastUnit, Queues};
-use crate::engine::protocol::names::{PhysicalOffset, QueueOffset};
-use crate::engine::store::error::StoreError;
-use crate::engine::store::layout::Unit;
-use crate::engine::store::log::CommitLog;
-use crate::engine::store::log::scan::Scan;
-use crate::engine::util::generics::SortIndirect;
+use crate::error::StoreError;
+use crate::layout::Unit;
+use crate::log::CommitLog;
+use crate::log::scan::Scan;
+use rmq_protocol::names::{PhysicalOffset, QueueOffset};
 
 /// Result of comparing a unit with the log.
 enum Verdict {
@@ -41,7 +40,7 @@ impl<'a> UnitCheck<'a> {
         mut units: Vec<LastUnit>,
         after_crash: bool,
     ) -> Result<Vec<LastUnit>, StoreError> {
-        units.order_by_key(|last| last.unit.physical_offset);
+        units.sort_by_key(|last| last.unit.physical_offset);
         let mut wrong = Vec::new();
         for last in units {
             let (queue, at) = (&last.queue, last.queue.max().plus(-1));

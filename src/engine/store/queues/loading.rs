@@ -9,12 +9,12 @@ use super::consume_queue::QueueFiles;
 use super::consume_queue::queue::Queue;
 use super::ends::QueueEnds;
 use super::scan::{Found, QueueScan};
-use crate::engine::protocol::light::is_light_queue;
-use crate::engine::protocol::names::{PhysicalOffset, QueueId, TopicName};
-use crate::engine::store::disk::Disk;
-use crate::engine::store::error::{IoContext, StoreError};
-use crate::engine::store::layout::Unit;
-use crate::engine::util::platform;
+use crate::disk::Disk;
+use crate::error::{IoContext, StoreError};
+use crate::layout::Unit;
+use rmq_protocol::light::is_light_queue;
+use rmq_protocol::names::{PhysicalOffset, QueueId, TopicName};
+use rmq_util::platform;
 
 /// Number of threads that load queues. More than most machines have processors, since they mainly
 /// wait for the disk.

@@ -26,7 +26,7 @@ use self::purged::Purged;
 use super::disk::Disk;
 use super::error::{IoContext, StoreError};
 use super::layout::{self, Unit};
-use crate::engine::protocol::names::{PhysicalOffset, QueueId, TopicName};
+use rmq_protocol::names::{PhysicalOffset, QueueId, TopicName};
 
 /// A queue and the last unit in its files.
 #[derive(Clone)]

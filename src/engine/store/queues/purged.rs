@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
 use parking_lot::{Mutex, RwLock};
 
-use crate::engine::protocol::names::{PhysicalOffset, TopicName};
+use rmq_protocol::names::{PhysicalOffset, TopicName};
 
 #[derive(Default)]
 pub struct Purged {

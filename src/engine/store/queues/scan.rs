@@ -8,12 +8,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::ends::QueueEnd;
-use crate::engine::protocol::names::PhysicalOffset;
-use crate::engine::store::disk::restore_file;
-use crate::engine::store::disk::{Disk, DiskFile, data_len};
-use crate::engine::store::error::{IoContext, StoreError};
-use crate::engine::store::layout;
-use crate::engine::store::layout::{UNIT_LEN, Unit};
+use crate::disk::restore_file;
+use crate::disk::{Disk, DiskFile, data_len};
+use crate::error::{IoContext, StoreError};
+use crate::layout;
+use crate::layout::{UNIT_LEN, Unit};
+use rmq_protocol::names::PhysicalOffset;
 
 /// Bytes of the first read in a file; most queues are shorter. A multiple of both the unit length
 /// and the page size, since file systems report unwritten ranges in whole pages.

@@ -9,7 +9,7 @@ use bytes::Bytes;
 
 use super::layout::ExtUnit;
 use super::log::CommitLog;
-use crate::engine::protocol::names::{PhysicalOffset, QueueOffset};
+use rmq_protocol::names::{PhysicalOffset, QueueOffset};
 
 /// Limits of one read. The "disk" limits apply to messages that do not count as in memory
 /// ([`StoreConfig::in_memory_bytes`]).

@@ -4,13 +4,12 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
-use crate::engine::protocol::message::record::Record;
-use crate::engine::protocol::names::{PhysicalOffset, QueueOffset};
-use crate::engine::store::error::StoreError;
-use crate::engine::store::index::Index;
-use crate::engine::store::layout;
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::SortIndirect;
+use crate::error::StoreError;
+use crate::index::Index;
+use crate::layout;
+use rmq_protocol::message::record::Record;
+use rmq_protocol::names::{PhysicalOffset, QueueOffset};
+use rmq_util::clock::TimestampMs;
 
 /// Result of a search by key.
 #[derive(Clone, Debug, Default)]
@@ -48,7 +47,7 @@ pub fn by_key(
     loop {
         let mut found = index.find(hash, entries, begin, end)?;
         let has_all_entries = found.offsets.len() < entries;
-        found.offsets.order();
+        found.offsets.sort();
         found.offsets.dedup();
         let newest_first = found.offsets.iter().rev().filter_map(|offset| record_at(*offset));
         let mut records: Vec<Bytes> = newest_first.filter(is_wanted).take(max).collect();

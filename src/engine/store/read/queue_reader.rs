@@ -4,18 +4,18 @@
 //! message, or if the message is lost or cleaned. Anything else is an [`Obstacle`].
 
 use super::{MOST_LOOKED_AT, ReadLimits, ReadResult, ReadStatus, Wanted};
-use crate::engine::protocol::message::properties::{property, property_value};
-use crate::engine::protocol::message::record::Record;
-use crate::engine::protocol::name_rules::TIMER_TOPIC;
-use crate::engine::protocol::names::{PhysicalOffset, QueueOffset};
-use crate::engine::store::config::StoreConfig;
-use crate::engine::store::dispatch::dispatcher::tags_code_of;
-use crate::engine::store::error::StoreError;
-use crate::engine::store::layout::{self, UNIT_LEN, Unit};
-use crate::engine::store::log::CommitLog;
-use crate::engine::store::queues::consume_queue::QueueFiles;
-use crate::engine::store::queues::consume_queue::queue::Queue;
-use crate::engine::store::queues::fit::{Target, UnitReader, is_as_good};
+use crate::config::StoreConfig;
+use crate::dispatch::dispatcher::tags_code_of;
+use crate::error::StoreError;
+use crate::layout::{self, UNIT_LEN, Unit};
+use crate::log::CommitLog;
+use crate::queues::consume_queue::QueueFiles;
+use crate::queues::consume_queue::queue::Queue;
+use crate::queues::fit::{Target, UnitReader, is_as_good};
+use rmq_protocol::message::properties::{property, property_value};
+use rmq_protocol::message::record::Record;
+use rmq_protocol::name_rules::TIMER_TOPIC;
+use rmq_protocol::names::{PhysicalOffset, QueueOffset};
 
 /// Number of queue units read at once.
 const CHUNK_UNITS: usize = 64;

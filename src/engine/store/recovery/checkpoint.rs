@@ -10,12 +10,12 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use crate::engine::protocol::names::PhysicalOffset;
-use crate::engine::store::disk::Disk;
-use crate::engine::store::error::{IoContext, StoreError};
-use crate::engine::store::layout;
-use crate::engine::store::layout::{CheckpointTimes, IndexedPart};
-use crate::engine::util::clock::TimestampMs;
+use crate::disk::Disk;
+use crate::error::{IoContext, StoreError};
+use crate::layout;
+use crate::layout::{CheckpointTimes, IndexedPart};
+use rmq_protocol::names::PhysicalOffset;
+use rmq_util::clock::TimestampMs;
 
 /// The checkpoint of one store.
 pub struct Checkpoint {

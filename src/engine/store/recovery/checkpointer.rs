@@ -8,18 +8,18 @@ use parking_lot::Mutex;
 
 use super::checkpoint::Checkpoint;
 use super::recover::RecoveryReport;
-use crate::engine::protocol::names::PhysicalOffset;
-use crate::engine::store::append::refusals::Refusals;
-use crate::engine::store::config::StoreConfig;
-use crate::engine::store::disk::{Disk, sealed};
-use crate::engine::store::dispatch::progress::DispatchProgress;
-use crate::engine::store::error::StoreError;
-use crate::engine::store::index::Index;
-use crate::engine::store::layout::{QUEUE_ENDS_FILE, Seal};
-use crate::engine::store::log::CommitLog;
-use crate::engine::store::queues::Queues;
-use crate::engine::store::queues::ends;
-use crate::engine::util::clock::TimestampMs;
+use crate::append::refusals::Refusals;
+use crate::config::StoreConfig;
+use crate::disk::{Disk, sealed};
+use crate::dispatch::progress::DispatchProgress;
+use crate::error::StoreError;
+use crate::index::Index;
+use crate::layout::{QUEUE_ENDS_FILE, Seal};
+use crate::log::CommitLog;
+use crate::queues::Queues;
+use crate::queues::ends;
+use rmq_protocol::names::PhysicalOffset;
+use rmq_util::clock::TimestampMs;
 
 /// Saves the checkpoint of an open store, after it has flushed what the checkpoint describes.
 pub struct Checkpointer {

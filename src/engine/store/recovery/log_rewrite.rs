@@ -9,11 +9,11 @@ use std::io::{self, IoSlice};
 use std::time::Instant;
 
 use super::checkpoint::Checkpoint;
-use crate::engine::protocol::names::PhysicalOffset;
-use crate::engine::store::disk::data_len;
-use crate::engine::store::error::{IoContext, StoreError};
-use crate::engine::store::log::CommitLog;
-use crate::engine::store::log::segments::Segment;
+use crate::disk::data_len;
+use crate::error::{IoContext, StoreError};
+use crate::log::CommitLog;
+use crate::log::segments::Segment;
+use rmq_protocol::names::PhysicalOffset;
 
 /// Bytes read and written at once.
 const CHUNK: usize = 1 << 20;

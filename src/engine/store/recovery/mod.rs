@@ -20,11 +20,11 @@ use super::config::StoreConfig;
 use super::disk::Disk;
 use super::dispatch::dispatcher::Dispatcher;
 use super::error::StoreError;
-use crate::engine::protocol::names::PhysicalOffset;
-use crate::engine::store::append::refusals::Refusals;
-use crate::engine::store::dispatch::progress::DispatchProgress;
-use crate::engine::store::mending::notes::NotesFile;
-use crate::engine::util::clock::TimestampMs;
+use crate::append::refusals::Refusals;
+use crate::dispatch::progress::DispatchProgress;
+use crate::mending::notes::NotesFile;
+use rmq_protocol::names::PhysicalOffset;
+use rmq_util::clock::TimestampMs;
 
 /// The files of a store, intact and complete, before its threads run.
 pub struct Recovered {

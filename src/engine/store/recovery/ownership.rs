@@ -3,11 +3,11 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::engine::store::disk::envelope::{Envelope, Opened};
-use crate::engine::store::disk::{Disk, DiskLock, LockOutcome, create_dir_durably, sealed};
-use crate::engine::store::error::{IoContext, StoreError};
-use crate::engine::store::layout;
-use crate::engine::util::text::versioned;
+use crate::disk::envelope::{Envelope, Opened};
+use crate::disk::{Disk, DiskLock, LockOutcome, create_dir_durably, sealed};
+use crate::error::{IoContext, StoreError};
+use crate::layout;
+use rmq_util::text::versioned;
 
 /// The lock on a store directory, released when dropped.
 pub struct Ownership {
@@ -18,7 +18,7 @@ pub struct Ownership {
 }
 
 /// What the format file of a store contains, if this release may open the store.
-pub(crate) enum FormatFile {
+pub enum FormatFile {
     Current,
     /// The file is missing, or is as an earlier release has written it.
     Earlier,
@@ -26,7 +26,7 @@ pub(crate) enum FormatFile {
 }
 
 /// Reads the format file of the store in `root`. Fails if the store is newer than this release.
-pub(crate) fn check_format(disk: &dyn Disk, root: &Path) -> Result<FormatFile, StoreError> {
+pub fn check_format(disk: &dyn Disk, root: &Path) -> Result<FormatFile, StoreError> {
     let path = root.join(layout::FORMAT_FILE);
     let text = disk.read(&path).or_io("read", &path)?.unwrap_or_default();
     let current = Envelope::LastLine.wrap(format_line().into()).or_io("read", &path)?;
@@ -70,7 +70,7 @@ fn note_format(disk: &dyn Disk, root: &Path) -> Result<(), StoreError> {
 }
 
 /// Whether some release of rmq has opened the store in `root`.
-pub(crate) fn was_served(root: &Path) -> bool {
+pub fn was_served(root: &Path) -> bool {
     [layout::FORMAT_FILE, layout::QUEUE_ENDS_FILE, layout::PID_FILE]
         .iter()
         .any(|name| root.join(name).exists())

@@ -5,22 +5,23 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use super::set_aside::set_aside;
-use crate::engine::protocol::names::PhysicalOffset;
-use crate::engine::store::config::StoreConfig;
-use crate::engine::store::disk::Disk;
-use crate::engine::store::dispatch::dispatcher::{Added, Dispatcher, Holes, Replaying};
-use crate::engine::store::error::{IoContext, StoreError};
-use crate::engine::store::index::Index;
-use crate::engine::store::layout::CheckpointTimes;
-use crate::engine::store::log::CommitLog;
-use crate::engine::store::log::checksums::Sum;
-use crate::engine::store::log::read_ahead::reading_ahead;
-use crate::engine::store::log::scan::{AtDamage, EndCause, Scan, ScanItem, ScannedRecord};
-use crate::engine::store::mending::units::Rebuild;
-use crate::engine::store::queues::ends::QueueEnds;
-use crate::engine::store::queues::last_units::UnitCheck;
-use crate::engine::store::queues::{LastUnit, Queues};
-use crate::engine::util::clock::TimestampMs;
+use crate::config::StoreConfig;
+use crate::disk::Disk;
+use crate::dispatch::dispatcher::{Added, Dispatcher, Holes, Replaying};
+use crate::error::{IoContext, StoreError};
+use crate::index::Index;
+use crate::layout::CheckpointTimes;
+use crate::log::CommitLog;
+use crate::log::checksums::Sum;
+use crate::log::cut::AtDamage;
+use crate::log::read_ahead::reading_ahead;
+use crate::log::scan::{EndCause, Scan, ScanItem, ScannedRecord};
+use crate::mending::units::Rebuild;
+use crate::queues::ends::QueueEnds;
+use crate::queues::last_units::UnitCheck;
+use crate::queues::{LastUnit, Queues};
+use rmq_protocol::names::PhysicalOffset;
+use rmq_util::clock::TimestampMs;
 
 /// Number of messages after which queue units are written. It is large because no consumer waits
 /// yet, and with very many queues each write has to open a file.
@@ -52,7 +53,7 @@ pub struct RecoveryReport {
 }
 
 impl RecoveryReport {
-    pub(in crate::engine::store) fn log(&self) {
+    pub(crate) fn log(&self) {
         tracing::info!(
             clean = self.clean, scanned_from = %self.scanned_from, log_end = %self.log_end,
             records = self.records, queues_rebuilt = self.queues_rebuilt,

@@ -7,12 +7,12 @@
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 
-use crate::engine::protocol::names::PhysicalOffset;
-use crate::engine::store::disk::{Disk, create_dir_durably, data_len};
-use crate::engine::store::error::{IoContext, StoreError};
-use crate::engine::store::layout;
-use crate::engine::store::log::CommitLog;
-use crate::engine::store::log::segments::Segment;
+use crate::disk::{Disk, create_dir_durably, data_len};
+use crate::error::{IoContext, StoreError};
+use crate::layout;
+use crate::log::CommitLog;
+use crate::log::segments::Segment;
+use rmq_protocol::names::PhysicalOffset;
 
 /// Bytes copied at once.
 const CHUNK: usize = 1 << 20;

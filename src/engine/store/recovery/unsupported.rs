@@ -7,11 +7,11 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::topic_config::TopicConfigTable;
-use crate::engine::store::error::{IoContext, StoreError};
-use crate::engine::store::layout::CONSUME_QUEUE_DIR;
-use crate::engine::util::text_file;
+use crate::error::{IoContext, StoreError};
+use crate::layout::CONSUME_QUEUE_DIR;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::topic_config::TopicConfigTable;
+use rmq_util::text_file;
 
 const ROCKSDB_TABLES: &str = "topics, groups or offsets are in RocksDB, which rmq cannot read. \
     While Apache runs, export them with `mqadmin rocksDBConfigToJson -c CLUSTER`. Then stop Apache, \
@@ -54,7 +54,7 @@ struct StaticTopics {
 impl Body for StaticTopics {}
 
 /// Fails if the store in `root` needs a feature that rmq lacks. The error names the steps to take.
-pub(crate) fn check_supported(root: &Path) -> Result<(), StoreError> {
+pub fn check_supported(root: &Path) -> Result<(), StoreError> {
     match database(root).or_else(|| topic(root)).or_else(|| batch_queues(root)) {
         None => Ok(()),
         Some((path, problem)) => {

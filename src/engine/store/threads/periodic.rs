@@ -6,13 +6,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::wakeup::Wakeup;
-use crate::engine::store::append::flush::Flusher;
-use crate::engine::store::append::group_log::uncommitted::Uncommitted;
-use crate::engine::store::append::space::FreeSpace;
-use crate::engine::store::config::LiveConfig;
-use crate::engine::store::index::catch_up;
-use crate::engine::store::log::CommitLog;
-use crate::engine::store::recovery::checkpointer::Checkpointer;
+use crate::append::flush::Flusher;
+use crate::append::group_log::uncommitted::Uncommitted;
+use crate::append::space::FreeSpace;
+use crate::config::LiveConfig;
+use crate::index::catch_up;
+use crate::log::CommitLog;
+use crate::recovery::checkpointer::Checkpointer;
 
 /// Time between checks for expired flush waits.
 const TICK: Duration = Duration::from_millis(500);

@@ -7,7 +7,7 @@
 use std::net::SocketAddr;
 
 use super::{Addresses, Ends, Network};
-use crate::engine::util::config_keys::ConfigValue;
+use crate::config_keys::ConfigValue;
 
 /// Maximum length of the rules in bytes. A broker sends them with each registration.
 const MAX_LEN: usize = 2048;

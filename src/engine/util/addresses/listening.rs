@@ -6,7 +6,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use socket2::{Domain, SockRef, Socket, Type};
 use tokio::net::{TcpListener, TcpSocket};
 
-use crate::engine::util::platform;
+use crate::platform;
 
 /// `ip`, or `0.0.0.0` in place of `::` on a machine without IPv6.
 pub fn bindable(ip: IpAddr) -> IpAddr {
@@ -15,7 +15,7 @@ pub fn bindable(ip: IpAddr) -> IpAddr {
 }
 
 /// Whether a socket that listens on one of the addresses keeps another from listening on the other.
-pub(crate) fn overlap(one: SocketAddr, other: SocketAddr) -> bool {
+pub fn overlap(one: SocketAddr, other: SocketAddr) -> bool {
     let covers = |wide: IpAddr, ip: IpAddr| match wide {
         IpAddr::V6(Ipv6Addr::UNSPECIFIED) => true,
         IpAddr::V4(Ipv4Addr::UNSPECIFIED) => ip.is_ipv4(),
@@ -28,7 +28,7 @@ pub(crate) fn overlap(one: SocketAddr, other: SocketAddr) -> bool {
 
 /// Fails if a listener on `address` would share its port with another one. macOS and Windows permit that if only one
 /// of the two has all addresses, and clients would then reach the wrong server.
-pub(crate) fn refuse_shared_port(address: SocketAddr) -> io::Result<()> {
+pub fn refuse_shared_port(address: SocketAddr) -> io::Result<()> {
     if !platform::SHARES_PORTS {
         return Ok(());
     }

@@ -3,7 +3,7 @@
 //! lists cannot contain them.
 
 pub mod advertised;
-pub(crate) mod listening;
+pub mod listening;
 pub mod odd_address;
 
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};

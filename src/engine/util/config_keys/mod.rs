@@ -5,8 +5,8 @@
 //! creates a struct with a field for each row, and functions that parse, list and describe the
 //! keys.
 
-pub(crate) mod apache;
-pub(crate) mod protection;
+pub mod apache;
+pub mod protection;
 pub mod running;
 pub mod values;
 
@@ -82,6 +82,7 @@ pub enum SetError {
 
 /// Makes a configuration from the rows of a table. With `with field: Type`, the configuration also
 /// has the keys of another table.
+#[macro_export]
 macro_rules! config_keys {
     (
         $(#[$attribute:meta])*
@@ -106,32 +107,32 @@ macro_rules! config_keys {
 
         impl $config {
             /// The keys of this table, in its order.
-            pub const KEYS: &'static [$crate::engine::util::config_keys::Key] = &[$(
-                $crate::engine::util::config_keys::Key {
+            pub const KEYS: &'static [$crate::config_keys::Key] = &[$(
+                $crate::config_keys::Key {
                     name: $key,
-                    expected: <$type as $crate::engine::util::config_keys::ConfigValue>::EXPECTED,
-                    strict: <$type as $crate::engine::util::config_keys::ConfigValue>::STRICT,
-                    unit: $crate::engine::util::config_keys::Unit::$unit,
-                    when: $crate::engine::util::config_keys::When::$when,
+                    expected: <$type as $crate::config_keys::ConfigValue>::EXPECTED,
+                    strict: <$type as $crate::config_keys::ConfigValue>::STRICT,
+                    unit: $crate::config_keys::Unit::$unit,
+                    when: $crate::config_keys::When::$when,
                     doc: $doc,
                 },
             )*];
         }
 
-        $crate::engine::util::config_keys::key_functions! {
+        $crate::config_keys::key_functions! {
             $config $(with $other: $other_type)?; $($key $field)*
         }
     };
 }
-pub(crate) use config_keys;
 
 /// Implements the access by name for a struct that has the constant `KEYS`.
+#[macro_export]
 macro_rules! key_functions {
     ($config:ident $(with $other:ident: $other_type:ty)?; $($key:literal $field:ident)*) => {
         #[allow(dead_code, reason = "not every table needs every function")]
         impl $config {
             /// The key called `name`, if it is in this table.
-            pub fn key(name: &str) -> Option<&'static $crate::engine::util::config_keys::Key> {
+            pub fn key(name: &str) -> Option<&'static $crate::config_keys::Key> {
                 Self::KEYS.iter().find(|key| key.name == name)
             }
 
@@ -145,8 +146,8 @@ macro_rules! key_functions {
                 &mut self,
                 name: &str,
                 text: &str,
-            ) -> Result<(), $crate::engine::util::config_keys::SetError> {
-                use $crate::engine::util::config_keys::{SetError, values::assign};
+            ) -> Result<(), $crate::config_keys::SetError> {
+                use $crate::config_keys::{SetError, values::assign};
                 $(
                     match self.$other.set(name, text) {
                         Err(SetError::Unknown) => {}
@@ -164,7 +165,7 @@ macro_rules! key_functions {
 
             /// The keys of this table that have a value, with the value as text.
             pub fn entries(&self) -> impl Iterator<Item = (&'static str, String)> {
-                use $crate::engine::util::config_keys::ConfigValue;
+                use $crate::config_keys::ConfigValue;
                 let entries = [$( ($key, self.$field.text()), )*];
                 entries.into_iter().filter_map(|(key, text)| text.map(|text| (key, text)))
             }
@@ -176,4 +177,4 @@ macro_rules! key_functions {
         }
     };
 }
-pub(crate) use key_functions;
+pub use key_functions;

@@ -1,7 +1,7 @@
 //! Recognizes settings that ask for protection but would have no effect. A server refuses to start
 //! with them, because it would otherwise accept clients that its operator wants to keep out.
 
-use crate::engine::util::nearest::nearest;
+use crate::nearest::nearest;
 
 /// The switches of access control, each after the beginning of its misspelt names, in lower case.
 const SWITCHES: [(&str, &str); 5] = [
@@ -15,20 +15,20 @@ const SWITCHES: [(&str, &str); 5] = [
 const OFF: [&str; 8] = ["", "false", "no", "off", "0", "disabled", "permissive", "none"];
 
 /// Whether the key `name` decides who can use a server or read its traffic.
-pub(crate) fn protects(name: &str) -> bool {
+pub fn protects(name: &str) -> bool {
     SWITCHES.iter().any(|(_, switch)| *switch == name)
         || ["useTLS", "slaveAllowList", "strictAuthorization"].contains(&name)
         || name.starts_with("tls.")
 }
 
 /// Whether `value` may be meant to switch protection on, however it is written.
-pub(crate) fn asks(value: &str) -> bool {
+pub fn asks(value: &str) -> bool {
     let mut words = value.split(|c: char| !c.is_alphanumeric()).filter(|word| !word.is_empty());
     !OFF.contains(&words.next().unwrap_or_default().to_lowercase().as_str())
 }
 
 /// For a line that sets no protecting key of `known`, returns the one that it seems to switch on.
-pub(crate) fn meant<'k>(key: &str, value: &str, known: &[&'k str]) -> Option<&'k str> {
+pub fn meant<'k>(key: &str, value: &str, known: &[&'k str]) -> Option<&'k str> {
     let protecting = || known.iter().copied().filter(|name| protects(name));
     // After a line that ends with a backslash, the next line is a part of its value.
     let joined = protecting().find(|name| {
@@ -59,7 +59,7 @@ pub(crate) fn meant<'k>(key: &str, value: &str, known: &[&'k str]) -> Option<&'k
 }
 
 /// Explains why a server does not start with `key`, which [`meant`] has taken for `name`.
-pub(crate) fn refusal(key: &str, name: &str) -> String {
+pub fn refusal(key: &str, name: &str) -> String {
     format!(
         "the line with `{key}` asks for protection but has no effect; set `{name}` on a line of \
          its own with an ASCII `=`, or remove the line"

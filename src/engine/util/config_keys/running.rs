@@ -10,9 +10,9 @@ use parking_lot::{Mutex, MutexGuard};
 
 use super::apache::Keys;
 use super::{Key, SetError, When};
-use crate::engine::util::nearest::nearest;
-use crate::engine::util::properties::{self, Property};
-use crate::engine::util::text_file::Replacement;
+use crate::nearest::nearest;
+use crate::properties::{self, Property};
+use crate::text_file::Replacement;
 
 /// The configuration in use and the one for the next start. They differ in changed keys that are
 /// only read at startup, so that the configuration in use is always the one that is shown.
@@ -114,12 +114,14 @@ impl<C: Clone> RunningConfig<C> {
 
 impl<C> Change<'_, C> {
     /// The configuration at the next start without this change.
-    pub(crate) fn earlier_next_start(&self) -> &C {
+    #[doc(hidden)]
+    pub fn earlier_next_start(&self) -> &C {
         &self.locked
     }
 
     /// Also saves the settings in `given` that only Apache uses.
-    pub(crate) fn accept_unused(&mut self, given: &[Property], apache: &Keys) {
+    #[doc(hidden)]
+    pub fn accept_unused(&mut self, given: &[Property], apache: &Keys) {
         for (name, _) in self.keys.unknown.extract_if(.., |(name, _)| apache.has(name)) {
             self.entries.extend(
                 properties::value(given, &name).map(|value| (name.clone(), value.to_owned())),

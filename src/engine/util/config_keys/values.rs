@@ -4,7 +4,7 @@ use std::fmt;
 use std::net::IpAddr;
 use std::path::PathBuf;
 
-use crate::engine::util::addresses::AddressList;
+use crate::addresses::AddressList;
 
 /// A type of configuration values.
 pub trait ConfigValue: Sized {
@@ -118,6 +118,7 @@ impl<T: ConfigValue> ConfigValue for Option<T> {
 
 /// Defines an enum whose values have names. `$equal` compares a text with a name. Invalid values
 /// are never ignored: a misspelt SYNC_FLUSH could lose messages.
+#[macro_export]
 macro_rules! named_value {
     (
         $(#[$attribute:meta])*
@@ -130,7 +131,7 @@ macro_rules! named_value {
             $( $(#[$variant_attribute])* $variant, )*
         }
 
-        impl $crate::engine::util::config_keys::ConfigValue for $type {
+        impl $crate::config_keys::ConfigValue for $type {
             const EXPECTED: &'static str = $expected;
             const STRICT: bool = true;
 
@@ -151,4 +152,4 @@ macro_rules! named_value {
         }
     };
 }
-pub(crate) use named_value;
+pub use named_value;

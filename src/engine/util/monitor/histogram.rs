@@ -5,7 +5,7 @@ const MAX_BOUNDS: usize = 9;
 
 /// The values since the start. Its owner keeps the bounds, because there can be one for each topic.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(crate) struct Histogram {
+pub struct Histogram {
     /// For each bound, and then for the values above all bounds.
     counts: [u64; MAX_BOUNDS + 1],
     pub sum: f64,

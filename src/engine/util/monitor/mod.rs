@@ -1,7 +1,7 @@
 //! Pages for monitoring, on the port for clients: `/metrics` has the figures of a server for Prometheus,
 //! `/healthz` fails if only a restart helps, and `/readyz` tells whether it can serve clients.
 
-pub(crate) mod histogram;
+pub mod histogram;
 
 use std::borrow::Cow;
 use std::sync::{Arc, Weak};
@@ -21,7 +21,7 @@ use tokio::sync::Mutex;
 use self::histogram::Histogram;
 use super::config_keys::ConfigValue;
 use super::platform;
-use crate::engine::util::generics::spawn_blocking;
+use crate::tasks::spawn_blocking;
 
 /// A server that can be monitored.
 pub trait Monitored: Send + Sync + 'static {
@@ -104,7 +104,8 @@ impl Metrics {
     }
 
     /// Adds histograms with the upper `bounds`.
-    pub(crate) fn histograms(
+    #[doc(hidden)]
+    pub fn histograms(
         &mut self,
         name: &str,
         help: &str,
@@ -148,7 +149,7 @@ const OWN_LABELS: &str = "cluster code consume_mode consumer_group fix invocatio
 
 /// The value of `metricsLabel`: labels of all figures, such as `region:north,tier:gold`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ConfiguredLabels(pub(crate) Vec<(String, String)>);
+pub struct ConfiguredLabels(#[doc(hidden)] pub Vec<(String, String)>);
 
 impl ConfigValue for ConfiguredLabels {
     const EXPECTED: &'static str =
@@ -231,7 +232,8 @@ impl<S: Monitored> Monitor<S> {
     }
 
     /// The pages for the port of `metricsPromExporterPort`.
-    pub(crate) fn of_exporter(server: &Arc<S>) -> Self {
+    #[doc(hidden)]
+    pub fn of_exporter(server: &Arc<S>) -> Self {
         Self { is_exporter: true, ..Self::new(server) }
     }
 

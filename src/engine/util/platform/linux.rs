@@ -41,7 +41,7 @@ pub const MAX_OPEN_FILES: Option<rlim_t> = None;
 pub(crate) const SHARES_PORTS: bool = false;
 
 /// Pause between two calls of [`process_start`] that wait for the end of a process.
-pub(crate) const PROCESS_CHECK_PAUSE: Duration = Duration::from_millis(3);
+pub const PROCESS_CHECK_PAUSE: Duration = Duration::from_millis(3);
 
 /// Longest range in bytes that [`reserve`] writes on a file system without `fallocate`.
 const MOST_REWRITTEN: u64 = 8 << 20;
@@ -82,7 +82,7 @@ pub fn unlock(file: &File) -> io::Result<()> {
 }
 
 /// Locks the file of a store, so that a Java broker sees the lock. Returns false if it conflicts with another.
-pub(crate) fn try_lock_store(file: &File, mode: LockMode) -> io::Result<bool> {
+pub fn try_lock_store(file: &File, mode: LockMode) -> io::Result<bool> {
     match mode {
         LockMode::Exclusive => try_lock(file),
         LockMode::Shared => try_lock_shared(file),
@@ -90,7 +90,7 @@ pub(crate) fn try_lock_store(file: &File, mode: LockMode) -> io::Result<bool> {
 }
 
 /// Releases the lock of [`try_lock_store`].
-pub(crate) fn unlock_store(file: &File) -> io::Result<()> {
+pub fn unlock_store(file: &File) -> io::Result<()> {
     unlock(file)
 }
 
@@ -124,7 +124,7 @@ pub fn reserve(file: &File, at: u64, len: u64) -> io::Result<()> {
 
 /// Whether the file system is known to need no further space for writes to a range that [`reserve`] has
 /// reserved. A file system that copies on write, such as btrfs or ZFS, needs new space for each write.
-pub(crate) fn overwrites_in_place(file: &File) -> bool {
+pub fn overwrites_in_place(file: &File) -> bool {
     /// Type of XFS, for which nix has no constant with musl.
     const XFS: statfs::FsType = statfs::FsType(0x5846_5342);
     let Ok(system) = statfs::fstatfs(file) else { return false };
@@ -187,12 +187,12 @@ pub fn will_need(file: &File, at: u64, len: u64) {
 }
 
 /// The first step of flushing several files. Their data is on disk after [`flush_device`].
-pub(crate) fn write_to_device(file: &File) -> io::Result<()> {
+pub fn write_to_device(file: &File) -> io::Result<()> {
     file.sync_data()
 }
 
 /// Does nothing: [`write_to_device`] has flushed the device.
-pub(crate) fn flush_device(_: &Path) -> io::Result<()> {
+pub fn flush_device(_: &Path) -> io::Result<()> {
     Ok(())
 }
 
@@ -230,7 +230,7 @@ pub fn process_start(pid: u32) -> Option<u64> {
 }
 
 /// Whether a signal has suspended the process `pid`.
-pub(crate) fn is_frozen(pid: u32) -> bool {
+pub fn is_frozen(pid: u32) -> bool {
     process(pid).and_then(|own| own.stat().ok()).is_some_and(|stat| matches!(stat.state, 'T' | 't'))
 }
 
@@ -306,7 +306,7 @@ pub fn total_memory() -> Option<u64> {
 
 /// The memory limit of the container or service of this process in bytes, if it is below the memory
 /// of the machine. It includes the page cache.
-pub(crate) fn memory_limit() -> Option<u64> {
+pub fn memory_limit() -> Option<u64> {
     let groups = fs::read_to_string("/proc/self/cgroup").ok()?;
     let limit = super::cgroups::memory_limit(Path::new("/sys/fs/cgroup"), &groups)?;
     (limit < total_memory()?).then_some(limit)

@@ -28,68 +28,67 @@ use std::fs::File;
 use std::io;
 use std::net::IpAddr;
 
-pub(crate) use self::family::{
-    HAS_DRIVES, REUSES_ADDRESSES, SCRIPT_KIND, Signal, SignalListener, cpu_time, detach,
-    device_error, exit_code, folder_for, has_reached_children, home_folder, host_name, interfaces,
-    is_device_error, is_out_of_descriptors, is_same_file, make_executable, make_sparse,
-    name_of_folder, open_files_limit, prepare_terminal, private_file_options,
-    private_folder_builder, raise_open_files_limit, read_exact_at, real_path, rename_over,
-    replace_process, restrict_file, restrict_path, send_signal, set_program_name, sync_directory,
-    temporary_state_folder, user_folder, volume_space, write_all_at, write_parts_at,
+pub(crate) use self::family::{HAS_DRIVES, REUSES_ADDRESSES, cpu_time, is_same_file};
+pub use self::family::{
+    SCRIPT_KIND, Signal, SignalListener, detach, device_error, exit_code, folder_for,
+    has_reached_children, home_folder, host_name, interfaces, is_device_error,
+    is_out_of_descriptors, make_executable, make_sparse, name_of_folder, open_files_limit,
+    prepare_terminal, private_file_options, private_folder_builder, raise_open_files_limit,
+    read_exact_at, real_path, rename_over, replace_process, restrict_file, restrict_path,
+    send_signal, set_program_name, sync_directory, temporary_state_folder, user_folder,
+    volume_space, write_all_at, write_parts_at,
 };
+pub(crate) use self::system::SHARES_PORTS;
 pub use self::system::{
     FLUSHES_MAPPINGS, MAX_OPEN_FILES, RESERVES_BY_WRITING, UNKNOWN_PROCESS, boot_id, command,
     exchange, find_lock, is_bridge, listener, lock, next_data, opener, own_memory, process_start,
     reserve, resident_memory, sync_file_system, total_memory, try_lock, try_lock_shared, unlock,
     will_need, zero,
 };
-pub(crate) use self::system::{
-    PROCESS_CHECK_PAUSE, SHARES_PORTS, flush_device, is_frozen, memory_limit, overwrites_in_place,
+pub use self::system::{
+    PROCESS_CHECK_PAUSE, flush_device, is_frozen, memory_limit, overwrites_in_place,
     try_lock_store, unlock_store, write_to_device,
 };
 #[cfg(windows)]
 use self::windows::{family, system};
 
 /// The size of a file system, in bytes.
-pub(crate) struct VolumeSpace {
-    pub(crate) total: u64,
-    pub(crate) free: u64,
+pub struct VolumeSpace {
+    pub total: u64,
+    pub free: u64,
     /// The part of `free` that this user may fill.
-    pub(crate) available: u64,
+    pub available: u64,
 }
 
 /// An address of a network interface of this machine.
-pub(crate) struct Interface {
-    pub(crate) name: String,
-    pub(crate) ip: IpAddr,
+pub struct Interface {
+    pub name: String,
+    pub ip: IpAddr,
 }
 
 /// The purposes for which a system gives each program a folder of the user.
 #[derive(Clone, Copy)]
-pub(crate) enum UserFolder {
+pub enum UserFolder {
     Config,
     State,
     Cache,
 }
 
-/// The language of the scripts that a system runs.
-#[derive(Clone, Copy)]
-#[expect(dead_code, reason = "each system constructs one variant")]
-pub(crate) enum ScriptKind {
+pub enum ScriptKind {
     Shell,
     Batch,
 }
 
 /// The lock of a store can be shared by readers.
 #[derive(Clone, Copy)]
-pub(crate) enum LockMode {
+pub enum LockMode {
     Exclusive,
     Shared,
 }
 
 /// When the file was created, in milliseconds. A copy of it has another time. `None` if the file system
 /// does not record it.
-pub(crate) fn creation_time(file: &std::path::Path) -> io::Result<Option<u64>> {
+pub fn creation_time(file: &std::path::Path) -> io::Result<Option<u64>> {
     let created = file.metadata()?.created().ok();
     let age = created.and_then(|time| time.duration_since(std::time::UNIX_EPOCH).ok());
     Ok(age.map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX)))

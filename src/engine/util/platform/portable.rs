@@ -23,9 +23,9 @@ pub use super::substitutes::{
     command, exchange, listener, next_data, opener, own_memory, reserve, resident_memory,
     sync_file_system, total_memory, will_need, zero,
 };
-pub(crate) use super::substitutes::{memory_limit, overwrites_in_place};
+pub use super::substitutes::{memory_limit, overwrites_in_place};
 use super::{FoundLock, LockMode, sync_directory};
-use crate::engine::util::java_hash::string_hash;
+use crate::java_hash::string_hash;
 
 /// Names the owner of a port or lock in error messages if its process is not found.
 pub const UNKNOWN_PROCESS: &str = "another process";
@@ -45,7 +45,7 @@ pub const MAX_OPEN_FILES: Option<rlim_t> = Some(10_240);
 pub(crate) const SHARES_PORTS: bool = !cfg!(target_os = "linux");
 
 /// Pause between two calls of [`process_start`] that wait for the end of a process. Each call starts `ps`.
-pub(crate) const PROCESS_CHECK_PAUSE: Duration = Duration::from_millis(50);
+pub const PROCESS_CHECK_PAUSE: Duration = Duration::from_millis(50);
 
 /// Locks `file`. Returns false if another open file has a lock.
 pub fn try_lock(file: &File) -> io::Result<bool> {
@@ -81,7 +81,7 @@ pub fn unlock(file: &File) -> io::Result<()> {
 }
 
 /// Locks the file of a store, so that a Java broker sees the lock. Returns false if it conflicts with another.
-pub(crate) fn try_lock_store(file: &File, mode: LockMode) -> io::Result<bool> {
+pub fn try_lock_store(file: &File, mode: LockMode) -> io::Result<bool> {
     match mode {
         LockMode::Exclusive => try_lock(file),
         LockMode::Shared => try_lock_shared(file),
@@ -89,7 +89,7 @@ pub(crate) fn try_lock_store(file: &File, mode: LockMode) -> io::Result<bool> {
 }
 
 /// Releases the lock of [`try_lock_store`].
-pub(crate) fn unlock_store(file: &File) -> io::Result<()> {
+pub fn unlock_store(file: &File) -> io::Result<()> {
     unlock(file)
 }
 
@@ -110,12 +110,12 @@ pub fn find_lock(file: &File) -> io::Result<Option<FoundLock>> {
 
 /// The first step of flushing several files. On macOS, `sync_data` would empty the cache of the whole device for
 /// each file.
-pub(crate) fn write_to_device(file: &File) -> io::Result<()> {
+pub fn write_to_device(file: &File) -> io::Result<()> {
     Ok(nix::unistd::fsync(file)?)
 }
 
 /// Empties the cache of the device that has the folder at `path`.
-pub(crate) fn flush_device(path: &Path) -> io::Result<()> {
+pub fn flush_device(path: &Path) -> io::Result<()> {
     sync_directory(path)
 }
 
@@ -135,7 +135,7 @@ pub fn process_start(pid: u32) -> Option<u64> {
 }
 
 /// Whether a signal has suspended the process `pid`.
-pub(crate) fn is_frozen(pid: u32) -> bool {
+pub fn is_frozen(pid: u32) -> bool {
     let output = Command::new("ps").args(["-o", "stat=", "-p", &pid.to_string()]).output();
     output.is_ok_and(|output| output.stdout.trim_ascii_start().starts_with(b"T"))
 }

@@ -15,7 +15,7 @@ pub fn reserve(file: &File, at: u64, len: u64) -> io::Result<()> {
 
 /// Whether the file system is known to need no further space for writes to a reserved range. That is
 /// never known here, and APFS copies on write.
-pub(crate) fn overwrites_in_place(_: &File) -> bool {
+pub fn overwrites_in_place(_: &File) -> bool {
     false
 }
 
@@ -94,6 +94,6 @@ pub fn total_memory() -> Option<u64> {
 }
 
 /// Returns `None`: there are no containers.
-pub(crate) fn memory_limit() -> Option<u64> {
+pub fn memory_limit() -> Option<u64> {
     None
 }

@@ -14,14 +14,14 @@ use std::time::Duration;
 use nix::errno::Errno;
 use nix::libc;
 use nix::sys::resource::{Resource, UsageWho, getrlimit, getrusage, setrlimit};
-pub(crate) use nix::sys::signal::Signal;
+pub use nix::sys::signal::Signal;
 use nix::sys::time::TimeValLike;
 use nix::unistd::{Pid, Uid};
 use tokio::signal::unix::{self, SignalKind};
 
 use super::{FoundLock, Interface, MAX_OPEN_FILES, ScriptKind, UserFolder, VolumeSpace, bytes_of};
 
-pub(crate) const SCRIPT_KIND: ScriptKind = ScriptKind::Shell;
+pub const SCRIPT_KIND: ScriptKind = ScriptKind::Shell;
 
 /// Whether a path can begin with the letter of a drive.
 pub(crate) const HAS_DRIVES: bool = false;
@@ -36,21 +36,17 @@ const PRIVATE_FILE: u32 = 0o600;
 const PRIVATE_FOLDER: u32 = 0o700;
 
 /// Fills `out` from position `at`. On Windows, this moves the position of `file`.
-pub(crate) fn read_exact_at(file: &File, out: &mut [u8], at: u64) -> io::Result<()> {
+pub fn read_exact_at(file: &File, out: &mut [u8], at: u64) -> io::Result<()> {
     file.read_exact_at(out, at)
 }
 
 /// Writes `bytes` at position `at`. On Windows, this moves the position of `file`.
-pub(crate) fn write_all_at(file: &File, bytes: &[u8], at: u64) -> io::Result<()> {
+pub fn write_all_at(file: &File, bytes: &[u8], at: u64) -> io::Result<()> {
     file.write_all_at(bytes, at)
 }
 
 /// Writes all `parts` one after the other, starting at position `at`.
-pub(crate) fn write_parts_at(
-    file: &File,
-    mut parts: &mut [IoSlice<'_>],
-    mut at: u64,
-) -> io::Result<()> {
+pub fn write_parts_at(file: &File, mut parts: &mut [IoSlice<'_>], mut at: u64) -> io::Result<()> {
     while !parts.is_empty() {
         let batch = parts.len().min(MAX_PARTS);
         match nix::sys::uio::pwritev(file, &parts[..batch], as_off(at)?) {
@@ -72,15 +68,15 @@ pub(super) fn as_off(value: u64) -> io::Result<libc::off_t> {
 }
 
 /// Lets the unwritten parts of a new file take no disk space, which is the default here.
-pub(crate) fn make_sparse(_: &File) {}
+pub fn make_sparse(_: &File) {}
 
 /// Renames a file, and replaces the file at `to`, which may be open or mapped.
-pub(crate) fn rename_over(from: &Path, to: &Path) -> io::Result<()> {
+pub fn rename_over(from: &Path, to: &Path) -> io::Result<()> {
     fs::rename(from, to)
 }
 
 /// Flushes the names in a folder to disk.
-pub(crate) fn sync_directory(path: &Path) -> io::Result<()> {
+pub fn sync_directory(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
 }
 
@@ -91,22 +87,22 @@ pub(crate) fn is_same_file(file: &File, path: &Path) -> io::Result<bool> {
 }
 
 /// The folder in `parent` for a topic, a consumer group or a client with this name.
-pub(crate) fn folder_for(parent: &Path, name: &str) -> PathBuf {
+pub fn folder_for(parent: &Path, name: &str) -> PathBuf {
     parent.join(name)
 }
 
 /// The name for which [`folder_for`] returns `folder`.
-pub(crate) fn name_of_folder(folder: &str) -> Cow<'_, str> {
+pub fn name_of_folder(folder: &str) -> Cow<'_, str> {
     folder.into()
 }
 
 /// The absolute path without links, as users write it.
-pub(crate) fn real_path(path: &Path) -> io::Result<PathBuf> {
+pub fn real_path(path: &Path) -> io::Result<PathBuf> {
     fs::canonicalize(path)
 }
 
 /// The size of the file system that contains `path`.
-pub(crate) fn volume_space(path: &Path) -> io::Result<VolumeSpace> {
+pub fn volume_space(path: &Path) -> io::Result<VolumeSpace> {
     let stat = nix::sys::statvfs::statvfs(path)?;
     let bytes = |blocks| bytes_of(blocks, stat.fragment_size());
     Ok(VolumeSpace {
@@ -117,45 +113,45 @@ pub(crate) fn volume_space(path: &Path) -> io::Result<VolumeSpace> {
 }
 
 /// The error of a device that cannot read or write a sector.
-pub(crate) fn device_error() -> io::Error {
+pub fn device_error() -> io::Error {
     Errno::EIO.into()
 }
 
-pub(crate) fn is_device_error(error: &io::Error) -> bool {
+pub fn is_device_error(error: &io::Error) -> bool {
     error.raw_os_error() == Some(libc::EIO)
 }
 
 /// Whether the process or the system has too many open files.
-pub(crate) fn is_out_of_descriptors(error: &io::Error) -> bool {
+pub fn is_out_of_descriptors(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE))
 }
 
 /// Options with which only the owner can read a new file.
-pub(crate) fn private_file_options() -> OpenOptions {
+pub fn private_file_options() -> OpenOptions {
     let mut options = OpenOptions::new();
     options.mode(PRIVATE_FILE);
     options
 }
 
 /// Creates folders that only their owner can enter.
-pub(crate) fn private_folder_builder() -> DirBuilder {
+pub fn private_folder_builder() -> DirBuilder {
     let mut builder = DirBuilder::new();
     builder.mode(PRIVATE_FOLDER);
     builder
 }
 
 /// Lets only the owner read and write `file`.
-pub(crate) fn restrict_file(file: &File) -> io::Result<()> {
+pub fn restrict_file(file: &File) -> io::Result<()> {
     file.set_permissions(Permissions::from_mode(PRIVATE_FILE))
 }
 
 /// Lets only the owner use the file or folder at `path`.
-pub(crate) fn restrict_path(path: &Path) -> io::Result<()> {
+pub fn restrict_path(path: &Path) -> io::Result<()> {
     let mode = if path.is_dir() { PRIVATE_FOLDER } else { PRIVATE_FILE };
     fs::set_permissions(path, Permissions::from_mode(mode))
 }
 
-pub(crate) fn make_executable(path: &Path) -> io::Result<()> {
+pub fn make_executable(path: &Path) -> io::Result<()> {
     fs::set_permissions(path, Permissions::from_mode(0o755))
 }
 
@@ -184,12 +180,12 @@ fn path_in(variable: &str) -> Option<PathBuf> {
 }
 
 /// The home directory that the environment names.
-pub(crate) fn home_folder() -> Option<PathBuf> {
+pub fn home_folder() -> Option<PathBuf> {
     path_in("HOME")
 }
 
 /// The folder of rmq for this purpose, if the user has a home.
-pub(crate) fn user_folder(purpose: UserFolder) -> Option<PathBuf> {
+pub fn user_folder(purpose: UserFolder) -> Option<PathBuf> {
     let (variable, in_home) = match purpose {
         UserFolder::Config => ("XDG_CONFIG_HOME", ".config"),
         UserFolder::State => ("XDG_STATE_HOME", ".local/state"),
@@ -203,16 +199,16 @@ pub(crate) fn user_folder(purpose: UserFolder) -> Option<PathBuf> {
 }
 
 /// The folder for the state of a user without a home.
-pub(crate) fn temporary_state_folder() -> PathBuf {
+pub fn temporary_state_folder() -> PathBuf {
     env::temp_dir().join(format!("rmq-{}", Uid::current()))
 }
 
-pub(crate) fn host_name() -> Option<String> {
+pub fn host_name() -> Option<String> {
     nix::unistd::gethostname().ok()?.into_string().ok()
 }
 
 /// The addresses of this machine, in the order of the system. Empty if it does not tell them.
-pub(crate) fn interfaces() -> Vec<Interface> {
+pub fn interfaces() -> Vec<Interface> {
     let all = nix::ifaddrs::getifaddrs().into_iter().flatten();
     let with_address = all.filter_map(|interface| {
         let address = interface.address?;
@@ -233,12 +229,12 @@ pub(crate) fn cpu_time() -> Option<Duration> {
 }
 
 /// How many files and connections this process may have open.
-pub(crate) fn open_files_limit() -> Option<u64> {
+pub fn open_files_limit() -> Option<u64> {
     getrlimit(Resource::RLIMIT_NOFILE).ok().map(|(soft, _)| soft)
 }
 
 /// Raises [`open_files_limit`] to the most that an ordinary process may have.
-pub(crate) fn raise_open_files_limit() -> io::Result<()> {
+pub fn raise_open_files_limit() -> io::Result<()> {
     let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE)?;
     let most = MAX_OPEN_FILES.map_or(hard, |most| hard.min(most));
     if soft < most {
@@ -248,30 +244,30 @@ pub(crate) fn raise_open_files_limit() -> io::Result<()> {
 }
 
 /// Lets the terminal understand escape sequences, which is the default here.
-pub(crate) fn prepare_terminal() {}
+pub fn prepare_terminal() {}
 
 /// Keeps the signals of this terminal from the process that `command` starts.
-pub(crate) fn detach(command: &mut Command) -> &mut Command {
+pub fn detach(command: &mut Command) -> &mut Command {
     command.process_group(0)
 }
 
 /// Sets the name that the process sees as its first argument.
-pub(crate) fn set_program_name(command: &mut Command, name: impl AsRef<std::ffi::OsStr>) {
+pub fn set_program_name(command: &mut Command, name: impl AsRef<std::ffi::OsStr>) {
     command.arg0(name);
 }
 
 /// Continues as the process that `command` starts. Returns only if that fails.
-pub(crate) fn replace_process(command: &mut Command) -> io::Error {
+pub fn replace_process(command: &mut Command) -> io::Error {
     command.exec()
 }
 
 /// The exit code as a shell reports it.
-pub(crate) fn exit_code(status: ExitStatus) -> i32 {
+pub fn exit_code(status: ExitStatus) -> i32 {
     status.code().unwrap_or(128 + status.signal().unwrap_or(0))
 }
 
 /// Returns false if there is no such process.
-pub(crate) fn send_signal(pid: u32, signal: Signal) -> io::Result<bool> {
+pub fn send_signal(pid: u32, signal: Signal) -> io::Result<bool> {
     let pid = i32::try_from(pid).map_err(io::Error::other)?;
     match nix::sys::signal::kill(Pid::from_raw(pid), signal) {
         Ok(()) => Ok(true),
@@ -281,22 +277,22 @@ pub(crate) fn send_signal(pid: u32, signal: Signal) -> io::Result<bool> {
 }
 
 /// Whether the children of this process have got `signal` too, as they do from a terminal.
-pub(crate) fn has_reached_children(signal: Signal) -> bool {
+pub fn has_reached_children(signal: Signal) -> bool {
     signal == Signal::SIGINT && io::stdin().is_terminal()
 }
 
 /// Receives one kind of signal. From its creation on, that signal does not end the process.
 #[derive(Debug)]
-pub(crate) struct SignalListener(unix::Signal);
+pub struct SignalListener(unix::Signal);
 
 impl SignalListener {
     /// Call it on a runtime.
-    pub(crate) fn new(signal: Signal) -> io::Result<Self> {
+    pub fn new(signal: Signal) -> io::Result<Self> {
         unix::signal(SignalKind::from_raw(signal as i32)).map(Self)
     }
 
     /// Returns `None` if no more signals can arrive. If the future is dropped, no signal is lost.
-    pub(crate) async fn recv(&mut self) -> Option<()> {
+    pub async fn recv(&mut self) -> Option<()> {
         self.0.recv().await
     }
 }

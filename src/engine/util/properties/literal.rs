@@ -1,14 +1,14 @@
 //! Finds values in `.properties` files that mean something else than their author expects, because
 //! Java's format takes them literally.
 
-use crate::engine::util::platform::HAS_DRIVES;
+use crate::platform::HAS_DRIVES;
 
 /// Keys whose value is a host without a port.
 const HOST_KEYS: [&str; 3] = ["brokerIP1", "brokerIP2", "bindAddress"];
 
 /// A part of a value that was probably not meant as one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Trap {
+pub enum Trap {
     Comment,
     Quotes,
     FullWidth,
@@ -20,7 +20,7 @@ pub(crate) enum Trap {
 
 impl Trap {
     /// Checks the value of `key`, as it is written in the file.
-    pub(crate) fn of(key: &str, written: &str) -> Option<Self> {
+    pub fn of(key: &str, written: &str) -> Option<Self> {
         let value = written.trim();
         let has_comment = [" #", "\t#", "\u{3000}#", " //", "\t//", " ! "]
             .iter()
@@ -45,7 +45,7 @@ impl Trap {
     }
 
     /// What the value contains.
-    pub(crate) fn name(self) -> &'static str {
+    pub fn name(self) -> &'static str {
         match self {
             Self::Comment => "a comment",
             Self::Quotes => "quotes",
@@ -58,7 +58,7 @@ impl Trap {
     }
 
     /// How to correct the line.
-    pub(crate) fn fix(self) -> &'static str {
+    pub fn fix(self) -> &'static str {
         match self {
             Self::Comment => "move the comment to a line of its own",
             Self::Quotes => "remove the quotes",
@@ -71,13 +71,13 @@ impl Trap {
     }
 
     /// Describes the problem of `key`, which gets `value`. Leaves out passwords.
-    pub(crate) fn found(self, key: &str, value: &str) -> String {
+    pub fn found(self, key: &str, value: &str) -> String {
         let problem = format!("the value contains {}", self.name());
         if is_secret(key) { problem } else { format!("{problem}, and is read as `{value}`") }
     }
 
     /// The problem and its fix, as one sentence for a warning.
-    pub(crate) fn warning(self, key: &str, value: &str) -> String {
+    pub fn warning(self, key: &str, value: &str) -> String {
         format!("{}; {}", self.found(key, value), self.fix())
     }
 }

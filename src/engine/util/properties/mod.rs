@@ -1,7 +1,7 @@
 //! Reads and changes text in Java's `.properties` format. Configuration files (option `-c`) and the
 //! requests 25, 26, 318 and 319 use this format.
 
-pub(crate) mod literal;
+pub mod literal;
 
 use std::io;
 use std::path::Path;
@@ -29,7 +29,7 @@ pub fn parse(text: &str) -> Vec<Property> {
 }
 
 /// Reads a file. Fails if a key or a value cannot be decoded.
-pub(crate) fn read(path: &Path) -> io::Result<Text> {
+pub fn read(path: &Path) -> io::Result<Text> {
     let file = Text::read(path, MAX_SETTINGS_LEN)?;
     let is_unreadable = |p: &Property| is_damaged(&p.key) || is_damaged(&p.value);
     match parse(file.as_str()).into_iter().find(is_unreadable) {
@@ -41,7 +41,7 @@ pub(crate) fn read(path: &Path) -> io::Result<Text> {
 }
 
 /// Sets keys in an existing file, as [`with_values`] does. The other lines keep their bytes.
-pub(crate) fn set_in_file(
+pub fn set_in_file(
     path: &Path,
     begin: impl FnOnce(&Path) -> io::Result<Replacement>,
     changes: &[(String, String)],
@@ -73,7 +73,7 @@ fn lines(text: &str) -> impl Iterator<Item = &str> {
 }
 
 /// Like [`parse`]. Also returns for each value what its author has probably not meant.
-pub(crate) fn parse_with_traps(text: &str) -> Vec<(Property, Option<Trap>)> {
+pub fn parse_with_traps(text: &str) -> Vec<(Property, Option<Trap>)> {
     let mut properties = Vec::new();
     let mut lines = lines(text).enumerate();
     while let Some((number, first)) = lines.next() {

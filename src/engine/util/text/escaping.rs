@@ -9,12 +9,12 @@ fn is_control(c: char) -> bool {
 }
 
 /// Replaces control characters by escapes such as `\n` and `\x1b`. The result is one line.
-pub(crate) fn one_line(text: &str) -> Cow<'_, str> {
+pub fn one_line(text: &str) -> Cow<'_, str> {
     escaped(text, &[])
 }
 
 /// Like [`one_line`], but keeps line feeds and tabs.
-pub(crate) fn printable(text: &str) -> Cow<'_, str> {
+pub fn printable(text: &str) -> Cow<'_, str> {
     escaped(text, &['\n', '\t'])
 }
 
@@ -37,7 +37,7 @@ fn escaped<'t>(text: &'t str, kept: &[char]) -> Cow<'t, str> {
 }
 
 /// Returns `word` as it must be typed in a shell to be one argument.
-pub(crate) fn quoted(word: &str) -> Cow<'_, str> {
+pub fn quoted(word: &str) -> Cow<'_, str> {
     let is_plain = |c: char| c.is_alphanumeric() || "-_./:=,%@+".contains(c);
     // zsh replaces a word that begins with `=` by the path of a program.
     if !word.is_empty() && !word.starts_with('=') && word.chars().all(is_plain) {

@@ -12,16 +12,16 @@ use std::path::Path;
 use encoding_rs::{Encoding, GB18030, UTF_8, UTF_16BE, UTF_16LE};
 
 /// Largest `.properties` or TOML file, in bytes.
-pub(crate) const MAX_SETTINGS_LEN: u64 = 1 << 20;
+pub const MAX_SETTINGS_LEN: u64 = 1 << 20;
 /// Largest other text file, in bytes: accounts, certificates, scripts.
-pub(crate) const MAX_FILE_LEN: u64 = 16 << 20;
+pub const MAX_FILE_LEN: u64 = 16 << 20;
 /// Describes a line in which [`is_damaged`] has found a byte.
-pub(crate) const DAMAGED: &str = "the text is not UTF-8, UTF-16 or GBK; save the file as UTF-8";
+pub const DAMAGED: &str = "the text is not UTF-8, UTF-16 or GBK; save the file as UTF-8";
 
 const BOM: char = '\u{feff}';
 
 /// The content of a text file.
-pub(crate) struct Text {
+pub struct Text {
     bytes: Vec<u8>,
     encoding: &'static Encoding,
     bom_len: usize,
@@ -29,12 +29,12 @@ pub(crate) struct Text {
 }
 
 /// Reads the text of a file that has at most `limit` bytes.
-pub(crate) fn read_text(path: &Path, limit: u64) -> io::Result<String> {
+pub fn read_text(path: &Path, limit: u64) -> io::Result<String> {
     Ok(Text::read(path, limit)?.text)
 }
 
 /// Reads a file that has at most `limit` bytes.
-pub(crate) fn read_bytes(path: &Path, limit: u64) -> io::Result<Vec<u8>> {
+pub fn read_bytes(path: &Path, limit: u64) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     File::open(path)?.take(limit + 1).read_to_end(&mut bytes)?;
     if bytes.len() as u64 > limit {
@@ -45,12 +45,12 @@ pub(crate) fn read_bytes(path: &Path, limit: u64) -> io::Result<Vec<u8>> {
 }
 
 /// Whether `text` had bytes that its encoding does not allow. They do no harm in a comment.
-pub(crate) fn is_damaged(text: &str) -> bool {
+pub fn is_damaged(text: &str) -> bool {
     text.contains(char::REPLACEMENT_CHARACTER)
 }
 
 /// Recognizes UTF-16 without a BOM by its first characters, most of which must be ASCII.
-pub(crate) fn utf16_without_bom(bytes: &[u8]) -> Option<&'static Encoding> {
+pub fn utf16_without_bom(bytes: &[u8]) -> Option<&'static Encoding> {
     let units = || bytes.chunks_exact(2).take(512);
     let is_ascii = |byte: u8| byte.is_ascii_graphic() || byte.is_ascii_whitespace();
     let has_ascii_at = |low: usize| {
@@ -62,12 +62,12 @@ pub(crate) fn utf16_without_bom(bytes: &[u8]) -> Option<&'static Encoding> {
 
 impl Text {
     /// Reads a file that has at most `limit` bytes.
-    pub(crate) fn read(path: &Path, limit: u64) -> io::Result<Self> {
+    pub fn read(path: &Path, limit: u64) -> io::Result<Self> {
         Self::decode(read_bytes(path, limit)?)
     }
 
     /// Like [`Text::read`]. A missing file counts as empty.
-    pub(crate) fn read_or_empty(path: &Path, limit: u64) -> io::Result<Self> {
+    pub fn read_or_empty(path: &Path, limit: u64) -> io::Result<Self> {
         match Self::read(path, limit) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Self::decode(Vec::new()),
             read => read,
@@ -75,7 +75,7 @@ impl Text {
     }
 
     /// Detects the encoding of `bytes` and decodes them. Fails if they are not text.
-    pub(crate) fn decode(bytes: Vec<u8>) -> io::Result<Self> {
+    pub fn decode(bytes: Vec<u8>) -> io::Result<Self> {
         let (encoding, bom_len) = encoding_of(&bytes);
         let mut file = Self { bytes, encoding, bom_len, text: String::new() };
         if file.is_utf16() && !file.bytes.len().is_multiple_of(2) {
@@ -103,18 +103,18 @@ impl Text {
     }
 
     /// The text. Every line ends in LF.
-    pub(crate) fn as_str(&self) -> &str {
+    pub fn as_str(&self) -> &str {
         &self.text
     }
 
     /// Whether new lines are written as GBK.
-    pub(crate) fn is_gbk(&self) -> bool {
+    pub fn is_gbk(&self) -> bool {
         self.encoding == GB18030
     }
 
     /// Encodes `changed`, a new version of the text. Lines that the file already has keep their
     /// bytes. Other lines get the encoding of the file and the line end of the line before them.
-    pub(crate) fn rewritten(&self, changed: &str) -> Vec<u8> {
+    pub fn rewritten(&self, changed: &str) -> Vec<u8> {
         let mut known: HashMap<&str, VecDeque<_>> = HashMap::new();
         for (text, line) in self.text.lines().zip(self.lines()) {
             known.entry(text).or_default().push_back(line);

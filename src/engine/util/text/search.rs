@@ -7,7 +7,7 @@ const ONES: u64 = u64::MAX / 255;
 
 /// Position of the first byte that is less than `limit` or among `wanted`. `limit` is at most 128.
 #[inline(always)]
-pub(crate) fn first_of<const N: usize>(bytes: &[u8], limit: u8, wanted: [u8; N]) -> Option<usize> {
+pub fn first_of<const N: usize>(bytes: &[u8], limit: u8, wanted: [u8; N]) -> Option<usize> {
     debug_assert!(limit <= 128);
     // Sets the highest bit of each byte below `limit`. A borrow can also mark later bytes.
     let below =

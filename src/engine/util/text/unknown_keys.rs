@@ -7,7 +7,7 @@ use serde_json::{Map, Value};
 
 /// The keys of a JSON file that are lost when it is decoded and encoded again.
 #[derive(Debug, Default)]
-pub(crate) struct UnknownKeys(Mutex<Vec<UnknownKey>>);
+pub struct UnknownKeys(Mutex<Vec<UnknownKey>>);
 
 #[derive(Debug)]
 struct UnknownKey {
@@ -46,7 +46,7 @@ impl UnknownKeys {
 
     /// Finds and logs the unknown keys in `file`, the text of `path`. `understood` is this text after this
     /// release has decoded it and encoded it again.
-    pub(crate) fn of_file(path: &Path, file: &[u8], understood: &[u8]) -> serde_json::Result<Self> {
+    pub fn of_file(path: &Path, file: &[u8], understood: &[u8]) -> serde_json::Result<Self> {
         let file = serde_json::from_slice(file)?;
         let understood = serde_json::from_slice(understood)?;
         let mut unknown = Self::between(&file, &understood);
@@ -57,7 +57,7 @@ impl UnknownKeys {
     }
 
     /// Returns `text`, a JSON object with a key and in Apache's indented form, with the keys.
-    pub(crate) fn added_to(&self, mut text: Vec<u8>) -> Vec<u8> {
+    pub fn added_to(&self, mut text: Vec<u8>) -> Vec<u8> {
         let is_nested = self.0.lock().iter().any(|unknown| !unknown.parents.is_empty());
         if is_nested && let Ok(mut file) = serde_json::from_slice(&text) {
             self.restore(&mut file);

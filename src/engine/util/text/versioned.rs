@@ -11,15 +11,15 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::unknown_keys::UnknownKeys;
-use crate::engine::util::text_file;
+use crate::text_file;
 
 /// The key with the version.
-pub(crate) const FORMAT_KEY: &str = "format";
+pub const FORMAT_KEY: &str = "format";
 /// The version of these files.
-pub(crate) const FORMAT: u64 = 1;
+pub const FORMAT: u64 = 1;
 
 /// Fails if `found`, the version of stored data, is newer than `known`.
-pub(crate) fn check_format(found: u64, known: u64) -> io::Result<()> {
+pub fn check_format(found: u64, known: u64) -> io::Result<()> {
     if found <= known {
         return Ok(());
     }
@@ -31,7 +31,7 @@ pub(crate) fn check_format(found: u64, known: u64) -> io::Result<()> {
 }
 
 /// Whether `error` comes from [`check_format`].
-pub(crate) fn is_newer(error: &io::Error) -> bool {
+pub fn is_newer(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::Unsupported
 }
 
@@ -53,7 +53,7 @@ fn check(text: &str) -> io::Result<()> {
 }
 
 /// Encodes `value` with the version as its first key.
-pub(crate) fn to_value(value: &impl Serialize) -> io::Result<Value> {
+pub fn to_value(value: &impl Serialize) -> io::Result<Value> {
     Ok(serde_json::to_value(Versioned { format: FORMAT, value })?)
 }
 
@@ -65,19 +65,19 @@ struct Versioned<T> {
 }
 
 /// Decodes `text`, unless it has a newer version.
-pub(crate) fn from_text<T: DeserializeOwned>(text: &str) -> io::Result<T> {
+pub fn from_text<T: DeserializeOwned>(text: &str) -> io::Result<T> {
     check(text)?;
     Ok(serde_json::from_str(text)?)
 }
 
 /// Like [`text_file::load`]. A newer file is an error even if its backup can be read.
-pub(crate) fn load<T: DeserializeOwned>(path: &Path) -> io::Result<Option<T>> {
+pub fn load<T: DeserializeOwned>(path: &Path) -> io::Result<Option<T>> {
     current(path)?;
     text_file::load(path, from_text)
 }
 
 /// Replaces the file by `value`, for its owner only.
-pub(crate) fn save<T: Serialize + DeserializeOwned>(path: &Path, value: &T) -> io::Result<()> {
+pub fn save<T: Serialize + DeserializeOwned>(path: &Path, value: &T) -> io::Result<()> {
     let mut new = to_value(value)?;
     if let Ok(old) = serde_json::from_str::<Value>(&current(path)?)
         && let Ok(understood) = T::deserialize(&old)
@@ -90,7 +90,7 @@ pub(crate) fn save<T: Serialize + DeserializeOwned>(path: &Path, value: &T) -> i
 }
 
 /// Like [`save`], for large files of figures: writes one line, and keeps no unknown keys.
-pub(crate) fn save_large(path: &Path, value: &impl Serialize) -> io::Result<()> {
+pub fn save_large(path: &Path, value: &impl Serialize) -> io::Result<()> {
     current(path)?;
     text_file::replace_private(path, &serde_json::to_string(&Versioned { format: FORMAT, value })?)
 }

@@ -7,7 +7,7 @@ use super::tree::{Node, Value};
 ///
 /// If the layout does not allow replacing lines, for example because of aliases, the whole document
 /// is written without its comments.
-pub(crate) fn rewritten(text: &str, old: &Node, new: &Node) -> String {
+pub fn rewritten(text: &str, old: &Node, new: &Node) -> String {
     let mut editor = Editor { lines: text.lines().collect(), done: 0, text: String::new() };
     if old.line == 0 {
         editor.copy_to(editor.lines.len());

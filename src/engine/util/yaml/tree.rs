@@ -8,7 +8,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use libyaml_safer::{Event, EventData, Parser, ScalarStyle};
 
-use crate::engine::util::text::reading::{DAMAGED, is_damaged};
+use crate::text::reading::{DAMAGED, is_damaged};
 
 /// Most levels of lists and mappings.
 const MAX_DEPTH: usize = 64;
@@ -22,21 +22,21 @@ const FALSE: [&str; 7] = ["false", "no", "off", "n", "f", "0", ""];
 
 /// A value and its place. Nodes are equal if their values are.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Node {
-    pub(crate) value: Value,
+pub struct Node {
+    pub value: Value,
     /// First line, from 1; 0 for a node that is not from a file.
-    pub(crate) line: usize,
+    pub line: usize,
     pub(super) last_line: usize,
     /// Number of characters before the node in its first line.
     pub(super) column: usize,
     /// Whether the value is a scalar without quotes.
     pub(super) is_plain: bool,
     /// Whether aliases can refer to the node.
-    pub(crate) has_anchor: bool,
+    pub has_anchor: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) enum Value {
+pub enum Value {
     #[default]
     Null,
     /// Any scalar, including numbers.
@@ -66,7 +66,7 @@ impl From<&str> for Node {
 
 impl Node {
     /// Parses a document of keys and values. An empty document has no keys.
-    pub(crate) fn parse(text: &str) -> Result<Self, String> {
+    pub fn parse(text: &str) -> Result<Self, String> {
         let is_forbidden = |c: char| c.is_control() && !matches!(c, '\t' | '\r' | '\u{85}');
         if let Some(at) = text.lines().position(|line| line.contains(is_forbidden)) {
             return Err(format!("line {}: invalid YAML: remove the control character", at + 1));
@@ -94,21 +94,21 @@ impl Node {
     }
 
     /// A number or a boolean, which is written without quotes.
-    pub(crate) fn plain(value: impl ToString) -> Self {
+    pub fn plain(value: impl ToString) -> Self {
         Self { is_plain: true, ..Value::Text(value.to_string()).into() }
     }
 
     /// Prefixes `problem` with the line of the node.
-    pub(crate) fn problem(&self, problem: impl std::fmt::Display) -> String {
+    pub fn problem(&self, problem: impl std::fmt::Display) -> String {
         format!("line {}: {problem}", self.line)
     }
 
-    pub(crate) fn text(&self) -> Option<&str> {
+    pub fn text(&self) -> Option<&str> {
         if let Value::Text(text) = &self.value { Some(text) } else { None }
     }
 
     /// The value as Java converts it to a boolean.
-    pub(crate) fn boolean(&self) -> Option<bool> {
+    pub fn boolean(&self) -> Option<bool> {
         let text = self.text()?.to_ascii_lowercase();
         let is_true = TRUE.contains(&text.as_str());
         (is_true || FALSE.contains(&text.as_str())).then_some(is_true)
@@ -116,7 +116,7 @@ impl Node {
 
     /// Whether Java reads the value as a number that it writes differently, such as `0123` (octal),
     /// `0x1F`, `1_000` or `1e10`.
-    pub(crate) fn is_changed_by_java(&self) -> bool {
+    pub fn is_changed_by_java(&self) -> bool {
         let text = self.text().filter(|_| self.is_plain).unwrap_or_default();
         let digits = text.trim_start_matches(['+', '-']).replace('_', "");
         let has_radix = |prefix, radix| {
@@ -131,23 +131,23 @@ impl Node {
     }
 
     /// The items of a list; none for other values.
-    pub(crate) fn items(&self) -> &[Self] {
+    pub fn items(&self) -> &[Self] {
         if let Value::List(items) = &self.value { items } else { &[] }
     }
 
     /// The keys and values of a mapping; none for other values.
-    pub(crate) fn entries(&self) -> &[(Self, Self)] {
+    pub fn entries(&self) -> &[(Self, Self)] {
         if let Value::Map(entries) = &self.value { entries } else { &[] }
     }
 
     /// The value of `key`, unless it is null.
-    pub(crate) fn get(&self, key: &str) -> Option<&Self> {
+    pub fn get(&self, key: &str) -> Option<&Self> {
         let entry = self.entries().iter().rev().find(|(name, _)| name.text() == Some(key));
         entry.map(|(_, value)| value).filter(|node| node.value != Value::Null)
     }
 
     /// The value of `key`, which is added if it is missing. Makes the node a mapping.
-    pub(crate) fn entry(&mut self, key: &str) -> &mut Self {
+    pub fn entry(&mut self, key: &str) -> &mut Self {
         if !matches!(self.value, Value::Map(_)) {
             self.value = Value::Map(Vec::new());
         }
@@ -161,7 +161,7 @@ impl Node {
     }
 
     /// The items of a list. Makes the node a list.
-    pub(crate) fn items_mut(&mut self) -> &mut Vec<Self> {
+    pub fn items_mut(&mut self) -> &mut Vec<Self> {
         if !matches!(self.value, Value::List(_)) {
             self.value = Value::List(Vec::new());
         }
@@ -170,7 +170,7 @@ impl Node {
     }
 
     /// Whether `is_wanted` accepts a scalar in this node.
-    pub(crate) fn has_text(&self, is_wanted: &dyn Fn(&str) -> bool) -> bool {
+    pub fn has_text(&self, is_wanted: &dyn Fn(&str) -> bool) -> bool {
         let entries = self.entries().iter().flat_map(|(key, value)| [key, value]);
         self.text().is_some_and(is_wanted)
             || self.items().iter().chain(entries).any(|node| node.has_text(is_wanted))

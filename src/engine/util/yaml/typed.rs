@@ -10,11 +10,11 @@ use serde::de::value::{MapDeserializer, SeqDeserializer};
 use serde::de::{self, DeserializeOwned, Deserializer, IntoDeserializer, Visitor};
 
 use super::tree::{Node, Value};
-use crate::engine::util::nearest::nearest;
+use crate::nearest::nearest;
 
 impl Node {
     /// Converts the node into a `T`.
-    pub(crate) fn to_typed<T: DeserializeOwned>(&self) -> Result<T, String> {
+    pub fn to_typed<T: DeserializeOwned>(&self) -> Result<T, String> {
         T::deserialize(Typed { node: self, key: None }).map_err(|error| error.text)
     }
 }

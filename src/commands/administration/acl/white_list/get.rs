@@ -3,14 +3,14 @@
 use serde::Serialize;
 
 use super::addresses;
-use crate::commands::administration::acl::conclude_asked;
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::target::TargetArgs;
-use crate::commands::output::report::{Report, Rows};
-use crate::commands::output::view::{Column, View};
-use crate::engine::protocol::names::BrokerName;
+use crate::acl::conclude_asked;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::report::{Report, Rows};
+use rmq_cli::output::view::{Column, View};
+use rmq_cli::target::TargetArgs;
+use rmq_protocol::names::BrokerName;
 
 /// Show the addresses that bypass access control
 ///
@@ -33,7 +33,7 @@ impl Command for WhiteListGet {
     }
 }
 
-pub(crate) fn fetch(cli: &Cli, target: &TargetArgs) -> Rows<WhiteRow> {
+pub fn fetch(cli: &Cli, target: &TargetArgs) -> Rows<WhiteRow> {
     let brokers = cli
         .with_admin(async |admin| Ok(admin.acl_configs_of(target.brokers(&admin).await?).await))?;
     let mut rows = Vec::new();
@@ -56,15 +56,15 @@ pub(crate) fn fetch(cli: &Cli, target: &TargetArgs) -> Rows<WhiteRow> {
 /// An entry of a broker's white list.
 #[derive(Serialize, schemars::JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct WhiteRow {
+pub struct WhiteRow {
     /// Name of the broker.
-    pub(crate) broker_name: BrokerName,
+    pub broker_name: BrokerName,
     /// Id of the broker; 0 is the master.
     pub(crate) broker_id: i64,
     /// Address of the broker, `ip:port`.
     pub(crate) address: String,
     /// Addresses from which requests bypass access control.
-    pub(crate) unsigned_from: String,
+    pub unsigned_from: String,
 }
 
 impl View for WhiteRow {

@@ -3,7 +3,7 @@
 pub mod get;
 pub mod set;
 
-use crate::engine::admin::view::AclConfigRow;
+use rmq_admin::view::AclConfigRow;
 
 /// The addresses on the white list of a broker.
 fn addresses(row: &AclConfigRow) -> impl Iterator<Item = &str> {

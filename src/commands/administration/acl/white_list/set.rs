@@ -1,15 +1,15 @@
 //! `rmq acl white-list set`: replace the addresses that need no account.
 
 use super::addresses;
-use crate::commands::administration::acl::{UNKNOWN, conclude_asked};
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::target::TargetArgs;
-use crate::commands::output::changes::ChangeRow;
-use crate::engine::admin::access::white_list_change;
-use crate::engine::admin::toolkit::masters::missed::Missed;
-use crate::engine::admin::toolkit::masters::object::Subject;
+use crate::acl::{UNKNOWN, conclude_asked};
+use rmq_admin::access::white_list_change;
+use rmq_admin::toolkit::masters::missed::Missed;
+use rmq_admin::toolkit::masters::object::Subject;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::changes::ChangeRow;
+use rmq_cli::target::TargetArgs;
 
 /// Replace the addresses that bypass access control
 ///

@@ -2,15 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use crate::commands::administration::change::ChangeRun;
-use crate::commands::administration::topic::{state, with_type};
-use crate::commands::cli::error::{CommandError, CommandResult};
-use crate::commands::cli::target::TargetArgs;
-use crate::commands::output::changes::ChangeRow;
-use crate::engine::admin::topics::change::TopicUpdate;
-use crate::engine::protocol::bodies::topic_config::{TopicConfig, TopicType};
-use crate::engine::protocol::names::TopicName;
-use crate::engine::util::text::escaping::quoted;
+use crate::topic::{state, with_type};
+use rmq_admin::topics::change::TopicUpdate;
+use rmq_cli::change::ChangeRun;
+use rmq_cli::error::{CommandError, CommandResult};
+use rmq_cli::output::changes::ChangeRow;
+use rmq_cli::target::TargetArgs;
+use rmq_protocol::bodies::topic_config::{TopicConfig, TopicType};
+use rmq_protocol::names::TopicName;
+use rmq_util::text::escaping::quoted;
 
 /// Gives the new topics among `updates` the settings that `topics` have on the broker `source`. Returns a row for each update.
 pub(super) async fn plan(

@@ -3,21 +3,22 @@
 mod like;
 
 use super::settings::TopicSettings;
-use super::several::{self, TopicChange, TopicChanges, WITH_SEVERAL};
-use crate::commands::administration::change::ChangeRun;
-use crate::commands::cli::command::{Command, JsonForm};
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::cli::invocation::Cli;
-use crate::commands::cli::target::TargetArgs;
-use crate::commands::output::changes::{ChangeRow, UNCHANGED};
-use crate::engine::admin::Admin;
-use crate::engine::admin::servers::{BrokerAt, Target};
-use crate::engine::admin::toolkit::masters::missed::Missed;
-use crate::engine::admin::toolkit::masters::object::Kind as ObjectKind;
-use crate::engine::admin::topics::change::{TopicSpec, TopicUpdate};
-use crate::engine::client::error::ClientError;
-use crate::engine::protocol::bodies::topic_config::PERM_WRITE;
-use crate::engine::protocol::name_rules::check_topic;
+use super::several::{TopicChange, TopicChanges, WITH_SEVERAL};
+use rmq_admin::Admin;
+use rmq_admin::servers::{BrokerAt, Target};
+use rmq_admin::toolkit::masters::missed::Missed;
+use rmq_admin::toolkit::masters::object::Kind as ObjectKind;
+use rmq_admin::topics::change::{TopicSpec, TopicUpdate};
+use rmq_cli::change::ChangeRun;
+use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::changes::{ChangeRow, UNCHANGED};
+use rmq_cli::target::TargetArgs;
+use rmq_cli::topic_patterns;
+use rmq_client::error::ClientError;
+use rmq_protocol::bodies::topic_config::PERM_WRITE;
+use rmq_protocol::name_rules::check_topic;
 
 /// Create topics on all masters of a cluster
 ///
@@ -77,7 +78,7 @@ impl TopicCreate {
             (Target::Cluster(cluster), None) => Some(cluster.as_str()),
             _ => None,
         };
-        let topics = several::expand(admin, &self.topics, cluster).await?;
+        let topics = topic_patterns::expand(admin, &self.topics, cluster).await?;
         run.concerns(topics.iter().map(|topic| Missed::created(ObjectKind::Topic.named(topic))));
         if self.like.is_none() {
             topics.iter().try_for_each(|topic| check_topic(topic)).map_err(ClientError::from)?;

@@ -1,18 +1,19 @@
 //! mqadmin's commands for Apache's controller mode.
 
 use super::in_rounds;
-use crate::commands::cli::error::{CommandError, CommandResult};
-use crate::commands::compat::java_text::{list, or_null};
-use crate::commands::compat::mqadmin::brokers::print_config;
-use crate::commands::compat::mqadmin::call::Call;
-use crate::engine::admin::Admin;
-use crate::engine::admin::Answers;
-use crate::engine::admin::servers::{BrokerAt, Target};
-use crate::engine::client::error::ClientError;
-use crate::engine::protocol::bodies::five::controller::{Epoch, SyncState};
-use crate::engine::protocol::headers::five::{ElectMasterHeader, ForgetBrokersHeader};
-use crate::engine::protocol::names::BrokerName;
-use crate::engine::util::clock::TimestampMs;
+use crate::java_text::{list, or_null};
+use crate::mqadmin::brokers::print_config;
+use crate::mqadmin::call::Call;
+use rmq_admin::Admin;
+use rmq_admin::Answers;
+use rmq_admin::servers::{BrokerAt, Target};
+use rmq_cli::error::{CommandError, CommandResult};
+use rmq_cli::output::changes::Conclude;
+use rmq_client::error::ClientError;
+use rmq_protocol::bodies::five::controller::{Epoch, SyncState};
+use rmq_protocol::headers::five::{ElectMasterHeader, ForgetBrokersHeader};
+use rmq_protocol::names::BrokerName;
+use rmq_util::clock::TimestampMs;
 
 /// Returns the first controller of `-a`. Each controller names its leader.
 fn controller<'c>(call: &'c Call<'_>) -> CommandResult<&'c str> {

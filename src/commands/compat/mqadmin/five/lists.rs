@@ -3,15 +3,16 @@
 use serde::de::DeserializeOwned;
 
 use super::read_json;
-use crate::commands::cli::error::{CommandError, CommandResult};
-use crate::commands::compat::mqadmin::call::Call;
-use crate::commands::compat::mqadmin::succeeded;
-use crate::engine::admin::Answers;
-use crate::engine::admin::servers::Target;
-use crate::engine::protocol::bodies::groups::assignment::{ReceiveMode, ReceiveModeBody};
-use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
-use crate::engine::protocol::bodies::json::fastjson::read;
-use crate::engine::protocol::bodies::topic_config::TopicConfig;
+use crate::mqadmin::call::Call;
+use crate::mqadmin::succeeded;
+use rmq_admin::Answers;
+use rmq_admin::servers::Target;
+use rmq_cli::error::{CommandError, CommandResult};
+use rmq_cli::output::changes::Conclude;
+use rmq_protocol::bodies::groups::assignment::{ReceiveMode, ReceiveModeBody};
+use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use rmq_protocol::bodies::json::fastjson::read;
+use rmq_protocol::bodies::topic_config::TopicConfig;
 
 /// `updateTopicList`: creates or changes the topics in a file.
 pub fn topics(call: &Call<'_>) -> CommandResult {

@@ -5,21 +5,20 @@ use std::cmp::Reverse;
 
 use serde_json::json;
 
-use crate::commands::cli::error::CommandResult;
-use crate::commands::compat::java_text::{front, list, or_null, time_ms};
-use crate::commands::compat::mqadmin::call::Call;
-use crate::engine::admin::Admin;
-use crate::engine::admin::servers::BrokerAt;
-use crate::engine::admin::topics::lite::LiteReport;
-use crate::engine::client::error::ClientError;
-use crate::engine::protocol::bodies::five::lite::{
+use crate::java_text::{front, list, or_null, time_ms};
+use crate::mqadmin::call::Call;
+use rmq_admin::Admin;
+use rmq_admin::servers::BrokerAt;
+use rmq_admin::topics::lite::LiteReport;
+use rmq_cli::error::CommandResult;
+use rmq_client::error::ClientError;
+use rmq_protocol::bodies::five::lite::{
     LiteBroker, LiteClient, LiteGroup, LiteLag, LiteTopic, ParentTopic,
 };
-use crate::engine::protocol::bodies::stats::OffsetWrapper;
-use crate::engine::protocol::headers::five::LiteHeader;
-use crate::engine::protocol::light::lite_queue;
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::SortIndirect;
+use rmq_protocol::bodies::stats::OffsetWrapper;
+use rmq_protocol::headers::five::LiteHeader;
+use rmq_protocol::light::lite_queue;
+use rmq_util::clock::TimestampMs;
 
 /// Default number of lite topics that `getLiteGroupInfo` requests from each broker.
 const TOP: u16 = 20;
@@ -244,10 +243,10 @@ fn print_lag(call: &Call<'_>, parts: &[LiteGroup], with_rankings: bool) {
     call.line(format_args!("Min Unconsumed Timestamp: {oldest} ({age} s ago)\n"));
     if with_rankings {
         let mut most: Vec<_> = parts.iter().flat_map(|part| &part.lag_count_top_k).collect();
-        most.order_by_key(|topic| Reverse(topic.lag_count));
+        most.sort_by_key(|topic| Reverse(topic.lag_count));
         print_ranking(call, "------TopK by lag count-----", &most);
         let mut oldest: Vec<_> = parts.iter().flat_map(|part| &part.lag_timestamp_top_k).collect();
-        oldest.order_by_key(|topic| topic.earliest_unconsumed_timestamp);
+        oldest.sort_by_key(|topic| topic.earliest_unconsumed_timestamp);
         print_ranking(call, "\n------TopK by lag time------", &oldest);
     }
 }

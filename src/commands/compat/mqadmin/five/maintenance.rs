@@ -2,15 +2,16 @@
 
 use serde_json::Value;
 
-use crate::commands::cli::error::{CommandError, CommandResult};
-use crate::commands::compat::java_text::{pretty_json_5, time};
-use crate::commands::compat::mqadmin::brokers::{heading, role};
-use crate::commands::compat::mqadmin::call::Call;
-use crate::commands::compat::mqadmin::succeeded;
-use crate::engine::admin::Answers;
-use crate::engine::admin::servers::maintenance::Maintenance;
-use crate::engine::protocol::headers::five::RemoveBrokerHeader;
-use crate::engine::util::clock::TimestampMs;
+use crate::java_text::{pretty_json_5, time};
+use crate::mqadmin::brokers::{heading, role};
+use crate::mqadmin::call::Call;
+use crate::mqadmin::succeeded;
+use rmq_admin::Answers;
+use rmq_admin::servers::maintenance::Maintenance;
+use rmq_cli::error::{CommandError, CommandResult};
+use rmq_cli::output::changes::Conclude;
+use rmq_protocol::headers::five::RemoveBrokerHeader;
+use rmq_util::clock::TimestampMs;
 
 /// `addBroker`: starts a broker in a broker container.
 pub fn add_broker(call: &Call<'_>) -> CommandResult {

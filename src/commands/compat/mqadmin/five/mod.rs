@@ -15,10 +15,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use super::call::Call;
-use crate::commands::cli::error::{CommandError, CommandResult};
-use crate::engine::admin::Admin;
-use crate::engine::protocol::bodies::json::fastjson::to_standard;
-use crate::engine::util::text::reading::read_text;
+use rmq_admin::Admin;
+use rmq_cli::error::{CommandError, CommandResult};
+use rmq_protocol::bodies::json::fastjson::to_standard;
+use rmq_util::text::reading::read_text;
 
 /// Largest input file in bytes. Its content must fit into a frame.
 const MAX_FILE_LEN: u64 = 15 << 20;

@@ -1,11 +1,11 @@
 //! mqadmin's commands for the replication from masters to slaves.
 
 use super::in_rounds;
-use crate::commands::cli::error::CommandResult;
-use crate::commands::compat::java_text::{or_null, time_ms};
-use crate::commands::compat::mqadmin::call::Call;
-use crate::engine::admin::servers::maintenance::Maintenance;
-use crate::engine::protocol::bodies::five::replication::{MasterLink, ReplicationStatus};
+use crate::java_text::{or_null, time_ms};
+use crate::mqadmin::call::Call;
+use rmq_admin::servers::maintenance::Maintenance;
+use rmq_cli::error::CommandResult;
+use rmq_protocol::bodies::five::replication::{MasterLink, ReplicationStatus};
 
 /// `haStatus`: shows the slaves of masters, or the master of a slave.
 pub fn status(call: &Call<'_>) -> CommandResult {

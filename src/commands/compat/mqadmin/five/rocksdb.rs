@@ -2,13 +2,14 @@
 //! of RocksDB nor those of compacted topics.
 
 use super::maintenance::on_masters;
-use crate::commands::cli::error::{CommandError, CommandResult};
-use crate::commands::compat::mqadmin::call::Call;
-use crate::engine::admin::Answers;
-use crate::engine::admin::servers::Target;
-use crate::engine::admin::servers::maintenance::Maintenance;
-use crate::engine::protocol::headers::five::CheckQueuesHeader;
-use crate::engine::util::clock::TimestampMs;
+use crate::mqadmin::call::Call;
+use rmq_admin::Answers;
+use rmq_admin::servers::Target;
+use rmq_admin::servers::maintenance::Maintenance;
+use rmq_cli::error::{CommandError, CommandResult};
+use rmq_cli::output::changes::Conclude;
+use rmq_protocol::headers::five::CheckQueuesHeader;
+use rmq_util::clock::TimestampMs;
 
 /// The tables that a broker can keep in RocksDB.
 const TABLES: [&str; 3] = ["topics", "subscriptionGroups", "consumerOffsets"];

@@ -4,17 +4,17 @@
 use std::collections::BTreeSet;
 
 use super::read_json;
-use crate::commands::cli::error::{CommandError, CommandResult};
-use crate::commands::compat::mqadmin::call::Call;
-use crate::engine::admin::Admin;
-use crate::engine::admin::servers::Target;
-use crate::engine::admin::topics::static_plan::PlanError;
-use crate::engine::client::error::ClientError;
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::five::static_topic::StaticTopic;
-use crate::engine::protocol::name_rules::check_topic;
-use crate::engine::protocol::names::{BrokerName, TopicName};
-use crate::engine::util::clock::TimestampMs;
+use crate::mqadmin::call::Call;
+use rmq_admin::Admin;
+use rmq_admin::servers::Target;
+use rmq_admin::topics::static_plan::PlanError;
+use rmq_admin::topics::static_plan::StaticTopic;
+use rmq_cli::error::{CommandError, CommandResult};
+use rmq_client::error::ClientError;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::name_rules::check_topic;
+use rmq_protocol::names::{BrokerName, TopicName};
+use rmq_util::clock::TimestampMs;
 
 /// `updateStaticTopic`: creates a static topic, or adds queues to it.
 pub fn update(call: &Call<'_>) -> CommandResult {

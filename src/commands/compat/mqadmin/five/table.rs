@@ -3,8 +3,8 @@
 use super::{
     controllers, lists, lite_topics, maintenance, replication, rocksdb, static_topics, users,
 };
-use crate::commands::compat::mqadmin::row::{KEY, NEW_VALUE, PLACE, SubCommand, TOPIC, command};
-use crate::commands::compat::options::{Opt, flag, value};
+use crate::mqadmin::row::{KEY, NEW_VALUE, PLACE, SubCommand, TOPIC, command};
+use crate::options::{Opt, flag, value};
 
 // Options that several commands have.
 const BROKER: Opt = value('b', "brokerAddr", "Address of a broker");

@@ -1,15 +1,16 @@
 //! mqadmin's commands for the users of ACL 2.0 and their policies. Like Apache's, they print passwords.
 
-use crate::commands::cli::error::{CommandError, CommandResult};
-use crate::commands::compat::java_text::{list as java_list, or_null};
-use crate::commands::compat::mqadmin::call::Call;
-use crate::commands::compat::mqadmin::succeeded;
-use crate::commands::output::changes::conclude_outcomes;
-use crate::engine::admin::Answers;
-use crate::engine::admin::access::users::UserChange;
-use crate::engine::admin::servers::{BrokerAt, Target};
-use crate::engine::protocol::bodies::users::{AclInfo, EntryInfo, PolicyInfo, UserInfo};
-use crate::engine::protocol::headers::users::{ListAclsHeader, SubjectHeader};
+use crate::java_text::{list as java_list, or_null};
+use crate::mqadmin::call::Call;
+use crate::mqadmin::succeeded;
+use rmq_admin::Answers;
+use rmq_admin::access::users::UserChange;
+use rmq_admin::servers::{BrokerAt, Target};
+use rmq_cli::error::{CommandError, CommandResult};
+use rmq_cli::output::changes::Conclude;
+use rmq_cli::output::changes::conclude_outcomes;
+use rmq_protocol::bodies::users::{AclInfo, EntryInfo, PolicyInfo, UserInfo};
+use rmq_protocol::headers::users::{ListAclsHeader, SubjectHeader};
 
 /// Makes `change` on the broker of `-b` or on all brokers of `-c`: Apache's slaves do not copy users.
 /// `what` names the change in the output.

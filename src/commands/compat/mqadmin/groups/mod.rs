@@ -8,15 +8,16 @@ use std::fmt::Display;
 use super::call::Call;
 use super::succeeded;
 use super::topics::delete_from_cluster;
-use crate::commands::cli::error::{CommandError, CommandResult};
-use crate::commands::compat::java_text::{list, map, object, object_5, or_null};
-use crate::engine::admin::Answers;
-use crate::engine::admin::servers::Target;
-use crate::engine::admin::topics::change::attribute_changes;
-use crate::engine::protocol::bodies::groups::retry_policy::{GroupRetryPolicy, RetryPolicyType};
-use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
-use crate::engine::protocol::bodies::json::fastjson::read;
-use crate::engine::protocol::names::{GroupName, dead_letter_topic, retry_topic};
+use crate::java_text::{list, map, object, object_5, or_null};
+use rmq_admin::Answers;
+use rmq_admin::servers::Target;
+use rmq_admin::topics::change::attribute_changes;
+use rmq_cli::error::{CommandError, CommandResult};
+use rmq_cli::output::changes::Conclude;
+use rmq_protocol::bodies::groups::retry_policy::{GroupRetryPolicy, RetryPolicyType};
+use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use rmq_protocol::bodies::json::fastjson::read;
+use rmq_protocol::names::{GroupName, dead_letter_topic, retry_topic};
 
 /// Default of `consumeTimeoutMinute`.
 pub const CONSUME_TIMEOUT_MINUTES: i32 = 15;

@@ -1,17 +1,18 @@
 //! mqadmin's commands that move the offsets of consumer groups.
 
-use crate::commands::cli::error::{CommandError, CommandResult};
-use crate::commands::compat::java_text::{front, parse_time};
-use crate::commands::compat::mqadmin::call::Call;
-use crate::engine::admin::Admin;
-use crate::engine::admin::Answers;
-use crate::engine::admin::groups::counting::Counting;
-use crate::engine::admin::groups::moving::OffsetChange;
-use crate::engine::admin::groups::offset::END_OF_QUEUES;
-use crate::engine::admin::groups::reset::{Mover, Reset};
-use crate::engine::admin::view::{OffsetReset, RollbackRow, TargetRow};
-use crate::engine::protocol::names::{GroupName, QueueId, QueueOffset, TopicName};
-use crate::engine::util::clock::TimestampMs;
+use crate::java_text::{front, parse_time};
+use crate::mqadmin::call::Call;
+use rmq_admin::Admin;
+use rmq_admin::Answers;
+use rmq_admin::groups::counting::Counting;
+use rmq_admin::groups::moving::OffsetChange;
+use rmq_admin::groups::offset::END_OF_QUEUES;
+use rmq_admin::groups::reset::{Mover, Reset};
+use rmq_admin::view::{OffsetReset, RollbackRow, TargetRow};
+use rmq_cli::error::{CommandError, CommandResult};
+use rmq_cli::output::changes::Conclude;
+use rmq_protocol::names::{GroupName, QueueId, QueueOffset, TopicName};
+use rmq_util::clock::TimestampMs;
 
 /// `cloneGroupOffset`: copies the offsets of one consumer group to another.
 pub fn clone(call: &Call<'_>) -> CommandResult {

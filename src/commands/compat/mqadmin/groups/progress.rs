@@ -2,19 +2,19 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use crate::commands::cli::error::CommandResult;
-use crate::commands::compat::java_text::{front, half_up, time};
-use crate::commands::compat::mqadmin::call::Call;
-use crate::engine::admin::Admin;
-use crate::engine::admin::Answers;
-use crate::engine::admin::groups::counting::Counting;
-use crate::engine::admin::servers::Target;
-use crate::engine::admin::servers::outcome::Outcome;
-use crate::engine::admin::topics::reports::total;
-use crate::engine::protocol::bodies::five::reports::GroupStats;
-use crate::engine::protocol::names::{GroupName, MessageQueue, TopicName};
-use crate::engine::protocol::version::version_name;
-use crate::engine::util::generics::CollectSorted;
+use crate::java_text::{front, half_up, time};
+use crate::mqadmin::call::Call;
+use rmq_admin::Admin;
+use rmq_admin::Answers;
+use rmq_admin::groups::counting::Counting;
+use rmq_admin::servers::Target;
+use rmq_admin::servers::outcome::Outcome;
+use rmq_admin::topics::reports::total;
+use rmq_cli::error::CommandResult;
+use rmq_cli::output::changes::Conclude;
+use rmq_protocol::bodies::five::reports::GroupStats;
+use rmq_protocol::names::{GroupName, MessageQueue, TopicName};
+use rmq_protocol::version::version_name;
 
 /// Runs the command.
 pub fn show(call: &Call<'_>) -> CommandResult {
@@ -105,7 +105,7 @@ async fn selected_progress(
     }
     if call.is_5() && !call.has('c') {
         let topics = progress.offset_table.keys().map(|queue| queue.topic.clone());
-        for topic in topics.collect_sorted::<BTreeSet<_>>() {
+        for topic in topics.collect::<BTreeSet<_>>() {
             if let Some(mapped) = admin.topic_if_static(&topic).await? {
                 let logical = mapped.logical_progress(&progress.offset_table);
                 progress.offset_table.retain(|queue, _| queue.topic != topic);
@@ -137,7 +137,7 @@ async fn listed_groups(call: &Call<'_>, admin: &Admin) -> CommandResult<BTreeSet
         None => admin.group_names().await?,
     }
     .into_iter()
-    .collect_sorted();
+    .collect();
     if let Some(cluster) = call.get('c') {
         let mut of_cluster = BTreeSet::new();
         for master in admin.view_of_masters(&Target::Cluster(cluster.into())).await?.present() {

@@ -6,30 +6,26 @@ use std::path::PathBuf;
 use encoding_rs::Encoding;
 
 use super::send::result_text;
-use crate::commands::cli::error::{CommandError, CommandResult, Kind};
-use crate::commands::compat::java_text::{
-    ends_of_queue, file_name, object, properties, time, time_ms,
-};
-use crate::commands::compat::mqadmin::call::Call;
-use crate::engine::admin::Admin;
-use crate::engine::admin::Answers;
-use crate::engine::admin::messages::message::KeyQuery;
-use crate::engine::admin::topics::search::Search;
-use crate::engine::admin::view::{TraceKind, TraceRow, TraceStatus};
-use crate::engine::client::consume::pull::{PullConsumer, PullResult};
-use crate::engine::client::consume::subscription::Filter;
-use crate::engine::client::produce::outgoing::Message;
-use crate::engine::client::produce::producer::{Producer, ProducerConfig, QueueChoice};
-use crate::engine::protocol::message::properties::ORDER_KEYS;
-use crate::engine::protocol::message::received::ReceivedMessage;
-use crate::engine::protocol::message::record::parse_offset_message_id;
-use crate::engine::protocol::name_rules::{TOOLS_GROUP, TRACE_TOPIC};
-use crate::engine::protocol::names::{
-    ClientId, GroupName, MessageQueue, QueueId, QueueOffset, TopicName,
-};
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::SortIndirect;
-use crate::engine::util::java_hash::hash_map_order;
+use crate::java_text::{ends_of_queue, file_name, object, properties, time, time_ms};
+use crate::mqadmin::call::Call;
+use rmq_admin::Admin;
+use rmq_admin::Answers;
+use rmq_admin::messages::message::KeyQuery;
+use rmq_admin::topics::search::Search;
+use rmq_admin::view::{TraceKind, TraceRow, TraceStatus};
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_cli::output::changes::Conclude;
+use rmq_client::consume::pull::{PullConsumer, PullResult};
+use rmq_client::consume::subscription::Filter;
+use rmq_client::produce::outgoing::Message;
+use rmq_client::produce::producer::{Producer, ProducerConfig, QueueChoice};
+use rmq_protocol::message::properties::ORDER_KEYS;
+use rmq_protocol::message::received::ReceivedMessage;
+use rmq_protocol::message::record::parse_offset_message_id;
+use rmq_protocol::name_rules::{TOOLS_GROUP, TRACE_TOPIC};
+use rmq_protocol::names::{ClientId, GroupName, MessageQueue, QueueId, QueueOffset, TopicName};
+use rmq_util::clock::TimestampMs;
+use rmq_util::java_hash::hash_map_order;
 
 /// Directory for the bodies of printed messages, as in Apache's mqadmin.
 const BODIES: &str = "/tmp/rocketmq/msgbodys";
@@ -202,7 +198,7 @@ async fn with_unique_id(admin: &Admin, search: &Search<'_>) -> CommandResult<Vec
         let KeyQuery { topic, key, .. } = &search.query;
         return Err(CommandError::not_found(format!("topic {topic} has no message {key}")));
     }
-    messages.order_by_key(|message| message.store_timestamp);
+    messages.sort_by_key(|message| message.store_timestamp);
     Ok(messages)
 }
 

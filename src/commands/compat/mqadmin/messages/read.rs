@@ -4,20 +4,19 @@ use std::collections::HashMap;
 
 use encoding_rs::{Encoding, UTF_8};
 
-use crate::commands::cli::error::{CommandError, CommandResult};
-use crate::commands::compat::java_text::{ends_of_queue, message_with, pretty_json_5, properties};
-use crate::commands::compat::mqadmin::call::Call;
-use crate::engine::client::consume::pull::{PullConsumer, PullResult, PullStatus};
-use crate::engine::client::consume::subscription::Filter;
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::json::fastjson::Form;
-use crate::engine::protocol::headers::messages::query::QueryConsumeQueueHeader;
-use crate::engine::protocol::light::is_light_queue;
-use crate::engine::protocol::name_rules::TOOLS_GROUP;
-use crate::engine::protocol::names::{GroupName, MessageQueue, QueueId, QueueOffset, TopicName};
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::SortIndirect;
-use crate::engine::util::text::escaping::quoted;
+use crate::java_text::{ends_of_queue, message_with, pretty_json_5, properties};
+use crate::mqadmin::call::Call;
+use rmq_cli::error::{CommandError, CommandResult};
+use rmq_client::consume::pull::{PullConsumer, PullResult, PullStatus};
+use rmq_client::consume::subscription::Filter;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::json::fastjson::Form;
+use rmq_protocol::headers::messages::query::QueryConsumeQueueHeader;
+use rmq_protocol::light::is_light_queue;
+use rmq_protocol::name_rules::TOOLS_GROUP;
+use rmq_protocol::names::{GroupName, MessageQueue, QueueId, QueueOffset, TopicName};
+use rmq_util::clock::TimestampMs;
+use rmq_util::text::escaping::quoted;
 
 /// Maximum number of messages per pull.
 const MAX_PULLED: i32 = 32;
@@ -151,7 +150,7 @@ pub fn print_queue(call: &Call<'_>) -> CommandResult {
     })?;
     if counts {
         let mut tags: Vec<(String, usize)> = tags.into_iter().collect();
-        tags.order_by(|a, b| b.1.cmp(&a.1).then_with(|| a.0.cmp(&b.0)));
+        tags.sort_by(|a, b| b.1.cmp(&a.1).then_with(|| a.0.cmp(&b.0)));
         for (tag, count) in tags {
             call.line(format_args!("Tag: {tag:<30} Count: {count}"));
         }

@@ -5,14 +5,14 @@ use std::time::{Duration, Instant};
 use jiff::Timestamp;
 use jiff::tz::{TimeZone, offset};
 
-use crate::commands::cli::error::{CommandError, CommandResult};
-use crate::commands::compat::mqadmin::call::Call;
-use crate::commands::messages::send_view::SendView;
-use crate::engine::client::produce::outgoing::Message;
-use crate::engine::client::produce::producer::{Producer, ProducerConfig, QueueChoice, SendResult};
-use crate::engine::protocol::name_rules::TRACE_TOPIC;
-use crate::engine::protocol::names::{GroupName, MessageQueue, QueueId, TopicName};
-use crate::engine::util::clock::TimestampMs;
+use crate::mqadmin::call::Call;
+use rmq_cli::error::{CommandError, CommandResult};
+use rmq_client::produce::outgoing::Message;
+use rmq_client::produce::producer::{Producer, ProducerConfig, QueueChoice, SendResult};
+use rmq_messages::send_view::SendView;
+use rmq_protocol::name_rules::TRACE_TOPIC;
+use rmq_protocol::names::{GroupName, MessageQueue, QueueId, TopicName};
+use rmq_util::clock::TimestampMs;
 
 /// Producer group of Apache's `sendMsgStatus`.
 const STATUS_GROUP: &str = "PID_SMSC";

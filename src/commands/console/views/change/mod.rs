@@ -7,14 +7,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use maud::{Markup, html};
 
 use self::outcome::outcome;
-use crate::commands::console::data::cache::Answer;
-use crate::commands::console::data::page::Change;
-use crate::commands::console::data::sources::{BROKERS, PROGRESS};
-use crate::commands::console::data::template::{Gap, ZONE, gaps, typed};
-use crate::commands::console::scene::Scene;
-use crate::commands::console::ui::frame::{self, head};
-use crate::engine::protocol::names::RETRY_TOPIC_PREFIX;
-use crate::engine::util::text::escaping::{one_line, printable};
+use crate::data::cache::Answer;
+use crate::data::page::Change;
+use crate::data::sources::{BROKERS, PROGRESS};
+use crate::data::template::{Gap, ZONE, gaps, typed};
+use crate::scene::Scene;
+use crate::ui::frame::{self, head};
+use rmq_protocol::names::RETRY_TOPIC_PREFIX;
+use rmq_util::text::escaping::{one_line, printable};
 
 /// Fields of a form that belong to one stage only.
 const OF_A_STAGE: [&str; 6] = ["edit", "preview", "confirmed", "token", "previewed-in", "wait"];

@@ -2,18 +2,18 @@
 
 use maud::{Markup, html};
 
-use crate::commands::administration::offset::moves::OffsetMove;
-use crate::commands::console::data::cache::Answer;
-use crate::commands::console::scene::Scene;
-use crate::commands::console::ui::numbers::{DASH, count};
-use crate::commands::console::ui::parts::{Tone, badge, message_page, notes, problem};
-use crate::commands::console::ui::table::Table;
-use crate::commands::messages::message_view::MessageView;
-use crate::commands::messages::send_view::SendView;
-use crate::commands::output::changes::ChangeRow;
-use crate::commands::output::view::AnyRow;
-use crate::engine::admin::toolkit::transfer::holdings::{Holding, Reason};
-use crate::engine::util::text::escaping::one_line;
+use crate::data::cache::Answer;
+use crate::scene::Scene;
+use crate::ui::numbers::{DASH, count};
+use crate::ui::parts::{Tone, badge, message_page, notes, problem};
+use crate::ui::table::Table;
+use rmq_admin::toolkit::transfer::holdings::{Holding, Reason};
+use rmq_administration::offset::moves::OffsetMove;
+use rmq_cli::output::changes::ChangeRow;
+use rmq_cli::output::view::AnyRow;
+use rmq_messages::message_view::MessageView;
+use rmq_messages::send_view::SendView;
+use rmq_util::text::escaping::one_line;
 
 const MOST_ROWS: usize = 12;
 

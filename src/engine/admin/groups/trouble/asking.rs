@@ -6,22 +6,21 @@
 use std::time::Duration;
 
 use super::blockers::BLOCKED_MS;
-use crate::engine::admin::groups::survey::GroupState;
-use crate::engine::admin::servers::maintenance::with_field;
-use crate::engine::admin::servers::outcome::Failure;
-use crate::engine::admin::{Admin, for_all};
-use crate::engine::client::error::{ClientError, Result};
-use crate::engine::protocol::bodies::groups::connections::{Connection, ConsumerConnection};
-use crate::engine::protocol::bodies::groups::heartbeat::{ConsumeType, MessageModel};
-use crate::engine::protocol::bodies::groups::running_info::{ConsumerRunningInfo, property};
-use crate::engine::protocol::bodies::survey::MemberProfile;
-use crate::engine::protocol::headers::offsets::QueryConsumerOffsetHeader;
-use crate::engine::protocol::names::{ClientId, GroupName, QueueId, TopicName};
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::protocol::version::{Language, version_number};
-use crate::engine::remoting::frame::Request;
-use crate::engine::util::generics::SortIndirect;
+use crate::groups::survey::GroupState;
+use crate::servers::maintenance::with_field;
+use crate::servers::outcome::Failure;
+use crate::{Admin, for_all};
+use rmq_client::error::{ClientError, Result};
+use rmq_protocol::bodies::groups::connections::{Connection, ConsumerConnection};
+use rmq_protocol::bodies::groups::heartbeat::{ConsumeType, MessageModel};
+use rmq_protocol::bodies::groups::running_info::{ConsumerRunningInfo, property};
+use rmq_protocol::bodies::survey::MemberProfile;
+use rmq_protocol::frame::Request;
+use rmq_protocol::headers::offsets::QueryConsumerOffsetHeader;
+use rmq_protocol::names::{ClientId, GroupName, QueueId, TopicName};
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::version::{Language, version_number};
 
 /// Time for the answer of a member.
 const MEMBER_PATIENCE: Duration = Duration::from_secs(2);
@@ -29,7 +28,7 @@ const MEMBER_PATIENCE: Duration = Duration::from_secs(2);
 const MOST_QUEUES: i32 = 4096;
 
 /// Whether a client id has the form of the gRPC SDKs: `HOST@PID@INDEX@TIME`.
-pub(crate) fn is_of_grpc_sdk(client: &str) -> bool {
+pub fn is_of_grpc_sdk(client: &str) -> bool {
     let is_number = |text: &str| text.parse::<u64>().is_ok();
     matches!(Vec::from_iter(client.split('@'))[..], [_, pid, index, _] if is_number(pid) && is_number(index))
 }
@@ -52,25 +51,25 @@ impl GroupState {
     }
 
     /// Whether only the members can tell if they consume in the same way.
-    pub(crate) fn may_hide_disagreement(&self) -> bool {
+    pub fn may_hide_disagreement(&self) -> bool {
         self.known_profiles().is_none()
             && self.online().is_some_and(|(online, _)| online.connection_set.len() > 1)
     }
 
     /// Whether only the members can tell why an old message is not finished.
-    pub(crate) fn may_hide_stall(&self) -> bool {
+    pub fn may_hide_stall(&self) -> bool {
         let unobserved = self.parts.iter().filter(|(_, part)| part.profiles.is_none());
         let mut queues = unobserved.flat_map(|(_, part)| &part.topics).flat_map(|own| &own.queues);
         self.online().is_some() && queues.any(|queue| queue.behind_ms >= Some(BLOCKED_MS))
     }
 
     /// The members that have described themselves.
-    pub(crate) fn told(&self) -> impl Iterator<Item = (&ClientId, &ConsumerRunningInfo)> {
+    pub fn told(&self) -> impl Iterator<Item = (&ClientId, &ConsumerRunningInfo)> {
         self.answers.iter().filter_map(|(client, info)| Some((client, info.as_ref().ok()?)))
     }
 
     /// How the members consume, as far as the brokers know it or the members have told it.
-    pub(crate) fn profiles(&self) -> Vec<MemberProfile> {
+    pub fn profiles(&self) -> Vec<MemberProfile> {
         if let Some(known) = self.known_profiles() {
             return known.clone();
         }
@@ -91,9 +90,10 @@ impl GroupState {
     }
 }
 
+#[doc(hidden)]
 impl Admin {
     /// Asks the online members about themselves, except those that this could stall.
-    pub(crate) async fn ask_members(&self, group: &GroupName, state: &mut GroupState) {
+    pub async fn ask_members(&self, group: &GroupName, state: &mut GroupState) {
         let Some((online, address)) = state.online() else { return };
         let topics = Vec::from_iter(state.topics().map(|(_, own)| own.topic.clone()));
         let spared = self.members_at_risk(group, online, topics).await;
@@ -101,7 +101,7 @@ impl Admin {
             Vec::from_iter(online.connection_set.iter().map(|own| own.client_id.clone()));
         // Apache's proxy does not answer for a gRPC client.
         clients.retain(|own| !(spared.contains(own) || state.is_on_apache && is_of_grpc_sdk(own)));
-        clients.order();
+        clients.sort();
         clients.dedup();
         let patience = MEMBER_PATIENCE.min(self.timeout());
         let answers = for_all(clients, |client| {
@@ -127,7 +127,7 @@ impl Admin {
 
     /// The members that a request for their state could stall now. `topics` are consumed by the group,
     /// besides those in `online`.
-    pub(crate) async fn members_at_risk(
+    pub async fn members_at_risk(
         &self,
         group: &GroupName,
         online: &ConsumerConnection,
@@ -140,7 +140,7 @@ impl Admin {
             return Vec::new();
         }
         topics.extend(online.subscription_table.keys().cloned());
-        topics.order();
+        topics.sort();
         topics.dedup();
         for topic in &topics {
             // An offset that cannot be read counts as missing.

@@ -5,19 +5,18 @@
 
 use serde::Serialize;
 
-use crate::engine::admin::groups::survey::GroupState;
-use crate::engine::protocol::bodies::groups::heartbeat::ConsumeType;
-use crate::engine::protocol::bodies::groups::running_info::{ConsumerRunningInfo, property};
-use crate::engine::protocol::bodies::survey::{ConsumedQueue, StallCause};
-use crate::engine::protocol::headers::messages::pop::ALL_QUEUES;
-use crate::engine::protocol::light::LIGHT_QUEUE_PREFIX;
-use crate::engine::protocol::names::{ClientId, MessageQueue, QueueOffset};
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::SortIndirect;
+use crate::groups::survey::GroupState;
+use rmq_protocol::bodies::groups::heartbeat::ConsumeType;
+use rmq_protocol::bodies::groups::running_info::{ConsumerRunningInfo, property};
+use rmq_protocol::bodies::survey::{ConsumedQueue, StallCause};
+use rmq_protocol::headers::messages::pop::ALL_QUEUES;
+use rmq_protocol::name_rules::LIGHT_QUEUE_PREFIX;
+use rmq_protocol::names::{ClientId, MessageQueue, QueueOffset};
+use rmq_util::clock::TimestampMs;
 
 /// From this time on, a queue counts as blocked. Members of a healthy group rebalance, wait for messages and
 /// commit within less.
-pub(crate) const BLOCKED_MS: i64 = 40_000;
+pub const BLOCKED_MS: i64 = 40_000;
 /// The same for the lock of an absent client, which expires after a minute at most.
 const LOCKED_MS: i64 = 10_000;
 /// Longest time for which other work of a member explains why a queue stands still.
@@ -28,30 +27,30 @@ const FRESH_MS: i64 = 15_000;
 /// The oldest unfinished message of a queue or of a lite topic.
 #[derive(Clone, Debug, Serialize, schemars::JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct Blocker {
+pub struct Blocker {
     #[serde(flatten)]
-    pub(crate) queue: MessageQueue,
+    pub queue: MessageQueue,
     /// Offset of the message.
-    pub(crate) offset: QueueOffset,
+    pub offset: QueueOffset,
     /// Its id; null if the account may not read it.
-    pub(crate) msg_id: Option<String>,
+    pub msg_id: Option<String>,
     /// For how long it has held up the online members, in ms.
-    pub(crate) blocked_ms: i64,
+    pub blocked_ms: i64,
     /// The client that holds it or has locked its queue; null if none is known to.
-    pub(crate) client_id: Option<ClientId>,
+    pub client_id: Option<ClientId>,
     /// Whether later messages wait for it.
-    pub(crate) in_order: bool,
+    pub in_order: bool,
     /// Why the group does not get past it. Only with `listener`, the message itself may be at fault.
-    pub(crate) cause: StallCause,
+    pub cause: StallCause,
     /// The lite topic that it holds up; null if it holds up its queue.
-    pub(crate) lite_topic: Option<String>,
+    pub lite_topic: Option<String>,
     /// Age of the message.
     #[serde(skip)]
     behind_ms: i64,
 }
 
 impl Blocker {
-    pub(crate) fn place(&self) -> String {
+    pub fn place(&self) -> String {
         let place =
             format!("{} queue {} offset {}", self.queue.topic, self.queue.queue_id, self.offset);
         match &self.lite_topic {
@@ -65,12 +64,12 @@ impl Blocker {
     }
 
     /// Whether the queue has stood still for longer than in a healthy group.
-    pub(crate) fn is_stalled(&self) -> bool {
+    pub fn is_stalled(&self) -> bool {
         self.blocked_ms >= if self.cause == StallCause::Lock { LOCKED_MS } else { BLOCKED_MS }
     }
 
     /// The cause, as the end of a sentence about the message.
-    pub(crate) fn reason(&self) -> &'static str {
+    pub fn reason(&self) -> &'static str {
         match self.cause {
             StallCause::Listener => "a listener hangs in it, or fails again and again",
             StallCause::OtherMessage => "its member hangs, possibly in another message",
@@ -87,14 +86,14 @@ impl Blocker {
 
 impl GroupState {
     /// The messages of the queues that stand still.
-    pub(crate) fn blockers(&self) -> Vec<Blocker> {
+    pub fn blockers(&self) -> Vec<Blocker> {
         let mut blockers = self.oldest_messages();
         blockers.retain(Blocker::is_stalled);
         blockers
     }
 
     /// The oldest message of each queue with a lag, and of each lite topic that a member holds.
-    pub(crate) fn oldest_messages(&self) -> Vec<Blocker> {
+    pub fn oldest_messages(&self) -> Vec<Blocker> {
         let profiles = self.profiles();
         let has_push_member = profiles.iter().any(|own| own.consume_type == ConsumeType::Passively);
         let pulls = |client: &ClientId| {
@@ -135,7 +134,7 @@ impl GroupState {
         compare_by_member(&mut in_lite_topics);
         all.retain(|oldest| !in_lite_topics.iter().any(|held| held.is_same_message(oldest)));
         all.extend(in_lite_topics);
-        all.order_by(|a, b| (&a.queue, a.offset).cmp(&(&b.queue, b.offset)));
+        all.sort_by(|a, b| (&a.queue, a.offset).cmp(&(&b.queue, b.offset)));
         all
     }
 
@@ -221,7 +220,7 @@ impl GroupState {
 }
 
 fn compare_by_member(blockers: &mut [Blocker]) {
-    blockers.order_by(|a, b| a.client_id.cmp(&b.client_id));
+    blockers.sort_by(|a, b| a.client_id.cmp(&b.client_id));
     blockers.chunk_by_mut(|a, b| a.client_id == b.client_id).for_each(compare_queues);
 }
 
@@ -258,7 +257,7 @@ fn compare_queues(queues: &mut [Blocker]) {
 mod tests {
     use super::StallCause::{Busy, Listener, OtherMessage, Unknown};
     use super::{Blocker, MessageQueue, QueueOffset, StallCause, compare_queues};
-    use crate::engine::protocol::names::QueueId;
+    use rmq_protocol::names::QueueId;
 
     /// The causes in the queues of one listener. Each has the seconds of its standstill and of its age.
     fn causes(queues: &[[i64; 2]]) -> Vec<StallCause> {

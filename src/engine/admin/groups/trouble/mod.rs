@@ -1,48 +1,48 @@
 //! What a consumer group has lost and what holds it up, and the remedies.
 
-pub(crate) mod asking;
-pub(crate) mod blockers;
-pub(crate) mod standstills;
+pub mod asking;
+pub mod blockers;
+pub mod standstills;
 
 use std::collections::BTreeMap;
 
 use serde::Serialize;
 
 use self::blockers::Blocker;
-use crate::engine::admin::Admin;
-use crate::engine::admin::groups::survey::GroupState;
-use crate::engine::admin::servers::BrokerAt;
-use crate::engine::admin::servers::outcome::Outcome;
-use crate::engine::protocol::bodies::survey::{Loss, LossCause};
-use crate::engine::protocol::headers::own::{AcknowledgeLossesHeader, MessageOfGroupHeader};
-use crate::engine::protocol::names::{BrokerName, GroupName, MessageQueue, TopicName};
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::remoting::frame::Request;
-use crate::engine::util::clock::TimestampMs;
+use crate::Admin;
+use crate::groups::survey::GroupState;
+use crate::servers::BrokerAt;
+use crate::servers::outcome::Outcome;
+use rmq_protocol::bodies::survey::{Loss, LossCause};
+use rmq_protocol::frame::Request;
+use rmq_protocol::headers::own::{AcknowledgeLossesHeader, MessageOfGroupHeader};
+use rmq_protocol::names::{BrokerName, GroupName, MessageQueue, TopicName};
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_util::clock::TimestampMs;
 
 /// Messages of a topic that a consumer group has not got.
 #[derive(Clone, Debug, Serialize, schemars::JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct LossRow {
+pub struct LossRow {
     /// The consumer group.
-    pub(crate) group: GroupName,
+    pub group: GroupName,
     /// The topic.
-    pub(crate) topic: TopicName,
+    pub topic: TopicName,
     /// The broker.
-    pub(crate) broker_name: BrokerName,
+    pub broker_name: BrokerName,
     /// Why the group has not got them.
-    pub(crate) cause: LossCause,
+    pub cause: LossCause,
     /// Their number, including those that the filter of the group would have rejected.
-    pub(crate) messages: i64,
+    pub messages: i64,
     /// When the last one was counted.
-    pub(crate) last: TimestampMs,
+    pub last: TimestampMs,
     /// Whether an operator has asked for the loss, or acknowledged it.
-    pub(crate) acknowledged: bool,
+    pub acknowledged: bool,
 }
 
 impl GroupState {
     /// The ledger, summed over the queues.
-    pub(crate) fn losses(&self) -> Vec<LossRow> {
+    pub fn losses(&self) -> Vec<LossRow> {
         let mut rows = BTreeMap::new();
         for (broker, part) in &self.parts {
             for (topic, _, Loss { cause, messages, time, acknowledged, .. }) in
@@ -66,14 +66,15 @@ impl GroupState {
         rows.into_values().collect()
     }
 
-    pub(crate) fn broker(&self, name: &str) -> Option<&BrokerAt> {
+    pub fn broker(&self, name: &str) -> Option<&BrokerAt> {
         self.parts.iter().map(|(broker, _)| broker).find(|broker| *broker.name == *name)
     }
 }
 
+#[doc(hidden)]
 impl Admin {
     /// Adds the id of the message, if it can be read.
-    pub(crate) async fn identify(&self, state: &GroupState, blocker: &mut Blocker) -> Option<()> {
+    pub async fn identify(&self, state: &GroupState, blocker: &mut Blocker) -> Option<()> {
         let (Blocker { queue, offset, .. }, address) =
             (&*blocker, &state.broker(&blocker.queue.broker_name)?.address);
         let unit = self.unit(address, &queue.topic, queue.queue_id, *offset).await?;
@@ -83,7 +84,7 @@ impl Admin {
     }
 
     /// Moves the message of `blocker` to the dead letters of `group`.
-    pub(crate) async fn unblock(
+    pub async fn unblock(
         &self,
         broker: &BrokerAt,
         group: &GroupName,
@@ -100,7 +101,7 @@ impl Admin {
     }
 
     /// Acknowledges the losses that `selection` names.
-    pub(crate) async fn acknowledge_losses(
+    pub async fn acknowledge_losses(
         &self,
         broker: &BrokerAt,
         selection: AcknowledgeLossesHeader,

@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-use crate::engine::admin::groups::survey::GroupState;
-use crate::engine::protocol::names::{GroupName, MessageQueue, QueueOffset};
+use crate::groups::survey::GroupState;
+use rmq_protocol::names::{GroupName, MessageQueue, QueueOffset};
 
 /// A queue is forgotten if no examination has seen a lag in it for this time.
 const MEMORY: Duration = Duration::from_secs(300);
@@ -20,11 +20,11 @@ struct Standstill {
 }
 
 #[derive(Default)]
-pub(crate) struct Standstills(Mutex<HashMap<(GroupName, MessageQueue), Standstill>>);
+pub struct Standstills(Mutex<HashMap<(GroupName, MessageQueue), Standstill>>);
 
 impl Standstills {
     /// Notes where `groups` stand at `now`, and sets the `blocked_ms` that their brokers have left out.
-    pub(crate) fn measure(&self, groups: &mut BTreeMap<GroupName, GroupState>, now: Instant) {
+    pub fn measure(&self, groups: &mut BTreeMap<GroupName, GroupState>, now: Instant) {
         let mut known = self.0.lock();
         known.retain(|(group, _), own| {
             let is_offline = groups.get(group).is_some_and(|state| state.online().is_none());

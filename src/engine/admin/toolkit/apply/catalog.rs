@@ -6,17 +6,17 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::limits::Limits;
-use crate::engine::admin::topics::change::TopicSpec;
-use crate::engine::protocol::bodies::groups::retry_policy::GroupRetryPolicy;
-use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
-use crate::engine::protocol::bodies::policy::{
+use crate::topics::change::TopicSpec;
+use rmq_protocol::bodies::groups::retry_policy::GroupRetryPolicy;
+use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use rmq_protocol::bodies::policy::{
     KEEP_UNREAD, OwnerKind, RETENTION, is_set_by_broker, keeps_less, kept_by_name, mark_for,
     parse_retention,
 };
-use crate::engine::protocol::bodies::topic_config::{
+use rmq_protocol::bodies::topic_config::{
     MAX_QUEUES, MESSAGE_TYPE, PERM_READ, PERM_WRITE, TopicConfig,
 };
-use crate::engine::protocol::name_rules::check_topic;
+use rmq_protocol::name_rules::check_topic;
 
 /// Attributes with the values that a topic without them has.
 pub(crate) const DEFAULT_ATTRIBUTES: [(&str, &str); 4] = [

@@ -8,18 +8,17 @@ use serde_json::{Map, Value};
 use super::limits::Limits;
 use super::rights::{Account, User};
 use super::{ClusterFile, Group, Topic, VERSION};
-use crate::engine::admin::Admin;
-use crate::engine::admin::namesrv::ORDER_TOPIC_CONFIG;
-use crate::engine::admin::servers::{BrokerAt, Target};
-use crate::engine::client::error::{Result, unreadable_body};
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::acl::{AclConfig, PlainAccessConfig};
-use crate::engine::protocol::bodies::users::user_in;
-use crate::engine::protocol::headers::users::ListAclsHeader;
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::remoting::frame::Request;
-use crate::engine::util::generics::CollectSorted;
-use crate::engine::util::properties;
+use crate::Admin;
+use crate::namesrv::ORDER_TOPIC_CONFIG;
+use crate::servers::{BrokerAt, Target};
+use rmq_client::error::{Result, unreadable_body};
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::acl::{AclConfig, PlainAccessConfig};
+use rmq_protocol::bodies::users::user_in;
+use rmq_protocol::frame::Request;
+use rmq_protocol::headers::users::ListAclsHeader;
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_util::properties;
 
 #[derive(Default)]
 pub(crate) struct Accounts {
@@ -41,7 +40,7 @@ pub(crate) async fn accounts_at(admin: &Admin, address: &str) -> Result<Option<A
     let accounts = config.plain_access_configs.into_iter().flatten();
     let accounts = accounts.filter_map(|account| Some((account.access_key.clone()?, account)));
     Ok(Some(Accounts {
-        accounts: accounts.collect_sorted(),
+        accounts: accounts.collect(),
         white_list: config.global_white_addrs.unwrap_or_default(),
     }))
 }
@@ -57,21 +56,21 @@ pub(super) async fn users_at(
         let acl = acls.iter().find(|acl| user_in(&acl.subject) == Some(&user.username));
         (user.username.clone(), (User::of(&user, acl), user.password))
     });
-    Ok(described.collect_sorted())
+    Ok(described.collect())
 }
 
 /// A description of a cluster.
-pub(crate) struct Export {
+pub struct Export {
     file: ClusterFile,
     /// What differs between the brokers in a way that the file cannot express.
-    pub(crate) uneven: Vec<String>,
+    pub uneven: Vec<String>,
     /// Topics with unit flags, for which the file has no key.
-    pub(crate) flagged: BTreeSet<String>,
+    pub flagged: BTreeSet<String>,
 }
 
 impl Export {
     /// Describes the masters of `target`, and the keys in `namespaces` and in that of ordered topics.
-    pub(crate) async fn of(admin: &Admin, target: &Target, namespaces: &[String]) -> Result<Self> {
+    pub async fn of(admin: &Admin, target: &Target, namespaces: &[String]) -> Result<Self> {
         let file = ClusterFile { version: Some(VERSION), ..ClusterFile::default() };
         let masters = admin.view_of_masters(target).await?.present();
         let mut export = Self { file, uneven: Vec::new(), flagged: BTreeSet::new() };
@@ -147,7 +146,7 @@ impl Export {
     }
 
     /// Returns the file without the keys that have their default values.
-    pub(crate) fn document(&self) -> Value {
+    pub fn document(&self) -> Value {
         let mut document = changed_keys(&self.file, &ClusterFile::default());
         for (section, default) in [
             ("topics", keys(&Topic::default())),

@@ -7,21 +7,20 @@ use std::path::{Path, PathBuf};
 use serde::Deserialize;
 
 use super::{ClusterFile, Group, Topic, VERSION};
-use crate::engine::admin::topics::tables::is_user_group;
-use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
-use crate::engine::protocol::bodies::policy::OwnerKind;
-use crate::engine::protocol::bodies::topic_config::TopicConfig;
-use crate::engine::protocol::name_rules::{check_group, check_topic, is_system_topic};
-use crate::engine::util::generics::SortIndirect;
-use crate::engine::util::text::reading::{MAX_FILE_LEN, Text, read_text};
-use crate::engine::util::yaml::tree::Node;
+use crate::topics::tables::is_user_group;
+use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use rmq_protocol::bodies::policy::OwnerKind;
+use rmq_protocol::bodies::topic_config::TopicConfig;
+use rmq_protocol::name_rules::{check_group, check_topic, is_system_topic};
+use rmq_util::text::reading::{MAX_FILE_LEN, Text, read_text};
+use rmq_util::yaml::tree::Node;
 
 /// Extensions of the files that are read from a folder.
 const EXTENSIONS: [&str; 3] = ["yaml", "yml", "json"];
 
 /// Why a file cannot be used.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum FileError {
+pub enum FileError {
     #[error("reading {} failed: {source}", path.display())]
     Read { path: PathBuf, source: io::Error },
     #[error("{}: {problem}", path.display())]
@@ -30,7 +29,7 @@ pub(crate) enum FileError {
 
 /// The content of all given files.
 #[derive(Default)]
-pub(crate) struct Wanted {
+pub struct Wanted {
     pub(super) file: ClusterFile,
     /// Topics and groups from `export metadata`, whose numbers of queues are sums over all brokers.
     pub(super) summed_topics: Vec<String>,
@@ -38,12 +37,12 @@ pub(crate) struct Wanted {
     /// Topics that are created if they are missing, and otherwise left as they are.
     pub(super) required_topics: Vec<String>,
     /// Masters that have just joined. They get the required topics with the settings of another master.
-    pub(crate) new_masters: Vec<String>,
+    pub new_masters: Vec<String>,
     /// Whether marks, retentions and limits stay unless the files name them. For a start, at which
     /// nobody can be asked.
-    pub(crate) keeps_policies: bool,
+    pub keeps_policies: bool,
     /// Subfolders with files that were not given.
-    pub(crate) unread: Vec<PathBuf>,
+    pub unread: Vec<PathBuf>,
 }
 
 #[derive(Deserialize)]
@@ -55,7 +54,7 @@ struct Metadata {
 
 impl Wanted {
     /// Reads files, the files in folders, and standard input for `-`.
-    pub(crate) fn read(paths: &[PathBuf]) -> Result<Self, FileError> {
+    pub fn read(paths: &[PathBuf]) -> Result<Self, FileError> {
         let (mut wanted, mut seen) = (Self::default(), BTreeSet::new());
         let unreadable = |path: &Path, source| FileError::Read { path: path.to_owned(), source };
         for given in paths {
@@ -81,7 +80,7 @@ impl Wanted {
     }
 
     /// Adds a topic with the default settings, unless it is in a file or in the cluster.
-    pub(crate) fn require_topic(&mut self, name: &str) -> Result<(), String> {
+    pub fn require_topic(&mut self, name: &str) -> Result<(), String> {
         check_topic_name(name)?;
         let topics = self.file.topics.get_or_insert_default();
         if !topics.contains_key(name) {
@@ -184,7 +183,7 @@ fn entries_of(folder: &Path) -> io::Result<(Vec<PathBuf>, Vec<PathBuf>)> {
             paths.push(path);
         }
     }
-    paths.order();
+    paths.sort();
     Ok(paths.into_iter().partition(|path| path.is_dir()))
 }
 

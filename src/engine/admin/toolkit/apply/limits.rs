@@ -7,17 +7,16 @@ use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use crate::engine::admin::Admin;
-use crate::engine::admin::servers::BrokerAt;
-use crate::engine::admin::servers::policies::PolicyChanges;
-use crate::engine::client::error::Result;
-use crate::engine::protocol::bodies::policy::{self, Attributes, LIMIT_PREFIX, OwnerKind, Rate};
-use crate::engine::util::generics::CollectSorted;
+use crate::Admin;
+use crate::servers::BrokerAt;
+use crate::servers::policies::PolicyChanges;
+use rmq_client::error::Result;
+use rmq_protocol::bodies::policy::{self, Attributes, LIMIT_PREFIX, OwnerKind, Rate};
 
 /// Limits by the names of their rates.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
-pub(crate) struct Limits(BTreeMap<String, String>);
+pub struct Limits(BTreeMap<String, String>);
 
 impl Limits {
     pub(crate) const NONE: Self = Self(BTreeMap::new());
@@ -26,7 +25,7 @@ impl Limits {
         let taken = Rate::ALL.into_iter().filter_map(|rate| {
             Some((rate.name().to_owned(), attributes.remove(rate.attribute())?))
         });
-        Self(taken.collect_sorted())
+        Self(taken.collect())
     }
 
     pub(super) fn attributes(&self) -> impl Iterator<Item = (String, String)> {
@@ -67,7 +66,7 @@ impl Limits {
             .into_iter()
             .flatten()
             .filter(|own| own.owner.kind == OwnerKind::Account);
-        Ok(all.map(|mut own| (own.owner.name, Self::take_from(&mut own.policies))).collect_sorted())
+        Ok(all.map(|mut own| (own.owner.name, Self::take_from(&mut own.policies))).collect())
     }
 }
 

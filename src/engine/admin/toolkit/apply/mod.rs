@@ -5,10 +5,10 @@
 //! managed: nothing in it is compared, changed or deleted.
 
 pub(crate) mod catalog;
-pub(crate) mod export;
-pub(crate) mod files;
+pub mod export;
+pub mod files;
 pub(super) mod limits;
-pub(crate) mod plan;
+pub mod plan;
 pub(super) mod rights;
 
 use std::collections::BTreeMap;
@@ -25,7 +25,7 @@ const VERSION: i32 = 1;
 /// Topics, consumer groups, rights and key-value settings of a cluster, for `rmq apply`.
 #[derive(Clone, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields, rename_all = "camelCase")]
-pub(crate) struct ClusterFile {
+pub struct ClusterFile {
     /// Version of the format: 1.
     version: Option<i32>,
     /// The topics by name.
@@ -46,7 +46,7 @@ pub(crate) struct ClusterFile {
 
 impl ClusterFile {
     /// Returns the JSON Schema of the file.
-    pub(crate) fn schema() -> serde_json::Value {
+    pub fn schema() -> serde_json::Value {
         let settings = schemars::generate::SchemaSettings::draft07();
         let mut schema = settings.into_generator().into_root_schema_for::<Self>().to_value();
         // `Orders:` without settings is null in YAML.

@@ -9,29 +9,28 @@ use super::files::Wanted;
 use super::limits::Limits;
 use super::rights::Account;
 use super::{Group, Topic};
-use crate::engine::admin::Admin;
-use crate::engine::admin::access::users::UserChange;
-use crate::engine::admin::access::{account_change, account_deletion, white_list_change};
-use crate::engine::admin::groups::change::{group_deletion, group_update};
-use crate::engine::admin::servers::outcome::{Failure, Outcome};
-use crate::engine::admin::servers::policies::policy_change;
-use crate::engine::admin::servers::{BrokerAt, Target};
-use crate::engine::admin::toolkit::masters::missed::Missed;
-use crate::engine::admin::toolkit::masters::object::Kind;
-use crate::engine::admin::topics::change::TopicSpec;
-use crate::engine::admin::topics::stranded::Stranding;
-use crate::engine::client::error::{ClientError, Result};
-use crate::engine::protocol::bodies::acl::PlainAccessConfig;
-use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
-use crate::engine::protocol::bodies::policy::{Owner, OwnerKind};
-use crate::engine::protocol::bodies::topic_config::{TopicConfig, TopicFilterType};
-use crate::engine::protocol::names::{TopicName, is_group_topic};
-use crate::engine::util::generics::SortIndirect;
+use crate::Admin;
+use crate::access::users::UserChange;
+use crate::access::{account_change, account_deletion, white_list_change};
+use crate::groups::change::{group_deletion, group_update};
+use crate::servers::outcome::{Failure, Outcome};
+use crate::servers::policies::policy_change;
+use crate::servers::{BrokerAt, Target};
+use crate::toolkit::masters::missed::Missed;
+use crate::toolkit::masters::object::Kind;
+use crate::topics::change::TopicSpec;
+use crate::topics::stranded::Stranding;
+use rmq_client::error::{ClientError, Result};
+use rmq_protocol::bodies::acl::PlainAccessConfig;
+use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use rmq_protocol::bodies::policy::{Owner, OwnerKind};
+use rmq_protocol::bodies::topic_config::{TopicConfig, TopicFilterType};
+use rmq_protocol::names::{TopicName, is_group_topic};
 
 /// What happens to a topic, a group or another object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, schemars::JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub(crate) enum Action {
+pub enum Action {
     /// The file has it, and the server does not.
     Create,
     /// Its settings differ.
@@ -43,24 +42,24 @@ pub(crate) enum Action {
 /// A difference between the files and one server, or all of them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, schemars::JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct Difference {
+pub struct Difference {
     /// What has to happen.
-    pub(crate) action: Action,
+    pub action: Action,
     /// `topic`, `group`, `account`, `whiteList`, `user`, `accountLimits` or `kv`.
-    pub(crate) kind: &'static str,
+    pub kind: &'static str,
     /// Name of the object; `NAMESPACE/KEY` for `kv`.
-    pub(crate) name: String,
+    pub name: String,
     /// Name of the broker; null for a change on the name servers or on all brokers.
-    pub(crate) broker_name: Option<String>,
+    pub broker_name: Option<String>,
     /// The settings that differ, such as `queues: 4 -> 8`. Secrets are never shown.
-    pub(crate) settings: Vec<String>,
+    pub settings: Vec<String>,
 }
 
 /// A difference, and the requests that remove it.
-pub(crate) struct Change {
-    pub(crate) difference: Difference,
+pub struct Change {
+    pub difference: Difference,
     /// Whether queues become unreadable, with the messages in them.
-    pub(crate) strands_messages: bool,
+    pub strands_messages: bool,
     /// Empty for a change on the name servers or on all brokers.
     address: String,
     step: Step,
@@ -82,14 +81,14 @@ enum Step {
 
 /// The changes that make a cluster match the files.
 #[derive(Default)]
-pub(crate) struct Plan {
+pub struct Plan {
     /// In the order in which they are made.
-    pub(crate) changes: Vec<Change>,
+    pub changes: Vec<Change>,
     /// Differences that are left as they are.
-    pub(crate) warnings: Vec<String>,
-    pub(crate) stranding: Stranding,
+    pub warnings: Vec<String>,
+    pub stranding: Stranding,
     /// The topics and groups whose messages would expire sooner.
-    pub(crate) expiring: BTreeSet<Owner>,
+    pub expiring: BTreeSet<Owner>,
     /// The topics for which the files name the brokers.
     placed_topics: BTreeSet<String>,
 }
@@ -156,12 +155,7 @@ impl Comparison<'_> {
 impl Plan {
     /// Compares `wanted` with the brokers of `target`. `prune` adds the deletion of what the files
     /// lack. Changes nothing.
-    pub(crate) async fn new(
-        admin: &Admin,
-        target: &Target,
-        wanted: &Wanted,
-        prune: bool,
-    ) -> Result<Self> {
+    pub async fn new(admin: &Admin, target: &Target, wanted: &Wanted, prune: bool) -> Result<Self> {
         let mut plan = Self::default();
         let unread = wanted.unread.iter().map(|folder| folder.display());
         plan.warnings.extend(
@@ -201,7 +195,7 @@ impl Plan {
     }
 
     /// The changes, for a master that is away.
-    pub(crate) fn missed(&self) -> Vec<Missed> {
+    pub fn missed(&self) -> Vec<Missed> {
         let mut missed = Vec::new();
         for Difference { action, kind, name, .. } in self.changes.iter().map(|own| &own.difference)
         {
@@ -221,7 +215,7 @@ impl Plan {
                 _ => missed.push(Missed::changed(kind.named(name))),
             }
         }
-        missed.order();
+        missed.sort();
         missed.dedup();
         missed
     }
@@ -280,7 +274,7 @@ impl Plan {
         let mut there: Vec<&str> =
             tables.iter().flat_map(|own| own.keys()).map(|name| &**name).collect();
         there.retain(|name| !is_group_topic(name));
-        there.order();
+        there.sort();
         there.dedup();
 
         let delete = |name: &str| Step::DeleteTopic(name.into(), masters.to_vec());
@@ -504,7 +498,7 @@ fn share(total: &Topic, old: Option<&TopicConfig>, olds: &[Option<&TopicConfig>]
 impl Change {
     /// Sends the change. Returns the failure of the first server that did not accept it. The caller reads all
     /// changes back at once, with a second plan.
-    pub(crate) async fn make(&self, admin: &Admin) -> Option<Failure> {
+    pub async fn make(&self, admin: &Admin) -> Option<Failure> {
         match self.outcomes(admin).await {
             Ok(outcomes) => outcomes.into_iter().find_map(|outcome| outcome.error),
             Err(error) => Some(Failure::from(&error)),

@@ -5,13 +5,10 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::engine::admin::access::users::UserChange;
-use crate::engine::protocol::bodies::acl::PlainAccessConfig;
-use crate::engine::protocol::bodies::users::{
-    AclInfo, EntryInfo, PolicyInfo, UserInfo, subject_of,
-};
-use crate::engine::protocol::headers::users::SubjectHeader;
-use crate::engine::util::generics::SortIndirect;
+use crate::access::users::UserChange;
+use rmq_protocol::bodies::acl::PlainAccessConfig;
+use rmq_protocol::bodies::users::{AclInfo, EntryInfo, PolicyInfo, UserInfo, subject_of};
+use rmq_protocol::headers::users::SubjectHeader;
 
 /// An account of RocketMQ 4.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -204,10 +201,10 @@ impl User {
     pub(super) fn normalized(&self) -> Self {
         let mut rules = self.rules.clone();
         for rule in &mut rules {
-            rule.actions.order();
-            rule.from.order();
+            rule.actions.sort();
+            rule.from.sort();
         }
-        rules.order();
+        rules.sort();
         Self { secret: None, secret_env: None, rules, ..*self }
     }
 
@@ -230,7 +227,7 @@ impl User {
         // Denials come first, so that nothing is allowed for a moment that the file denies.
         let mut new: Vec<&Rule> =
             self.rules.iter().filter(|rule| !old_rules.contains(rule)).collect();
-        new.order_by_key(|rule| !rule.deny);
+        new.sort_by_key(|rule| !rule.deny);
         changes.extend(new.into_iter().map(|rule| {
             UserChange::CreateAcl(AclInfo {
                 subject: subject_of(name),
@@ -239,7 +236,7 @@ impl User {
         }));
         let mut gone: Vec<&Rule> = old_rules.iter().collect();
         gone.retain(|old| !self.rules.iter().any(|rule| rule.replaces(old)));
-        gone.order_by_key(|rule| rule.deny);
+        gone.sort_by_key(|rule| rule.deny);
         changes.extend(gone.into_iter().map(|rule| {
             let (policy_type, resource) = (rule.policy_type(), Some(rule.resource.clone()));
             UserChange::DeleteAcl(SubjectHeader {

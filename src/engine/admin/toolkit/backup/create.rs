@@ -17,23 +17,23 @@ use tokio::task::JoinSet;
 
 use super::format::{Block, Encoder};
 use super::{Header, Span, Summary};
-use crate::engine::admin::for_all;
-use crate::engine::admin::toolkit::copy::Meter;
-use crate::engine::admin::toolkit::copy::alignment::Landmark;
-use crate::engine::admin::toolkit::copy::catalog::Unsettled;
-use crate::engine::admin::toolkit::copy::merge::{QueueWindow, has_keys, len_before, next_stages};
-use crate::engine::admin::toolkit::copy::origin::LogId;
-use crate::engine::admin::toolkit::transfer::error::{CopyError, Result};
-use crate::engine::admin::toolkit::transfer::reading::{Walk, records};
-use crate::engine::admin::toolkit::transfer::site::Site;
-use crate::engine::admin::toolkit::transfer::waiting::{Backlog, Waiting};
-use crate::engine::client::consume::pull::first_offset_since;
-use crate::engine::client::error::ClientError;
-use crate::engine::protocol::message::record::Record;
-use crate::engine::protocol::name_rules::TOOLS_GROUP;
-use crate::engine::protocol::names::{MessageQueue, QueueOffset};
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::{boxed, join_all, spawn_blocking};
+use crate::for_all;
+use crate::toolkit::copy::Meter;
+use crate::toolkit::copy::alignment::Landmark;
+use crate::toolkit::copy::catalog::Unsettled;
+use crate::toolkit::copy::merge::{QueueWindow, has_keys, len_before, next_stages};
+use crate::toolkit::copy::origin::LogId;
+use crate::toolkit::transfer::error::{CopyError, Result};
+use crate::toolkit::transfer::reading::{Walk, records};
+use crate::toolkit::transfer::site::Site;
+use crate::toolkit::transfer::waiting::{Backlog, Waiting};
+use rmq_client::consume::pull::first_offset_since;
+use rmq_client::error::ClientError;
+use rmq_protocol::message::record::Record;
+use rmq_protocol::name_rules::TOOLS_GROUP;
+use rmq_protocol::names::{MessageQueue, QueueOffset};
+use rmq_util::clock::TimestampMs;
+use rmq_util::tasks::{boxed, join_all, spawn_blocking};
 
 /// Queues with many bytes that are read at the same time.
 pub(super) const QUEUES_AT_ONCE: usize = 8;
@@ -46,35 +46,35 @@ pub(super) const BLOCKS_AHEAD: usize = 4;
 
 /// What a backup contains.
 #[derive(Default)]
-pub(crate) struct Scope {
+pub struct Scope {
     /// Names of topics, in which `*` is any text. Without any: those of `earlier`, or else all.
-    pub(crate) patterns: Vec<String>,
-    pub(crate) from: Option<TimestampMs>,
-    pub(crate) until: Option<TimestampMs>,
+    pub patterns: Vec<String>,
+    pub from: Option<TimestampMs>,
+    pub until: Option<TimestampMs>,
     /// The backup to continue.
-    pub(crate) earlier: Option<Summary>,
+    pub earlier: Option<Summary>,
 }
 
 /// A backup whose content is decided.
-pub(crate) struct Snapshot {
+pub struct Snapshot {
     site: Site,
     header: Header,
     backlogs: Vec<Backlog>,
-    pub(crate) unsettled: Unsettled,
+    pub unsettled: Unsettled,
     times: (Option<TimestampMs>, Option<TimestampMs>),
 }
 
 /// A complete backup, and the messages that were gone before it could read them.
-pub(crate) struct Written {
-    pub(crate) summary: Summary,
+pub struct Written {
+    pub summary: Summary,
     /// Deleted with their log files, or damaged.
-    pub(crate) expired: u64,
+    pub expired: u64,
     /// Taken by a purge or a retention.
-    pub(crate) purged: u64,
+    pub purged: u64,
 }
 
 impl Snapshot {
-    pub(crate) async fn take(site: Site, scope: Scope) -> Result<Self> {
+    pub async fn take(site: Site, scope: Scope) -> Result<Self> {
         let (id, created) = (format!("{:016x}", rand::random::<u64>()), TimestampMs::now());
         let mut catalog = site.catalog().await?;
         catalog.check_patterns(&scope.patterns)?;
@@ -124,7 +124,7 @@ impl Snapshot {
 
     /// Reads the messages and writes the backup. `meter` counts the messages. After an error, or if
     /// the future is dropped, `out` gets no trailer.
-    pub(crate) async fn write(
+    pub async fn write(
         mut self,
         out: Box<dyn Write + Send>,
         meter: &Arc<Meter>,

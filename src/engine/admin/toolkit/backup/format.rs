@@ -8,15 +8,15 @@ use std::io::{self, Read, Write};
 use bytes::{Buf, Bytes};
 
 use super::{Count, Header, Mark, Summary, Trailer};
-use crate::engine::admin::toolkit::copy::Meter;
-use crate::engine::admin::toolkit::transfer::error::{CopyError, Result};
-use crate::engine::admin::toolkit::transfer::waiting::Waiting;
-use crate::engine::protocol::message::record::Record;
-use crate::engine::util::clock::TimestampMs;
+use crate::toolkit::copy::Meter;
+use crate::toolkit::transfer::error::{CopyError, Result};
+use crate::toolkit::transfer::waiting::Waiting;
+use rmq_protocol::message::record::Record;
+use rmq_util::clock::TimestampMs;
 
 const MAGIC: &[u8; 6] = b"RMQBAK";
 /// The version of the format.
-pub(crate) const VERSION: u16 = 1;
+pub const VERSION: u16 = 1;
 /// Kind, two lengths and the checksum.
 const HEAD_LEN: usize = 13;
 /// Most bytes in a block, compressed or not.
@@ -30,7 +30,7 @@ const DELAYED: u8 = 3;
 const TRAILER: u8 = 4;
 
 /// A block between the header and the trailer.
-pub(crate) enum Block {
+pub enum Block {
     /// Records of the span with this number, in order.
     Messages(usize, Bytes),
     /// Delayed messages of the broker with this number.
@@ -131,7 +131,7 @@ impl<W: Write> Encoder<W> {
 }
 
 /// Reads a backup, and returns no block before it has checked it.
-pub(crate) struct Decoder<R> {
+pub struct Decoder<R> {
     input: R,
     checksum: u32,
     /// What was read so far.
@@ -142,7 +142,7 @@ pub(crate) struct Decoder<R> {
 
 impl<R: Read> Decoder<R> {
     /// Reads the header.
-    pub(crate) fn new(input: R) -> Result<Self> {
+    pub fn new(input: R) -> Result<Self> {
         let summary = Summary { header: Header::default(), trailer: Trailer::default(), len: 0 };
         let mut decoder = Self { input, checksum: 0, summary, at: 0 };
         let start = decoder.take(MAGIC.len() + 2).or_else(|error| match error {
@@ -166,12 +166,12 @@ impl<R: Read> Decoder<R> {
         Ok(decoder)
     }
 
-    pub(crate) fn header(&self) -> &Header {
+    pub fn header(&self) -> &Header {
         &self.summary.header
     }
 
     /// Reads and checks the rest of the file. `meter` counts its bytes.
-    pub(crate) fn verify(mut self, meter: &Meter) -> Result<Summary> {
+    pub fn verify(mut self, meter: &Meter) -> Result<Summary> {
         let mut counted = 0;
         while self.next()?.is_some() {
             meter.add(self.summary.len - std::mem::replace(&mut counted, self.summary.len));
@@ -180,7 +180,7 @@ impl<R: Read> Decoder<R> {
     }
 
     /// Returns the next block, or `None` after the trailer.
-    pub(crate) fn next(&mut self) -> Result<Option<Block>> {
+    pub fn next(&mut self) -> Result<Option<Block>> {
         let (kind, mut plain) = self.get()?;
         if kind == TRAILER {
             let trailer: Trailer = serde_json::from_slice(&plain).map_err(|e| self.damaged(e))?;
@@ -252,10 +252,10 @@ impl<R: Read> Decoder<R> {
 #[cfg(test)]
 mod tests {
     use super::{Block, Decoder, Encoder, Header, Meter, Record, Summary, TimestampMs};
-    use crate::engine::admin::toolkit::backup::Span;
-    use crate::engine::admin::toolkit::copy::origin::LogId;
-    use crate::engine::admin::toolkit::transfer::error::Result;
-    use crate::engine::protocol::names::{MessageQueue, PhysicalOffset, QueueId, QueueOffset};
+    use crate::toolkit::backup::Span;
+    use crate::toolkit::copy::origin::LogId;
+    use crate::toolkit::transfer::error::Result;
+    use rmq_protocol::names::{MessageQueue, PhysicalOffset, QueueId, QueueOffset};
 
     fn block(offset: i64) -> Block {
         let (host, time, mut bytes) = (([127, 0, 0, 1], 1).into(), TimestampMs(5), Vec::new());

@@ -1,8 +1,8 @@
 //! Backups: the settings, messages and offsets of a cluster in one file (`docs/backup.md`).
 
-pub(crate) mod create;
-pub(crate) mod format;
-pub(crate) mod restore;
+pub mod create;
+pub mod format;
+pub mod restore;
 
 use std::ops::Range;
 
@@ -10,36 +10,36 @@ use serde::{Deserialize, Serialize};
 
 use super::copy::catalog::Catalog;
 use super::copy::origin::LogId;
-use crate::engine::protocol::names::{BrokerName, MessageQueue, QueueOffset};
-use crate::engine::util::clock::TimestampMs;
+use rmq_protocol::names::{BrokerName, MessageQueue, QueueOffset};
+use rmq_util::clock::TimestampMs;
 
 /// The first block of a backup.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Header {
+pub struct Header {
     /// Random; 16 hexadecimal digits.
-    pub(crate) id: String,
+    pub id: String,
     /// The id of the backup that this one continues.
-    pub(crate) previous: Option<String>,
-    pub(crate) created: TimestampMs,
+    pub previous: Option<String>,
+    pub created: TimestampMs,
     /// The patterns that have selected the topics.
-    pub(crate) patterns: Vec<String>,
+    pub patterns: Vec<String>,
     /// Blocks name a broker by its position in this list.
-    pub(crate) brokers: Vec<BrokerName>,
+    pub brokers: Vec<BrokerName>,
     /// The masters that were left out, because they were down. The backup is then partial.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) missing_brokers: Vec<BrokerName>,
+    pub missing_brokers: Vec<BrokerName>,
     /// Whether it was made through a proxy. It then lacks groups, attributes of topics and delayed messages.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) is_from_proxy: bool,
-    pub(crate) catalog: Catalog,
+    pub is_from_proxy: bool,
+    pub catalog: Catalog,
     /// Blocks name a queue by its position in this list.
-    pub(crate) spans: Vec<Span>,
+    pub spans: Vec<Span>,
 }
 
 /// The part of a queue that a backup has.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Span {
-    pub(crate) queue: MessageQueue,
+pub struct Span {
+    pub queue: MessageQueue,
     /// The same in all backups that continue each other, unless the queue was replaced meanwhile.
     log: LogId,
     pub(crate) from: QueueOffset,
@@ -58,27 +58,27 @@ pub(crate) struct Mark {
 
 /// The last block of a backup.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Trailer {
+pub struct Trailer {
     /// One for each span.
-    pub(crate) counts: Vec<Count>,
+    pub counts: Vec<Count>,
     /// Number of delayed messages.
-    pub(crate) delayed: u64,
+    pub delayed: u64,
 }
 
 /// The messages of a span.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Count {
-    pub(crate) messages: u64,
+pub struct Count {
+    pub messages: u64,
     last: Option<Mark>,
 }
 
 /// What is known of a complete backup without its messages.
 #[derive(Clone, Debug)]
-pub(crate) struct Summary {
-    pub(crate) header: Header,
-    pub(crate) trailer: Trailer,
+pub struct Summary {
+    pub header: Header,
+    pub trailer: Trailer,
     /// Length of the file in bytes.
-    pub(crate) len: u64,
+    pub len: u64,
 }
 
 impl Span {

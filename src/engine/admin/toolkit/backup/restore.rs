@@ -10,59 +10,59 @@ use tokio::task::{JoinHandle, JoinSet};
 use super::create::{BLOCKS_AHEAD, QUEUES_AT_ONCE};
 use super::format::{Block, Decoder};
 use super::{Header, Span};
-use crate::engine::admin::for_all;
-use crate::engine::admin::toolkit::copy::Meter;
-use crate::engine::admin::toolkit::copy::catalog::Catalog;
-use crate::engine::admin::toolkit::copy::merge::key_of;
-use crate::engine::admin::toolkit::copy::names::Names;
-use crate::engine::admin::toolkit::copy::notes::DEFAULT_NAME;
-use crate::engine::admin::toolkit::copy::offsets::{Carried, Consumed, Copied};
-use crate::engine::admin::toolkit::copy::origin::LogId;
-use crate::engine::admin::toolkit::copy::placement::Placement;
-use crate::engine::admin::toolkit::copy::timers::Timers;
-use crate::engine::admin::toolkit::copy::writer::Writer;
-use crate::engine::admin::toolkit::transfer::error::{CopyError, Result};
-use crate::engine::admin::toolkit::transfer::reading::records;
-use crate::engine::admin::toolkit::transfer::site::Site;
-use crate::engine::protocol::message::properties::{property, property_value};
-use crate::engine::protocol::names::{BrokerName, MessageQueue, PhysicalOffset, TopicName};
-use crate::engine::util::generics::{CollectSorted, boxed, spawn_blocking};
+use crate::for_all;
+use crate::toolkit::copy::Meter;
+use crate::toolkit::copy::catalog::Catalog;
+use crate::toolkit::copy::merge::key_of;
+use crate::toolkit::copy::names::Names;
+use crate::toolkit::copy::notes::DEFAULT_NAME;
+use crate::toolkit::copy::offsets::{Carried, Consumed, Copied};
+use crate::toolkit::copy::origin::LogId;
+use crate::toolkit::copy::placement::Placement;
+use crate::toolkit::copy::timers::Timers;
+use crate::toolkit::copy::writer::Writer;
+use crate::toolkit::transfer::error::{CopyError, Result};
+use crate::toolkit::transfer::reading::records;
+use crate::toolkit::transfer::site::Site;
+use rmq_protocol::message::properties::{property, property_value};
+use rmq_protocol::names::{BrokerName, MessageQueue, PhysicalOffset, TopicName};
+use rmq_util::tasks::{boxed, spawn_blocking};
 
 /// What to restore, and how.
 #[derive(Clone, Default)]
-pub(crate) struct Options {
+pub struct Options {
     /// Names of topics in the backup, in which `*` is any text; none for all.
-    pub(crate) patterns: Vec<String>,
-    pub(crate) names: Names,
+    pub patterns: Vec<String>,
+    pub names: Names,
     /// Whether the topics may have other messages.
-    pub(crate) appends: bool,
+    pub appends: bool,
 }
 
 /// What a restore has done.
 #[derive(Debug, Default)]
-pub(crate) struct Restored {
+pub struct Restored {
     /// Messages that were sent.
-    pub(crate) messages: u64,
+    pub messages: u64,
     /// Messages that the target already had.
-    pub(crate) present: u64,
-    pub(crate) delayed: u64,
+    pub present: u64,
+    pub delayed: u64,
     /// Delayed messages that are due later than the target can delay them.
-    pub(crate) too_late: u64,
-    pub(crate) carried: Carried,
+    pub too_late: u64,
+    pub carried: Carried,
     /// The parents with lite topics whose messages are not in order in the file.
-    pub(crate) disordered: BTreeSet<TopicName>,
+    pub disordered: BTreeSet<TopicName>,
 }
 
 /// What the restore of a file passes on to that of the next one.
 #[derive(Default)]
-pub(crate) struct Chain {
+pub struct Chain {
     /// By the queues of the target.
     writers: BTreeMap<MessageQueue, Writer>,
     consumed: Consumed,
 }
 
 /// A restore that has changed nothing yet.
-pub(crate) struct Restore {
+pub struct Restore {
     target: Site,
     catalog: Catalog,
     names: Arc<Names>,
@@ -71,12 +71,12 @@ pub(crate) struct Restore {
     /// By the numbers of the restored spans.
     writers: HashMap<usize, Writer>,
     /// Retry and dead-letter topics with messages that belong to the old name of a topic.
-    pub(crate) left_out: Vec<TopicName>,
+    pub left_out: Vec<TopicName>,
 }
 
 impl Restore {
     /// Decides where each queue goes, and finds what an earlier attempt has restored.
-    pub(crate) async fn plan(
+    pub async fn plan(
         target: &Site,
         header: &Header,
         options: &Options,
@@ -117,12 +117,12 @@ impl Restore {
     }
 
     /// The numbers of topics and groups.
-    pub(crate) fn size(&self) -> (usize, usize) {
+    pub fn size(&self) -> (usize, usize) {
         (self.catalog.topics.len(), self.catalog.groups.len())
     }
 
     /// The number of messages in the restored spans, and how many of them the target lacks.
-    pub(crate) fn messages(&self) -> (u64, u64) {
+    pub fn messages(&self) -> (u64, u64) {
         self.writers.iter().fold((0, 0), |(total, lacking), (at, writer)| {
             let span = &self.spans[*at];
             (total.saturating_add(span.len()), lacking.saturating_add(missing(span, writer)))
@@ -130,7 +130,7 @@ impl Restore {
     }
 
     /// Finds the messages of `file` that the target has by other means. Changes nothing.
-    pub(crate) async fn search(&mut self, file: Decoder<impl Read + Send + 'static>) -> Result<()> {
+    pub async fn search(&mut self, file: Decoder<impl Read + Send + 'static>) -> Result<()> {
         let can_find = |(at, own): (&usize, &Writer)| {
             own.survey.has_foreign() && missing(&self.spans[*at], own) > 0
         };
@@ -150,7 +150,7 @@ impl Restore {
 
     /// Fails if the first copies for a queue would follow other or newer messages. Retries and dead
     /// letters may: a group has them for all its topics.
-    pub(crate) fn check_vacant(&self) -> Result<()> {
+    pub fn check_vacant(&self) -> Result<()> {
         for (at, writer) in &self.writers {
             let (span, survey) = (&self.spans[*at], &writer.survey);
             let begins = survey.last.is_none() && missing(span, writer) > 0;
@@ -167,7 +167,7 @@ impl Restore {
 
     /// Restores the rest of `file`; delayed messages and offsets only if it `is_last`. `meter` counts
     /// messages. `watch` sees each block, with `watcher`.
-    pub(crate) async fn run<W: Send + 'static>(
+    pub async fn run<W: Send + 'static>(
         mut self,
         (file, is_last): (Decoder<impl Read + Send + 'static>, bool),
         chain: &mut Chain,
@@ -176,7 +176,7 @@ impl Restore {
     ) -> Result<(Restored, W)> {
         meter.start(self.messages().0);
         self.placement.create(&self.target).await?;
-        self.target.reset_stale_offsets(self.placement.queues.values().collect_sorted()).await?;
+        self.target.reset_stale_offsets(self.placement.queues.values().collect()).await?;
         let (mut blocks, reading) = read(file, watcher, watch);
         let mut writes = Writes { idle: std::mem::take(&mut self.writers), ..Writes::default() };
         let mut order = LiteOrder::default();
@@ -226,7 +226,7 @@ impl Restore {
 
     /// Replaces what earlier files have said about the offsets in the restored queues.
     fn note_offsets(&self, Chain { writers, consumed }: &mut Chain) {
-        let queues: BTreeSet<_> = self.placement.queues.values().collect_sorted();
+        let queues: BTreeSet<_> = self.placement.queues.values().collect();
         consumed.offsets.retain(|(_, queue), _| !queues.contains(queue));
         consumed.offsets.extend(self.catalog.offsets.iter().filter_map(|own| {
             let queue = self.placement.queues.get(&own.queue)?.clone();
@@ -235,8 +235,7 @@ impl Restore {
         for (source, queue) in &self.placement.queues {
             consumed.sources.insert(queue.clone(), source.clone());
         }
-        consumed.groups =
-            self.catalog.groups.keys().map(|own| self.names.group(own)).collect_sorted();
+        consumed.groups = self.catalog.groups.keys().map(|own| self.names.group(own)).collect();
         consumed.queues.extend(writers.iter().map(|(queue, Writer { survey, .. })| {
             let is_outdated = survey.is_source && survey.last.is_none();
             (queue.clone(), Copied { alignment: survey.alignment.clone(), is_outdated })

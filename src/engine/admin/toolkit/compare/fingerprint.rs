@@ -3,13 +3,13 @@
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
 
 use super::sorter::Entry;
-use crate::engine::protocol::message::compression::Compression;
-use crate::engine::protocol::message::properties::{properties, property};
-use crate::engine::protocol::message::record::Record;
+use rmq_protocol::message::compression::Compression;
+use rmq_protocol::message::properties::{properties, property};
+use rmq_protocol::message::record::Record;
 
 /// What two records must share to be the same message.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) enum Identity {
+pub enum Identity {
     /// The id and the content, with the body as it is stored.
     #[default]
     Stored,

@@ -20,9 +20,9 @@ use std::collections::BTreeSet;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 
-pub(crate) use self::fingerprint::Identity;
-pub(crate) use self::report::{Part, Row, Verdict};
-pub(crate) use self::side::Recording;
+pub use self::fingerprint::Identity;
+pub use self::report::{Part, Row, Verdict};
+pub use self::side::Recording;
 use self::side::{Side, Topic};
 use self::tally::TARGET;
 use self::topic::Pair;
@@ -32,33 +32,32 @@ use super::copy::names::Names;
 use super::copy::offsets::Ahead;
 use super::transfer::error::Result;
 use super::transfer::site::Site;
-use crate::engine::protocol::names::GroupName;
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::{CollectSorted, SortIndirect};
+use rmq_protocol::names::GroupName;
+use rmq_util::clock::TimestampMs;
 
 /// Topics that are compared at the same time.
 const TOPICS_AT_ONCE: usize = 4;
 
-pub(crate) enum Source {
+pub enum Source {
     Cluster(Site),
     Backup(Box<Recording>),
 }
 
 /// What is compared.
 #[derive(Default)]
-pub(crate) struct Scope {
+pub struct Scope {
     /// Names of topics in the source, in which `*` is any text; none for all.
-    pub(crate) patterns: Vec<String>,
-    pub(crate) names: Names,
+    pub patterns: Vec<String>,
+    pub names: Names,
     /// Groups of the target that have consumed there, besides those that have members now.
-    pub(crate) moved: BTreeSet<GroupName>,
+    pub moved: BTreeSet<GroupName>,
     /// Unlike `moved`, this excuses a group only in single queues.
-    pub(crate) ahead: Ahead,
+    pub ahead: Ahead,
 }
 
 /// How much is read.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Depth {
+pub enum Depth {
     /// The ends of the queues, and the messages that these do not account for.
     Quick,
     /// Like `Quick`, but looks only for losses, and reads a whole topic before it reports one.
@@ -78,7 +77,7 @@ struct Comparison<'c> {
 
 /// Returns the rows, sorted by part and topic. A recording must have the same `identity`. In the
 /// full form, `meter` counts the messages of both sides.
-pub(crate) async fn compare(
+pub async fn compare(
     source: Source,
     target: &Site,
     mut scope: Scope,
@@ -106,15 +105,15 @@ pub(crate) async fn compare(
     let (mut catalog, names) = (target.catalog().await?, &scope.names);
     if !scope.patterns.is_empty() || depth == Depth::Losses {
         let (topics, groups) = (source.catalog.topics.keys(), source.catalog.groups.keys());
-        let topics: BTreeSet<_> = topics.map(|name| names.topic(name)).collect_sorted();
-        let groups: BTreeSet<_> = groups.map(|name| names.group(name)).collect_sorted();
+        let topics: BTreeSet<_> = topics.map(|name| names.topic(name)).collect();
+        let groups: BTreeSet<_> = groups.map(|name| names.group(name)).collect();
         catalog.topics.retain(|name, _| topics.contains(&**name));
         catalog.groups.retain(|name, _| groups.contains(name));
     }
     let sides = [source, Side::of_cluster(target, catalog, identity).await?];
     let now = TimestampMs::now();
     rows.extend(Comparison { sides, target, scope, depth, identity, now, meter }.rows().await?);
-    rows.order_by(|a, b| (a.part, &a.group, &a.topic).cmp(&(b.part, &b.group, &b.topic)));
+    rows.sort_by(|a, b| (a.part, &a.group, &a.topic).cmp(&(b.part, &b.group, &b.topic)));
     Ok(rows)
 }
 

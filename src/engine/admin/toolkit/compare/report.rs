@@ -3,12 +3,12 @@
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::engine::protocol::names::{GroupName, TopicName};
+use rmq_protocol::names::{GroupName, TopicName};
 
 /// What a row compares.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub(crate) enum Part {
+pub enum Part {
     /// The settings of a topic or group, or the names of the brokers.
     #[default]
     Settings,
@@ -27,7 +27,7 @@ pub(crate) enum Part {
 /// How the target relates to the source, from best to worst.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub(crate) enum Verdict {
+pub enum Verdict {
     /// Both sides have the same.
     #[default]
     Agrees,
@@ -41,31 +41,31 @@ pub(crate) enum Verdict {
 
 #[derive(Clone, Debug, Default, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct Counts {
+pub struct Counts {
     /// Number of messages in the source; for settings, 1 if the topic or group exists.
-    pub(crate) source: u64,
+    pub source: u64,
     /// The same for the target.
-    pub(crate) target: u64,
+    pub target: u64,
     /// Messages that the target lacks, or that a group would not get there.
-    pub(crate) missing: u64,
+    pub missing: u64,
     /// Messages that have the same id and another content in the target.
-    pub(crate) changed: u64,
+    pub changed: u64,
     /// Further copies in the target, or messages that a group would get again.
-    pub(crate) repeated: u64,
+    pub repeated: u64,
     /// Messages that are before their predecessor in the target, or in another queue.
     pub(crate) reordered: u64,
     /// Delayed messages that are due at another time in the target.
     pub(crate) rescheduled: u64,
     /// Oldest messages of a queue that the target lacks after it has deleted its own oldest ones.
-    pub(crate) expired: u64,
+    pub expired: u64,
     /// Like `expired`, if the topic has a retention in the target and this has taken them.
     pub(crate) outlived: u64,
     /// Repetitions in the source that the target does not have.
     pub(crate) merged: u64,
     /// Messages that only the target has.
-    pub(crate) extra: u64,
+    pub extra: u64,
     /// Offset in the source of the first missing, changed or reordered message; null if unknown.
-    pub(crate) first_offset: Option<i64>,
+    pub first_offset: Option<i64>,
 }
 
 impl Counts {
@@ -91,23 +91,23 @@ impl Counts {
 /// One thing that was compared.
 #[derive(Clone, Debug, Default, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct Row {
+pub struct Row {
     /// What was compared.
-    pub(crate) part: Part,
+    pub part: Part,
     /// Name of the topic in the target; null for the settings of groups and brokers.
-    pub(crate) topic: Option<TopicName>,
+    pub topic: Option<TopicName>,
     /// Name of the consumer group in the target; null if the row is about none.
-    pub(crate) group: Option<GroupName>,
+    pub group: Option<GroupName>,
     /// The queue in the source as `BROKER:ID`; null if there is none.
-    pub(crate) queue: Option<String>,
+    pub queue: Option<String>,
     /// The queue in the target that has the messages; null if there is none.
-    pub(crate) target_queue: Option<String>,
+    pub target_queue: Option<String>,
     /// How the target relates to the source.
-    pub(crate) result: Verdict,
+    pub result: Verdict,
     /// The differences in words.
-    pub(crate) differences: Vec<String>,
+    pub differences: Vec<String>,
     #[serde(flatten)]
-    pub(crate) counts: Counts,
+    pub counts: Counts,
 }
 
 impl Row {

@@ -4,11 +4,11 @@
 //! after the reads.
 
 use super::side::{Queue, Side};
-use crate::engine::admin::toolkit::transfer::error::Result;
-use crate::engine::client::consume::pull::first_offset_since;
-use crate::engine::protocol::bodies::policy::{KEEP_UNREAD, kept_by_name, retention_of};
-use crate::engine::protocol::name_rules::TOOLS_GROUP;
-use crate::engine::util::clock::TimestampMs;
+use crate::toolkit::transfer::error::Result;
+use rmq_client::consume::pull::first_offset_since;
+use rmq_protocol::bodies::policy::{KEEP_UNREAD, kept_by_name, retention_of};
+use rmq_protocol::name_rules::TOOLS_GROUP;
+use rmq_util::clock::TimestampMs;
 
 /// Milliseconds by which the clocks of the clusters may differ.
 const CLOCKS_MS: i64 = 1000;

@@ -8,7 +8,7 @@ use std::sync::OnceLock;
 
 use super::side::{Queue, Side};
 use super::tally::{Run, SOURCE, TARGET};
-use crate::engine::admin::toolkit::transfer::error::Result;
+use crate::toolkit::transfer::error::Result;
 
 /// Id and content.
 type Message = (u64, u64);

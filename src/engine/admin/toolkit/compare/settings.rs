@@ -6,11 +6,11 @@ use serde_json::{Value, json};
 
 use super::report::{Counts, Row, Verdict};
 use super::side::Side;
-use crate::engine::admin::toolkit::apply::catalog::{Group, Topic};
-use crate::engine::admin::toolkit::copy::catalog::Catalog;
-use crate::engine::admin::toolkit::copy::names::Names;
-use crate::engine::admin::toolkit::transfer::site::Site;
-use crate::engine::protocol::names::{BrokerName, GroupName, TopicName};
+use crate::toolkit::apply::catalog::{Group, Topic};
+use crate::toolkit::copy::catalog::Catalog;
+use crate::toolkit::copy::names::Names;
+use crate::toolkit::transfer::site::Site;
+use rmq_protocol::names::{BrokerName, GroupName, TopicName};
 
 /// The values that the brokers have for each setting.
 type Settings = BTreeMap<String, BTreeSet<String>>;

@@ -6,20 +6,20 @@ use std::ops::Range;
 
 use super::fingerprint::{Fingerprint, Identity};
 use super::sorter::{PAGE_LEN, Sorter, Tape};
-use crate::engine::admin::toolkit::backup::Header;
-use crate::engine::admin::toolkit::backup::format::Block;
-use crate::engine::admin::toolkit::copy::catalog::Catalog;
-use crate::engine::admin::toolkit::transfer::error::Result;
-use crate::engine::admin::toolkit::transfer::reading::{Walk, records};
-use crate::engine::admin::toolkit::transfer::site::Site;
-use crate::engine::admin::toolkit::transfer::waiting::Waiting;
-use crate::engine::protocol::names::{BrokerName, GroupName, MessageQueue, QueueOffset, TopicName};
-use crate::engine::util::generics::spawn_blocking;
+use crate::toolkit::backup::Header;
+use crate::toolkit::backup::format::Block;
+use crate::toolkit::copy::catalog::Catalog;
+use crate::toolkit::transfer::error::Result;
+use crate::toolkit::transfer::reading::{Walk, records};
+use crate::toolkit::transfer::site::Site;
+use crate::toolkit::transfer::waiting::Waiting;
+use rmq_protocol::names::{BrokerName, GroupName, MessageQueue, QueueOffset, TopicName};
+use rmq_util::tasks::spawn_blocking;
 
 /// The fingerprints of a backup and of those that continue it. A backup is read only once, so it
 /// can come from a pipe.
 #[derive(Default)]
-pub(crate) struct Recording {
+pub struct Recording {
     identity: Identity,
     /// That of the newest backup, as are `brokers`, `queues` and `delayed`.
     pub(super) catalog: Catalog,
@@ -41,12 +41,12 @@ pub(super) struct Queue {
 }
 
 impl Recording {
-    pub(crate) fn new(identity: Identity) -> Self {
+    pub fn new(identity: Identity) -> Self {
         Self { identity, ..Self::default() }
     }
 
     /// Starts the next backup. Queues that were deleted since the one before it are forgotten.
-    pub(crate) fn begin(&mut self, header: &Header) {
+    pub fn begin(&mut self, header: &Header) {
         let earlier: HashMap<_, _> = self.queues.drain(..).map(|q| (q.name.clone(), q)).collect();
         for span in &header.spans {
             self.tracks += 1;
@@ -62,7 +62,7 @@ impl Recording {
     }
 
     /// Adds a block of the current backup.
-    pub(crate) fn add(&mut self, block: &Block) {
+    pub fn add(&mut self, block: &Block) {
         match block {
             Block::Messages(span, bytes) => records(bytes).for_each(|(record, _)| {
                 let message = Fingerprint::of(&record, self.queues[*span].track, self.identity);

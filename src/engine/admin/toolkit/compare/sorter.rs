@@ -8,8 +8,8 @@ use std::io::{self, Write};
 use std::ops::Range;
 use std::sync::Once;
 
-use crate::engine::util::platform;
-use crate::engine::util::text::INPUT_LOG;
+use rmq_util::platform;
+use rmq_util::text::INPUT_LOG;
 
 pub(super) type Entry = [u64; 4];
 

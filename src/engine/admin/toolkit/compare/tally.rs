@@ -10,8 +10,8 @@ use std::ops::Range;
 use super::fingerprint::{Fingerprint, WAITING};
 use super::report::Counts;
 use super::sorter::{Sorted, Sorter};
-use crate::engine::admin::messages::dead_letters::Handled;
-use crate::engine::protocol::names::QueueOffset;
+use crate::messages::dead_letters::Handled;
+use rmq_protocol::names::QueueOffset;
 
 /// Positions of the sides in pairs.
 pub(super) const SOURCE: usize = 0;

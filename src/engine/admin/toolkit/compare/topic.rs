@@ -13,12 +13,10 @@ use super::side::{Queue, Topic};
 use super::sorter::Sorter;
 use super::tally::{Found, Reader, Rest, Run, SOURCE, TARGET, Tally};
 use super::{Comparison, Depth, runs};
-use crate::engine::admin::toolkit::transfer::error::Result;
-use crate::engine::protocol::name_rules::TOOLS_GROUP;
-use crate::engine::protocol::names::{
-    DEAD_LETTER_TOPIC_PREFIX, GroupName, QueueOffset, RETRY_TOPIC_PREFIX,
-};
-use crate::engine::util::generics::{CollectSorted, spawn_blocking};
+use crate::toolkit::transfer::error::Result;
+use rmq_protocol::name_rules::TOOLS_GROUP;
+use rmq_protocol::names::{DEAD_LETTER_TOPIC_PREFIX, GroupName, QueueOffset, RETRY_TOPIC_PREFIX};
+use rmq_util::tasks::spawn_blocking;
 
 /// Queues of a topic that are read at the same time on each side.
 const QUEUES_AT_ONCE: usize = 2;
@@ -135,7 +133,7 @@ impl Pair<'_> {
     fn queues_ahead(&self, group: &GroupName) -> BTreeSet<usize> {
         let Some(ahead) = self.all.scope.ahead.get(group) else { return BTreeSet::new() };
         let queues = &self.topics[SOURCE].queues;
-        (0..queues.len()).filter(|at| ahead.contains(&queues[*at].name)).collect_sorted()
+        (0..queues.len()).filter(|at| ahead.contains(&queues[*at].name)).collect()
     }
 
     fn rests(&self, side: usize, group: &str, otherwise: i64) -> Vec<Rest> {

@@ -5,30 +5,29 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::notes::{DEFAULT_NAME, Notes, Places};
-use crate::engine::admin::namesrv::ORDER_TOPIC_CONFIG;
-use crate::engine::admin::toolkit::transfer::error::CopyError;
-use crate::engine::admin::toolkit::transfer::light::LightContent;
-use crate::engine::admin::toolkit::transfer::site::Site;
-use crate::engine::admin::toolkit::transfer::tables::queues_of;
-use crate::engine::admin::topics::change::settings_in_route;
-use crate::engine::client::error::{ClientError, Result};
-use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
-use crate::engine::protocol::bodies::topic_config::TopicConfig;
-use crate::engine::protocol::name_rules::TOOLS_GROUP;
-use crate::engine::protocol::names::{
+use crate::namesrv::ORDER_TOPIC_CONFIG;
+use crate::toolkit::transfer::error::CopyError;
+use crate::toolkit::transfer::light::LightContent;
+use crate::toolkit::transfer::site::Site;
+use crate::toolkit::transfer::tables::queues_of;
+use crate::topics::change::settings_in_route;
+use rmq_client::error::{ClientError, Result};
+use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use rmq_protocol::bodies::topic_config::TopicConfig;
+use rmq_protocol::name_rules::TOOLS_GROUP;
+use rmq_protocol::names::{
     BrokerName, DEAD_LETTER_TOPIC_PREFIX, GroupName, MessageQueue, QueueOffset, TopicName, owner_of,
 };
-use crate::engine::util::generics::CollectSorted;
 
 /// What a cluster has besides its messages. Backups contain it as JSON.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Catalog {
+pub struct Catalog {
     /// The topics of users, with retry and dead-letter topics.
     pub(crate) topics: BTreeMap<TopicName, BTreeMap<BrokerName, TopicConfig>>,
-    pub(crate) groups: BTreeMap<GroupName, SubscriptionGroupConfig>,
+    pub groups: BTreeMap<GroupName, SubscriptionGroupConfig>,
     /// The queues of ordered topics, as the name servers have them.
     pub(crate) orders: BTreeMap<String, String>,
-    pub(crate) offsets: Vec<GroupOffset>,
+    pub offsets: Vec<GroupOffset>,
     /// For the topics that were copied into this cluster, where their queues came from.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) places: BTreeMap<String, Places>,
@@ -36,25 +35,25 @@ pub(crate) struct Catalog {
 
 /// The next message that a group consumes in a queue.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct GroupOffset {
-    pub(crate) group: GroupName,
-    pub(crate) queue: MessageQueue,
+pub struct GroupOffset {
+    pub group: GroupName,
+    pub queue: MessageQueue,
     pub(crate) offset: QueueOffset,
 }
 
 /// Messages of a cluster that no copy contains.
 #[derive(Debug, Default)]
-pub(crate) struct Unsettled {
+pub struct Unsettled {
     /// Their transactions are open.
-    pub(crate) transactions: i64,
+    pub transactions: i64,
     /// Apache 5 has moved the offsets of their groups past them.
-    pub(crate) unacknowledged: i64,
+    pub unacknowledged: i64,
     /// What brokers keep where no request can read it.
-    pub(crate) hidden: Vec<String>,
+    pub hidden: Vec<String>,
     /// The brokers with light queues that a copy does not have.
-    pub(crate) with_light_queues: Vec<BrokerName>,
+    pub with_light_queues: Vec<BrokerName>,
     /// The brokers on which lite groups may have finished messages after their committed offsets.
-    pub(crate) with_lite_progress: Vec<BrokerName>,
+    pub with_lite_progress: Vec<BrokerName>,
 }
 
 impl Site {
@@ -119,7 +118,7 @@ impl Site {
                     route.queue_datas.iter().filter(|queues| brokers.contains(&queues.broker_name));
                 let parts = parts
                     .map(|queues| (queues.broker_name.clone(), settings_in_route(topic, queues)));
-                catalog.topics.insert(topic.clone(), parts.collect_sorted());
+                catalog.topics.insert(topic.clone(), parts.collect());
             }
             let is_routed = |broker: &BrokerName| {
                 catalog.topics.values().any(|parts| parts.contains_key(broker))
@@ -190,13 +189,13 @@ impl Catalog {
         }
         let is_named = |topic: &str| patterns.iter().any(|pattern| matches(pattern, topic));
         let consuming = self.offsets.iter().filter(|own| is_named(&own.queue.topic));
-        let groups: BTreeSet<GroupName> = consuming.map(|own| own.group.clone()).collect_sorted();
+        let groups: BTreeSet<GroupName> = consuming.map(|own| own.group.clone()).collect();
         let is_theirs = |(group, rest): (&str, &str)| {
             groups.contains(group) && rest.get(1..).is_none_or(is_named)
         };
         let kept =
             self.topics.keys().filter(|t| is_named(t) || self.owner(t).is_some_and(is_theirs));
-        let kept: BTreeSet<TopicName> = kept.cloned().collect_sorted();
+        let kept: BTreeSet<TopicName> = kept.cloned().collect();
         self.topics.retain(|topic, _| kept.contains(topic));
         self.places.retain(|topic, _| kept.contains(topic.as_str()));
         self.groups.retain(|group, _| groups.contains(group));
@@ -218,7 +217,7 @@ pub(super) fn is_mark(group: &str, queue: &MessageQueue) -> bool {
 }
 
 /// Whether `name` matches `pattern`, in which `*` stands for any text.
-pub(crate) fn matches(pattern: &str, name: &str) -> bool {
+pub fn matches(pattern: &str, name: &str) -> bool {
     let Some((start, rest)) = pattern.split_once('*') else { return pattern == name };
     let (middle, end) = rest.rsplit_once('*').unwrap_or(("", rest));
     let inner = name.strip_prefix(start).and_then(|name| name.strip_suffix(end));
@@ -232,12 +231,12 @@ pub(crate) fn matches(pattern: &str, name: &str) -> bool {
 #[cfg(test)]
 pub(super) mod tests {
     use super::{Catalog, GroupOffset, matches};
-    use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
-    use crate::engine::protocol::bodies::topic_config::TopicConfig;
-    use crate::engine::protocol::names::{MessageQueue, QueueOffset};
+    use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+    use rmq_protocol::bodies::topic_config::TopicConfig;
+    use rmq_protocol::names::{MessageQueue, QueueOffset};
 
     /// The group `g` consumes the topic `A`, and `g_x` consumes `B`.
-    pub(in crate::engine::admin::toolkit::copy) fn sample() -> Catalog {
+    pub(in crate::toolkit::copy) fn sample() -> Catalog {
         let mut catalog = Catalog::default();
         for topic in ["A", "B", "%DLQ%g", "%RETRY%g", "%RETRY%g_A", "%RETRY%g_B", "%RETRY%g_x"] {
             catalog.topics.insert(topic.into(), [("a".into(), TopicConfig::new(topic, 1))].into());

@@ -4,25 +4,20 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::try_join_all;
 
-use crate::engine::admin::namesrv::ORDER_TOPIC_CONFIG;
-use crate::engine::admin::servers::outcome::Failure;
-use crate::engine::admin::toolkit::apply::catalog::DEFAULT_ATTRIBUTES;
-use crate::engine::admin::toolkit::transfer::error::{CopyError, Result};
-use crate::engine::admin::toolkit::transfer::site::{Site, is_temporary};
-use crate::engine::admin::topics::change::TopicSpec;
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::groups::subscription_group::{
-    PRIORITY_FACTOR, SubscriptionGroupConfig,
-};
-use crate::engine::protocol::bodies::policy::is_set_by_broker;
-use crate::engine::protocol::bodies::topic_config::{
-    MESSAGE_TYPE, PERM_READ, PERM_WRITE, TopicConfig,
-};
-use crate::engine::protocol::names::{BrokerName, DEAD_LETTER_TOPIC_PREFIX, TopicName};
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::remoting::frame::Request;
-use crate::engine::util::generics::CollectSorted;
-use crate::engine::util::text::INPUT_LOG;
+use crate::namesrv::ORDER_TOPIC_CONFIG;
+use crate::servers::outcome::Failure;
+use crate::toolkit::apply::catalog::DEFAULT_ATTRIBUTES;
+use crate::toolkit::transfer::error::{CopyError, Result};
+use crate::toolkit::transfer::site::{Site, is_temporary};
+use crate::topics::change::TopicSpec;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::groups::subscription_group::{PRIORITY_FACTOR, SubscriptionGroupConfig};
+use rmq_protocol::bodies::policy::is_set_by_broker;
+use rmq_protocol::bodies::topic_config::{MESSAGE_TYPE, PERM_READ, PERM_WRITE, TopicConfig};
+use rmq_protocol::frame::Request;
+use rmq_protocol::names::{BrokerName, DEAD_LETTER_TOPIC_PREFIX, TopicName};
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_util::text::INPUT_LOG;
 
 /// Topics that are created at the same time.
 const TOPICS_AT_ONCE: usize = 8;
@@ -147,8 +142,7 @@ async fn create(
     // Copies need a queue in which each message has an entry.
     let wanted =
         attributes.iter().filter(|(key, _)| !is_set_by_broker(key) && *key != "queue.type");
-    let mut changes: Attributes =
-        wanted.map(|(k, v)| (format!("+{k}"), v.clone())).collect_sorted();
+    let mut changes: Attributes = wanted.map(|(k, v)| (format!("+{k}"), v.clone())).collect();
     while let Err(error) = target.ask(broker, &request(changes.clone())).await {
         if is_temporary(&error) {
             return Err(error.into());

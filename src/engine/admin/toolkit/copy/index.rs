@@ -7,11 +7,11 @@ use std::collections::HashMap;
 use std::ops::Range;
 
 use super::origin::{Identity, Origin};
-use crate::engine::admin::toolkit::transfer::reading::{Walk, records};
-use crate::engine::admin::toolkit::transfer::site::Site;
-use crate::engine::client::error::Result;
-use crate::engine::protocol::message::record::Record;
-use crate::engine::protocol::names::{MessageQueue, QueueOffset};
+use crate::toolkit::transfer::reading::{Walk, records};
+use crate::toolkit::transfer::site::Site;
+use rmq_client::error::Result;
+use rmq_protocol::message::record::Record;
+use rmq_protocol::names::{MessageQueue, QueueOffset};
 
 /// Messages in a zone. The number doubles for the following zones after every [`ZONES_PER_LEN`].
 const ZONE_LEN: i64 = 1024;

@@ -12,15 +12,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::engine::admin::messages::cursor::ended_early;
-use crate::engine::admin::toolkit::transfer::reading::records;
-use crate::engine::admin::toolkit::transfer::site::Site;
-use crate::engine::client::error::Result;
-use crate::engine::protocol::message::properties::order_key;
-use crate::engine::protocol::message::record::Record;
-use crate::engine::protocol::names::{MessageQueue, PhysicalOffset, QueueOffset, is_group_topic};
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::{SortIndirect, join_all};
+use crate::messages::cursor::ended_early;
+use crate::toolkit::transfer::reading::records;
+use crate::toolkit::transfer::site::Site;
+use rmq_client::error::Result;
+use rmq_protocol::message::properties::order_key;
+use rmq_protocol::message::record::Record;
+use rmq_protocol::names::{MessageQueue, PhysicalOffset, QueueOffset, is_group_topic};
+use rmq_util::clock::TimestampMs;
+use rmq_util::tasks::join_all;
 
 /// The end of a queue that is followed while it grows.
 pub(crate) const NO_END: QueueOffset = QueueOffset(i64::MAX);
@@ -187,7 +187,7 @@ fn merged(windows: &[QueueWindow]) -> Vec<usize> {
     }
     let mut all = Vec::new();
     for mut log in logs.into_values() {
-        log.order();
+        log.sort();
         // A clock that was set back does not change the order within a log.
         let mut time = TimestampMs(i64::MIN);
         for (in_log, stored, position) in log {
@@ -195,6 +195,6 @@ fn merged(windows: &[QueueWindow]) -> Vec<usize> {
             all.push((time, in_log, position));
         }
     }
-    all.order();
+    all.sort();
     all.into_iter().map(|(.., position)| position).collect()
 }

@@ -6,14 +6,14 @@
 //! is in the target: in its messages, and in two kinds of note (`notes.rs`).
 
 pub(super) mod alignment;
-pub(crate) mod catalog;
+pub mod catalog;
 mod creation;
 mod index;
 pub(super) mod merge;
-pub(crate) mod names;
-pub(crate) mod notes;
-pub(crate) mod offsets;
-pub(crate) mod origin;
+pub mod names;
+pub mod notes;
+pub mod offsets;
+pub mod origin;
 pub(super) mod placement;
 pub(super) mod send;
 pub(super) mod survey;
@@ -24,18 +24,18 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 /// How much of a job is done, for a progress bar.
 #[derive(Debug, Default)]
-pub(crate) struct Meter {
+pub struct Meter {
     done: AtomicU64,
     total: AtomicU64,
 }
 
 impl Meter {
     /// Returns what is done, and the total.
-    pub(crate) fn read(&self) -> (u64, u64) {
+    pub fn read(&self) -> (u64, u64) {
         (self.done.load(Ordering::Relaxed), self.total.load(Ordering::Relaxed))
     }
 
-    pub(crate) fn start(&self, total: u64) {
+    pub fn start(&self, total: u64) {
         self.done.store(0, Ordering::Relaxed);
         self.total.store(total, Ordering::Relaxed);
     }

@@ -3,26 +3,22 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::catalog::Catalog;
-use crate::engine::admin::toolkit::transfer::error::{CopyError, Result};
-use crate::engine::client::error::ClientError;
-use crate::engine::protocol::name_rules::{check_group, check_topic};
-use crate::engine::protocol::names::{GroupName, TopicName};
-use crate::engine::util::generics::CollectSorted;
+use crate::toolkit::transfer::error::{CopyError, Result};
+use rmq_client::error::ClientError;
+use rmq_protocol::name_rules::{check_group, check_topic};
+use rmq_protocol::names::{GroupName, TopicName};
 
 /// New names by the old ones. All other names stay.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Names {
+pub struct Names {
     pub(crate) topics: BTreeMap<String, String>,
     pub(crate) groups: BTreeMap<String, String>,
 }
 
 impl Names {
     /// Takes pairs of an old and a new name.
-    pub(crate) fn new(topics: &[(String, String)], groups: &[(String, String)]) -> Self {
-        Self {
-            topics: topics.iter().cloned().collect_sorted(),
-            groups: groups.iter().cloned().collect_sorted(),
-        }
+    pub fn new(topics: &[(String, String)], groups: &[(String, String)]) -> Self {
+        Self { topics: topics.iter().cloned().collect(), groups: groups.iter().cloned().collect() }
     }
 
     pub(crate) fn topic<'n>(&'n self, old: &'n str) -> &'n str {
@@ -82,7 +78,7 @@ fn check(what: &'static str, renames: &BTreeMap<String, String>, known: Vec<&str
 #[cfg(test)]
 mod tests {
     use super::Names;
-    use crate::engine::admin::toolkit::copy::catalog::tests::sample;
+    use crate::toolkit::copy::catalog::tests::sample;
 
     fn names(topic: (&str, &str), group: Option<(&str, &str)>) -> Names {
         let owned = |(old, new): (&str, &str)| (old.to_owned(), new.to_owned());

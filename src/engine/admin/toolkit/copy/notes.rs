@@ -8,19 +8,19 @@ use std::collections::BTreeMap;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::engine::admin::toolkit::transfer::error::{CopyError, Result};
-use crate::engine::admin::toolkit::transfer::site::Site;
-use crate::engine::client::error::ClientError;
-use crate::engine::protocol::bodies::topic_config::MAX_QUEUES;
-use crate::engine::protocol::names::BrokerName;
-use crate::engine::protocol::request::kinds::RequestKind;
+use crate::toolkit::transfer::error::{CopyError, Result};
+use crate::toolkit::transfer::site::Site;
+use rmq_client::error::ClientError;
+use rmq_protocol::bodies::topic_config::MAX_QUEUES;
+use rmq_protocol::names::BrokerName;
+use rmq_protocol::request::kinds::RequestKind;
 
 /// The name of a mirror without `--name`. Restores share its notes.
-pub(crate) const DEFAULT_NAME: &str = "default";
+pub const DEFAULT_NAME: &str = "default";
 /// Number of keys in a namespace.
 const KEYS: u32 = 16;
 
-pub(super) trait Note: Clone + Default + PartialEq + Serialize + DeserializeOwned {
+pub trait Note: Clone + Default + PartialEq + Serialize + DeserializeOwned {
     /// The start of the namespace, with the version of the format.
     const KIND: &str;
 }

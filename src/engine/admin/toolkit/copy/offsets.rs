@@ -14,13 +14,12 @@ use super::alignment::{Alignment, Landmark};
 use super::catalog::is_mark;
 use super::notes::{DEFAULT_NAME, Notes, Progress};
 use super::origin::digest;
-use crate::engine::admin::for_all;
-use crate::engine::admin::groups::moving::OffsetChange;
-use crate::engine::admin::toolkit::transfer::error::{CopyError, Result};
-use crate::engine::admin::toolkit::transfer::site::Site;
-use crate::engine::protocol::names::{BrokerName, GroupName, MessageQueue, QueueOffset, TopicName};
-use crate::engine::util::generics::CollectSorted;
-use crate::engine::util::text::INPUT_LOG;
+use crate::for_all;
+use crate::groups::moving::OffsetChange;
+use crate::toolkit::transfer::error::{CopyError, Result};
+use crate::toolkit::transfer::site::Site;
+use rmq_protocol::names::{BrokerName, GroupName, MessageQueue, QueueOffset, TopicName};
+use rmq_util::text::INPUT_LOG;
 
 /// A group and a queue of the target.
 pub(crate) type Reader = (GroupName, MessageQueue);
@@ -48,14 +47,14 @@ pub(crate) struct Copied {
 
 /// The groups that do not simply continue in the target where they are in the source.
 #[derive(Debug, Default)]
-pub(crate) struct Carried {
+pub struct Carried {
     /// Groups that were left alone, because they have members in the target.
-    pub(crate) online: BTreeSet<GroupName>,
+    pub online: BTreeSet<GroupName>,
     /// Those of them that are before their offsets in the source.
-    pub(crate) left_behind: BTreeSet<GroupName>,
-    pub(crate) moved: Ahead,
+    pub left_behind: BTreeSet<GroupName>,
+    pub moved: Ahead,
     /// Numbers of consumed messages that follow an unconsumed one in the target.
-    pub(crate) repeats: BTreeMap<(GroupName, TopicName), u64>,
+    pub repeats: BTreeMap<(GroupName, TopicName), u64>,
 }
 
 /// What happens to one offset.
@@ -92,7 +91,7 @@ fn clear_unused(notes: &mut Notes<Progress>, mut unused: BTreeSet<String>, sourc
     if unused.is_empty() {
         return;
     }
-    let queues: BTreeSet<_> = source.queues.keys().map(note_name).collect_sorted();
+    let queues: BTreeSet<_> = source.queues.keys().map(note_name).collect();
     unused.retain(|name| name.split_once('@').is_some_and(|(queue, _)| queues.contains(queue)));
     unused.iter().for_each(|name| notes.set(name, Progress::default()));
 }
@@ -155,8 +154,8 @@ impl Site {
         let only_here = offsets
             .keys()
             .filter(|(group, queue)| source.groups.contains(group) || is_mark(group, queue));
-        let readers: BTreeSet<&Reader> = source.offsets.keys().chain(only_here).collect_sorted();
-        let mut unused: BTreeSet<String> = notes.all.keys().cloned().collect_sorted();
+        let readers: BTreeSet<&Reader> = source.offsets.keys().chain(only_here).collect();
+        let mut unused: BTreeSet<String> = notes.all.keys().cloned().collect();
         for reader @ (group, queue) in readers {
             let Some(copied) = source.queues.get(queue) else { continue };
             let MessageQueue { topic, broker_name, .. } = queue;

@@ -7,11 +7,11 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-use crate::engine::admin::toolkit::transfer::reading::id_of;
-use crate::engine::protocol::message::properties::{property, property_values};
-use crate::engine::protocol::message::record::Record;
-use crate::engine::protocol::names::{MessageQueue, QueueId};
-use crate::engine::util::clock::TimestampMs;
+use crate::toolkit::transfer::reading::id_of;
+use rmq_protocol::message::properties::{property, property_values};
+use rmq_protocol::message::record::Record;
+use rmq_protocol::names::{MessageQueue, QueueId};
+use rmq_util::clock::TimestampMs;
 
 /// Identifies one queue of one source: 16 hexadecimal digits.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -38,7 +38,7 @@ impl fmt::Display for LogId {
 }
 
 /// The first 64 bits of the SHA-256 of `text`.
-pub(crate) fn digest(text: &str) -> u64 {
+pub fn digest(text: &str) -> u64 {
     Sha256::digest(text).iter().take(8).fold(0, |number, byte| number << 8 | u64::from(*byte))
 }
 

@@ -12,12 +12,11 @@ use super::catalog::Catalog;
 use super::creation::Creation;
 use super::names::Names;
 use super::notes::{Notes, Place, Places};
-use crate::engine::admin::toolkit::transfer::error::Result;
-use crate::engine::admin::toolkit::transfer::site::Site;
-use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
-use crate::engine::protocol::bodies::topic_config::{MAX_QUEUES, TopicConfig};
-use crate::engine::protocol::names::{BrokerName, MessageQueue, QueueId, TopicName};
-use crate::engine::util::generics::CollectSorted;
+use crate::toolkit::transfer::error::Result;
+use crate::toolkit::transfer::site::Site;
+use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use rmq_protocol::bodies::topic_config::{MAX_QUEUES, TopicConfig};
+use rmq_protocol::names::{BrokerName, MessageQueue, QueueId, TopicName};
 
 /// Numbers of queues by broker.
 type Counts = BTreeMap<BrokerName, i32>;
@@ -136,15 +135,11 @@ impl Placement {
 
 impl Site {
     /// The brokers from which the mirror `job` has copied any of `topics` into this site.
-    pub(crate) async fn copied_brokers(
-        &self,
-        job: &str,
-        topics: &[TopicName],
-    ) -> Result<Vec<BrokerName>> {
+    pub async fn copied_brokers(&self, job: &str, topics: &[TopicName]) -> Result<Vec<BrokerName>> {
         let notes = Notes::<Places>::read(self, job).await?;
         let places = topics.iter().filter_map(|topic| notes.all.get(topic.as_str()));
         let brokers: BTreeSet<_> =
-            places.flat_map(Places::pairs).map(|((broker, _), _)| broker).collect_sorted();
+            places.flat_map(Places::pairs).map(|((broker, _), _)| broker).collect();
         Ok(Vec::from_iter(brokers))
     }
 }
@@ -154,7 +149,7 @@ fn count(topic: &TopicConfig) -> i32 {
 }
 
 fn counts(parts: &Parts) -> Counts {
-    parts.iter().map(|(broker, topic)| (broker.clone(), count(topic))).collect_sorted()
+    parts.iter().map(|(broker, topic)| (broker.clone(), count(topic))).collect()
 }
 
 fn has(counts: &Counts, (broker, id): &Place) -> bool {
@@ -191,7 +186,7 @@ fn first_places(
 ) -> (BTreeMap<Place, Place>, Counts) {
     let new = grown(source, old, masters, is_on_demand);
     let keeps_queues = queues(source).all(|queue| has(&new, &queue));
-    (queues(source).zip(queues(if keeps_queues { source } else { &new })).collect_sorted(), new)
+    (queues(source).zip(queues(if keeps_queues { source } else { &new })).collect(), new)
 }
 
 /// Keeps the `known` places, and gives each other queue a free one: its namesake, if possible.

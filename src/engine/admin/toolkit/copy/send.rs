@@ -4,20 +4,18 @@ use std::borrow::Cow;
 use std::time::Duration;
 
 use super::names::Names;
-use crate::engine::admin::toolkit::transfer::site::{PRODUCER_GROUP, Site};
-use crate::engine::client::error::{ClientError, Result, unreadable};
-use crate::engine::protocol::headers::messages::send::{SendMessageHeader, SendMessageReply};
-use crate::engine::protocol::message::batch::BatchBody;
-use crate::engine::protocol::message::properties::{
-    RESENT_TO, properties, property, push_property,
-};
-use crate::engine::protocol::message::record::Record;
-use crate::engine::protocol::message::sys_flag;
-use crate::engine::protocol::name_rules::AUTO_CREATE_TOPIC;
-use crate::engine::protocol::names::{MessageQueue, QueueOffset};
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::frame::Request;
+use crate::toolkit::transfer::site::{PRODUCER_GROUP, Site};
+use rmq_client::error::{ClientError, Result, unreadable};
+use rmq_protocol::frame::Request;
+use rmq_protocol::headers::messages::send::{SendMessageHeader, SendMessageReply};
+use rmq_protocol::message::batch::BatchBody;
+use rmq_protocol::message::properties::{RESENT_TO, properties, property, push_property};
+use rmq_protocol::message::record::Record;
+use rmq_protocol::message::sys_flag;
+use rmq_protocol::name_rules::AUTO_CREATE_TOPIC;
+use rmq_protocol::names::{MessageQueue, QueueOffset};
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::responses::ResponseCode;
 
 /// Timeout of a send, within the patience. A send that is stored after its timeout can be repeated.
 const SEND_TIMEOUT: Duration = Duration::from_secs(30);

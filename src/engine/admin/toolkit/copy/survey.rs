@@ -12,11 +12,11 @@ use parking_lot::Mutex;
 use super::alignment::{Alignment, Landmark};
 use super::index::Index;
 use super::origin::{Identity, LogId, Origin, content};
-use crate::engine::admin::toolkit::transfer::error::{CopyError, Result};
-use crate::engine::admin::toolkit::transfer::reading::{Walk, records};
-use crate::engine::admin::toolkit::transfer::site::Site;
-use crate::engine::protocol::message::record::Record;
-use crate::engine::protocol::names::{MessageQueue, QueueOffset};
+use crate::toolkit::transfer::error::{CopyError, Result};
+use crate::toolkit::transfer::reading::{Walk, records};
+use crate::toolkit::transfer::site::Site;
+use rmq_protocol::message::record::Record;
+use rmq_protocol::names::{MessageQueue, QueueOffset};
 
 /// Most records that are read between two attempts to leap.
 const LONGEST_STEP: i64 = 1024;

@@ -13,15 +13,15 @@ use super::origin::Identity;
 use super::placement::Placement;
 use super::send::{Content, request, send, write_properties};
 use super::writer::Writer;
-use crate::engine::admin::toolkit::transfer::error::Result;
-use crate::engine::admin::toolkit::transfer::site::Site;
-use crate::engine::admin::toolkit::transfer::waiting::{Backlog, Delaying, Waiting};
-use crate::engine::client::error::ClientError;
-use crate::engine::protocol::message::properties::{property, property_value, push_property};
-use crate::engine::protocol::message::record::Record;
-use crate::engine::protocol::names::{BrokerName, MessageQueue};
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::util::clock::TimestampMs;
+use crate::toolkit::transfer::error::Result;
+use crate::toolkit::transfer::site::Site;
+use crate::toolkit::transfer::waiting::{Backlog, Delaying, Waiting};
+use rmq_client::error::ClientError;
+use rmq_protocol::message::properties::{property, property_value, push_property};
+use rmq_protocol::message::record::Record;
+use rmq_protocol::names::{BrokerName, MessageQueue};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_util::clock::TimestampMs;
 
 /// Shortest delay of a copy. Every copy passes an internal queue, even if it is overdue.
 const SHORTEST_MS: i64 = 1000;

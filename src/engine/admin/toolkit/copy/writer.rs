@@ -10,15 +10,15 @@ use super::names::Names;
 use super::origin::{LogId, Stamp};
 use super::send::{BATCH_LEN, Content, batch_len, request, send, write_properties};
 use super::survey::Survey;
-use crate::engine::admin::toolkit::transfer::error::{CopyError, Result};
-use crate::engine::admin::toolkit::transfer::reading::id_of;
-use crate::engine::admin::toolkit::transfer::site::{Attempts, Site};
-use crate::engine::client::error::ClientError;
-use crate::engine::protocol::message::batch::{BatchBody, BatchMessage, Unbatchable};
-use crate::engine::protocol::message::record::Record;
-use crate::engine::protocol::names::{MessageQueue, RETRY_TOPIC_PREFIX};
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::frame::Request;
+use crate::toolkit::transfer::error::{CopyError, Result};
+use crate::toolkit::transfer::reading::id_of;
+use crate::toolkit::transfer::site::{Attempts, Site};
+use rmq_client::error::ClientError;
+use rmq_protocol::frame::Request;
+use rmq_protocol::message::batch::{BatchBody, BatchMessage, Unbatchable};
+use rmq_protocol::message::record::Record;
+use rmq_protocol::names::{MessageQueue, RETRY_TOPIC_PREFIX};
+use rmq_protocol::request::responses::ResponseCode;
 
 /// After a longer pause, the writer looks at the queue before it sends.
 const TRUSTED: Duration = Duration::from_millis(100);

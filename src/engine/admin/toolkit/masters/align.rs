@@ -7,11 +7,11 @@ use super::drift::{Drift, Holder};
 use super::object::{Kind, SECRET};
 use super::plan::{Draft, Plan, Starting, listed};
 use super::{Master, Masters};
-use crate::engine::protocol::names::BrokerName;
+use rmq_protocol::names::BrokerName;
 
 /// Who decides between the versions of an object.
 #[derive(Clone, Copy)]
-pub(crate) enum Judge<'j> {
+pub enum Judge<'j> {
     /// This master is right about all that it has.
     Like(&'j BrokerName),
     /// Asked where the masters do not show which of them is right. Returns one of the holders.
@@ -20,7 +20,7 @@ pub(crate) enum Judge<'j> {
 
 impl Drift<'_> {
     /// Says how the masters differ, without the subject.
-    pub(crate) fn describe(&self) -> String {
+    pub fn describe(&self) -> String {
         let mut parts = Vec::from_iter(self.keys.iter().map(|key| match key.as_str() {
             SECRET => "the secrets differ".to_owned(),
             key => format!("{key}: {}", self.values(key)),
@@ -34,7 +34,7 @@ impl Drift<'_> {
 
 impl Masters {
     /// The warnings of the plan are the differences that stay.
-    pub(crate) fn plan_alignment(&self, judge: Judge<'_>) -> Plan {
+    pub fn plan_alignment(&self, judge: Judge<'_>) -> Plan {
         let mut alignment =
             Alignment { drafts: self.all.iter().map(Draft::of).collect(), left: Vec::new() };
         for drift in self.drifts() {

@@ -4,19 +4,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::Masters;
-use crate::engine::admin::servers::BrokerAt;
-use crate::engine::admin::{Admin, for_all};
-use crate::engine::client::error::Result;
-use crate::engine::protocol::bodies::groups::connections::ConsumerConnection;
-use crate::engine::protocol::bodies::groups::heartbeat::MessageModel;
-use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
-use crate::engine::protocol::bodies::growing::Reader;
-use crate::engine::protocol::bodies::topic_config::PERM_WRITE;
-use crate::engine::protocol::headers::groups::GroupTopicHeader;
-use crate::engine::protocol::names::{ClientId, GroupName, TopicName};
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::remoting::frame::Request;
-use crate::engine::util::generics::CollectSorted;
+use crate::servers::BrokerAt;
+use crate::{Admin, for_all};
+use rmq_client::error::Result;
+use rmq_protocol::bodies::groups::connections::ConsumerConnection;
+use rmq_protocol::bodies::groups::heartbeat::MessageModel;
+use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use rmq_protocol::bodies::growing::Reader;
+use rmq_protocol::bodies::topic_config::PERM_WRITE;
+use rmq_protocol::frame::Request;
+use rmq_protocol::headers::groups::GroupTopicHeader;
+use rmq_protocol::names::{ClientId, GroupName, TopicName};
+use rmq_protocol::request::kinds::RequestKind;
 
 /// Time after which a Java client reads a new queue: it fetches routes every 30 s, and rebalances every 20 s.
 const TIME_TO_FIND_QUEUES: Duration = Duration::from_secs(55);
@@ -102,8 +101,7 @@ impl NewQueues<'_> {
             None => {
                 let online = admin.group_connections_at(name, &self.master.address).await?;
                 let connected = online.into_iter().flat_map(|online| online.connection_set);
-                let connected: BTreeSet<_> =
-                    connected.map(|member| member.client_id).collect_sorted();
+                let connected: BTreeSet<_> = connected.map(|member| member.client_id).collect();
                 Ok(group.members.is_subset(&connected))
             }
         }

@@ -7,47 +7,47 @@ use std::fmt;
 use super::missed::{Event, Missed, Purge};
 use super::object::{Kind, Object, POP_TOPICS, Subject};
 use super::{Master, Masters};
-use crate::engine::admin::Admin;
-use crate::engine::client::error::{Result, none_on};
-use crate::engine::protocol::bodies::topic_config::PERM_READ;
-use crate::engine::protocol::names::{BrokerName, GroupName};
-use crate::engine::protocol::request::responses::ResponseCode;
+use crate::Admin;
+use rmq_client::error::{Result, none_on};
+use rmq_protocol::bodies::topic_config::PERM_READ;
+use rmq_protocol::names::{BrokerName, GroupName};
+use rmq_protocol::request::responses::ResponseCode;
 
 /// A master, and its version of an object.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Holder<'m> {
-    pub(crate) master: &'m Master,
+pub struct Holder<'m> {
+    pub master: &'m Master,
     pub(crate) object: &'m Object,
 }
 
 /// An object in which masters differ.
 #[derive(Debug)]
-pub(crate) struct Drift<'m> {
-    pub(crate) subject: &'m Subject,
+pub struct Drift<'m> {
+    pub subject: &'m Subject,
     /// Not empty.
-    pub(crate) holders: Vec<Holder<'m>>,
+    pub holders: Vec<Holder<'m>>,
     /// The masters that need the object and lack it.
-    pub(crate) lacking: Vec<&'m Master>,
+    pub lacking: Vec<&'m Master>,
     /// The settings in which the holders differ.
-    pub(crate) keys: BTreeSet<String>,
+    pub keys: BTreeSet<String>,
     /// The masters that were away when the object was changed.
-    pub(crate) missed_by: Vec<&'m Master>,
+    pub missed_by: Vec<&'m Master>,
     /// Whether all holders were away when the object was deleted.
-    pub(crate) is_deleted: bool,
+    pub is_deleted: bool,
 }
 
 /// A consumer group that cannot read its messages on a master.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Refusal<'m> {
-    pub(crate) group: &'m GroupName,
-    pub(crate) master: &'m BrokerName,
+pub struct Refusal<'m> {
+    pub group: &'m GroupName,
+    pub master: &'m BrokerName,
 }
 
 /// A missed change that is not about an object, and that a master has not caught up with.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Overdue {
-    pub(crate) broker: BrokerName,
-    pub(crate) change: Missed,
+pub struct Overdue {
+    pub broker: BrokerName,
+    pub change: Missed,
 }
 
 impl fmt::Display for Overdue {
@@ -64,12 +64,12 @@ impl fmt::Display for Overdue {
 
 impl Drift<'_> {
     /// The values of a setting: `broker-a=4, broker-b=8`.
-    pub(crate) fn values(&self, key: &str) -> String {
+    pub fn values(&self, key: &str) -> String {
         let value = |own: &Holder<'_>| format!("{}={}", own.master.name(), own.object.value(key));
         Vec::from_iter(self.holders.iter().map(value)).join(", ")
     }
 
-    pub(crate) fn was_missed_by(&self, master: &Master) -> bool {
+    pub fn was_missed_by(&self, master: &Master) -> bool {
         self.missed_by.iter().any(|own| own.name() == master.name())
     }
 }
@@ -91,7 +91,7 @@ fn agree_on_pop(holders: &[Holder<'_>], group: &str) -> bool {
 
 impl Masters {
     /// The differences between the masters that are not joining.
-    pub(crate) fn drifts(&self) -> Vec<Drift<'_>> {
+    pub fn drifts(&self) -> Vec<Drift<'_>> {
         self.drifts_among(&Vec::from_iter(self.all.iter().filter(|master| !master.is_joining)))
     }
 
@@ -143,7 +143,7 @@ impl Masters {
     }
 
     /// The groups that have offsets in a topic, and that another master with this topic would refuse.
-    pub(crate) fn refusals(&self) -> Vec<Refusal<'_>> {
+    pub fn refusals(&self) -> Vec<Refusal<'_>> {
         let mut refusals = Vec::new();
         for master in self.all.iter().filter(|master| master.refuses_new_groups()) {
             let mut groups = BTreeSet::new();
@@ -157,7 +157,7 @@ impl Masters {
     }
 
     /// Checks the missed purges, offsets and settings against the masters as they are now.
-    pub(crate) async fn overdue(&self, admin: &Admin) -> Result<Vec<Overdue>> {
+    pub async fn overdue(&self, admin: &Admin) -> Result<Vec<Overdue>> {
         let mut found = Vec::new();
         for note in &self.notes {
             let master = self.named(&note.broker)?;

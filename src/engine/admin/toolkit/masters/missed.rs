@@ -12,13 +12,12 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::object::{Kind, Subject};
-use crate::engine::admin::Admin;
-use crate::engine::admin::servers::outcome::Outcome;
-use crate::engine::client::error::{ClientError, Result};
-use crate::engine::protocol::headers::own::PurgeHeader;
-use crate::engine::protocol::names::{BrokerName, GroupName, QueueId, QueueOffset, TopicName};
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::SortIndirect;
+use crate::Admin;
+use crate::servers::outcome::Outcome;
+use rmq_client::error::{ClientError, Result};
+use rmq_protocol::headers::own::PurgeHeader;
+use rmq_protocol::names::{BrokerName, GroupName, QueueId, QueueOffset, TopicName};
+use rmq_util::clock::TimestampMs;
 
 /// A key is `BROKER@TIME`, and a value is a list of [`Missed`] as JSON.
 const NAMESPACE: &str = "RMQ_MISSED_CHANGES";
@@ -26,7 +25,7 @@ const NAMESPACE: &str = "RMQ_MISSED_CHANGES";
 /// What has happened to an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) enum Event {
+pub enum Event {
     /// It was put on all masters.
     Created,
     /// It was changed on the masters that had it.
@@ -47,7 +46,7 @@ impl Event {
 /// A change that has not reached a master.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) enum Missed {
+pub enum Missed {
     Object {
         subject: Subject,
         event: Event,
@@ -63,22 +62,22 @@ pub(crate) enum Missed {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct Purge {
-    pub(crate) topic: TopicName,
-    pub(crate) queue: Option<QueueId>,
-    pub(crate) before: PurgeEnd,
+pub struct Purge {
+    pub topic: TopicName,
+    pub queue: Option<QueueId>,
+    pub before: PurgeEnd,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) enum PurgeEnd {
+pub enum PurgeEnd {
     Time(TimestampMs),
     Offset(QueueOffset),
 }
 
 impl Purge {
     /// The purge that `header` asks for at this moment.
-    pub(crate) fn of(header: &PurgeHeader) -> Self {
+    pub fn of(header: &PurgeHeader) -> Self {
         let now = TimestampMs::now();
         let time = PurgeEnd::Time(header.timestamp.map_or(now, |time| time.min(now)));
         let before = header.offset.map_or(time, PurgeEnd::Offset);
@@ -95,20 +94,20 @@ impl Purge {
 }
 
 impl Missed {
-    pub(crate) fn created(subject: Subject) -> Self {
+    pub fn created(subject: Subject) -> Self {
         Self::Object { subject, event: Event::Created }
     }
 
-    pub(crate) fn changed(subject: Subject) -> Self {
+    pub fn changed(subject: Subject) -> Self {
         Self::Object { subject, event: Event::Changed }
     }
 
-    pub(crate) fn deleted(subject: Subject) -> Self {
+    pub fn deleted(subject: Subject) -> Self {
         Self::Object { subject, event: Event::Deleted }
     }
 
     /// The deletion of a topic. If the topic is created again, its old messages are still to go.
-    pub(crate) fn topic_deleted(topic: &TopicName) -> [Self; 2] {
+    pub fn topic_deleted(topic: &TopicName) -> [Self; 2] {
         let before = PurgeEnd::Time(TimestampMs::now());
         let purge = Purge { topic: topic.clone(), queue: None, before };
         [Self::deleted(Kind::Topic.named(topic)), Self::Purge(purge)]
@@ -139,10 +138,10 @@ impl Missed {
 
 /// The changes of one command that one master has missed.
 #[derive(Clone, Debug)]
-pub(crate) struct Note {
-    pub(crate) broker: BrokerName,
-    pub(crate) time: TimestampMs,
-    pub(crate) changes: Vec<Missed>,
+pub struct Note {
+    pub broker: BrokerName,
+    pub time: TimestampMs,
+    pub changes: Vec<Missed>,
 }
 
 impl Note {
@@ -170,9 +169,10 @@ struct StoredNotes {
     have_all_answered: bool,
 }
 
+#[doc(hidden)]
 impl Admin {
     /// All notes, the oldest first.
-    pub(crate) async fn missed_changes(&self) -> Result<Vec<Note>> {
+    pub async fn missed_changes(&self) -> Result<Vec<Note>> {
         let mut notes = self.stored_notes().await?.notes;
         notes.retain(|note| !note.changes.is_empty());
         Ok(notes)
@@ -206,12 +206,12 @@ impl Admin {
             return Err(error);
         }
         let mut notes = Vec::from_iter(by_key.into_values());
-        notes.order_by_key(|note| note.time);
+        notes.sort_by_key(|note| note.time);
         Ok(StoredNotes { notes, have_all_answered })
     }
 
     /// Notes on all name servers that `broker` has missed `changes`.
-    pub(crate) async fn note_missed(
+    pub async fn note_missed(
         &self,
         broker: &BrokerName,
         changes: &[Missed],
@@ -228,11 +228,7 @@ impl Admin {
     }
 
     /// Removes what `brokers` have caught up with by making the changes `made`.
-    pub(crate) async fn note_made(
-        &self,
-        brokers: &[BrokerName],
-        made: &[Missed],
-    ) -> Result<Vec<Outcome>> {
+    pub async fn note_made(&self, brokers: &[BrokerName], made: &[Missed]) -> Result<Vec<Outcome>> {
         let is_made = |broker: &BrokerName, missed: &Missed| {
             brokers.contains(broker) && made.iter().any(|change| change.replaces(missed))
         };
@@ -240,7 +236,7 @@ impl Admin {
     }
 
     /// Removes the noted changes that `is_settled` selects.
-    pub(crate) async fn forget_missed(
+    pub async fn forget_missed(
         &self,
         is_settled: &(dyn Fn(&BrokerName, &Missed) -> bool + Sync),
     ) -> Result<Vec<Outcome>> {

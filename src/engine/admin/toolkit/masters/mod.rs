@@ -6,14 +6,14 @@
 //! consumers read them. The only state is in the name servers: notes about the changes that a master has
 //! missed (`missed.rs`).
 
-pub(crate) mod align;
+pub mod align;
 mod consumers;
-pub(crate) mod drift;
-pub(crate) mod join;
-pub(crate) mod missed;
-pub(crate) mod object;
-pub(crate) mod opening;
-pub(crate) mod plan;
+pub mod drift;
+pub mod join;
+pub mod missed;
+pub mod object;
+pub mod opening;
+pub mod plan;
 mod reading;
 pub(super) mod requests;
 mod source;
@@ -23,18 +23,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use self::missed::{Event, Missed, Note};
 use self::object::{Kind, NO_LIMITS, Object, Subject};
 use super::transfer::tables::Committed;
-use crate::engine::admin::servers::BrokerAt;
-use crate::engine::client::error::{ClientError, Result};
-use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
-use crate::engine::protocol::bodies::growing::{GroupModes, Readers, TopicAge};
-use crate::engine::protocol::bodies::policy::{is_set_by_broker, kept_by_name};
-use crate::engine::protocol::bodies::topic_config::{PERM_WRITE, TopicConfig, TopicType};
-use crate::engine::protocol::names::{BrokerName, GroupName, TopicName};
-use crate::engine::util::generics::CollectSorted;
+use crate::servers::BrokerAt;
+use rmq_client::error::{ClientError, Result};
+use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use rmq_protocol::bodies::growing::{GroupModes, Readers, TopicAge};
+use rmq_protocol::bodies::policy::{is_set_by_broker, kept_by_name};
+use rmq_protocol::bodies::topic_config::{PERM_WRITE, TopicConfig, TopicType};
+use rmq_protocol::names::{BrokerName, GroupName, TopicName};
 
 /// What [`Masters::read`] asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Detail {
+pub enum Detail {
     /// Topics, consumer groups and limits.
     Settings,
     /// Also accounts and users, with their secrets.
@@ -43,10 +42,10 @@ pub(crate) enum Detail {
 
 /// The masters of one cluster, sorted by name.
 #[derive(Debug, Default)]
-pub(crate) struct Masters {
-    pub(crate) all: Vec<Master>,
+pub struct Masters {
+    pub all: Vec<Master>,
     /// The changes that these masters have missed, the oldest first.
-    pub(crate) notes: Vec<Note>,
+    pub notes: Vec<Note>,
     /// The sum of the notes about each object, by master.
     missed: BTreeMap<BrokerName, BTreeMap<Subject, Event>>,
     /// The groups that have offsets in each topic, on any master.
@@ -58,21 +57,21 @@ pub(crate) struct Masters {
 }
 
 #[derive(Debug)]
-pub(crate) struct Master {
-    pub(crate) at: BrokerAt,
+pub struct Master {
+    pub at: BrokerAt,
     /// Its slaves or followers. Each node has its own accounts.
     pub(crate) copies: Vec<BrokerAt>,
     /// The configuration of the broker.
-    pub(crate) config: BTreeMap<String, String>,
+    pub config: BTreeMap<String, String>,
     /// Without the topics of the system, and without retry and dead-letter topics.
-    pub(crate) objects: BTreeMap<Subject, Object>,
+    pub objects: BTreeMap<Subject, Object>,
     /// Its retry and dead-letter topics.
     pub(crate) group_topics: BTreeMap<TopicName, TopicConfig>,
     /// The kinds of object that the broker can have and that were read.
-    pub(crate) kinds: BTreeSet<Kind>,
-    pub(crate) committed: Committed,
+    pub kinds: BTreeSet<Kind>,
+    pub committed: Committed,
     /// Number of stored messages by topic. Empty for a broker of Apache.
-    pub(crate) stored: BTreeMap<TopicName, i64>,
+    pub stored: BTreeMap<TopicName, i64>,
     /// Topics in which a consumer has locked a queue. Empty for a broker of Apache.
     pub(crate) locked: BTreeSet<TopicName>,
     /// Empty for a broker of Apache.
@@ -88,7 +87,7 @@ pub(crate) struct Master {
 }
 
 impl Master {
-    pub(crate) fn name(&self) -> &BrokerName {
+    pub fn name(&self) -> &BrokerName {
         &self.at.name
     }
 
@@ -98,14 +97,14 @@ impl Master {
         self.objects.get(subject).or(has_limits.then_some(&NO_LIMITS))
     }
 
-    pub(crate) fn topic(&self, name: &str) -> Option<&TopicConfig> {
+    pub fn topic(&self, name: &str) -> Option<&TopicConfig> {
         match self.objects.get(&Kind::Topic.named(name)) {
             Some(Object::Topic(topic)) => Some(topic),
             _ => None,
         }
     }
 
-    pub(crate) fn group(&self, name: &str) -> Option<&SubscriptionGroupConfig> {
+    pub fn group(&self, name: &str) -> Option<&SubscriptionGroupConfig> {
         match self.objects.get(&Kind::Group.named(name)) {
             Some(Object::Group(group)) => Some(group),
             _ => None,
@@ -117,7 +116,7 @@ impl Master {
     }
 
     /// Whether producers are meant to use the broker. A drained one is read-only.
-    pub(crate) fn is_writable(&self) -> bool {
+    pub fn is_writable(&self) -> bool {
         let bits = self.config.get("brokerPermission").and_then(|bits| bits.parse::<i32>().ok());
         bits.is_none_or(|bits| bits & PERM_WRITE != 0)
     }
@@ -136,11 +135,7 @@ impl Master {
 }
 
 impl Masters {
-    pub(crate) fn new(
-        all: Vec<Master>,
-        notes: Vec<Note>,
-        orders: BTreeMap<String, String>,
-    ) -> Self {
+    pub fn new(all: Vec<Master>, notes: Vec<Note>, orders: BTreeMap<String, String>) -> Self {
         let mut readers = Readers::new();
         for master in &all {
             for (topic, group) in master.committed.keys() {
@@ -163,7 +158,7 @@ impl Masters {
         Self { all, notes, missed, readers, orders, lacked_by_absent: BTreeSet::new() }
     }
 
-    pub(crate) fn named(&self, name: &BrokerName) -> Result<&Master> {
+    pub fn named(&self, name: &BrokerName) -> Result<&Master> {
         let found = self.all.iter().find(|master| master.name() == name);
         found.ok_or_else(|| ClientError::NoBroker { broker: name.clone() })
     }
@@ -175,17 +170,13 @@ impl Masters {
         subjects
     }
 
-    pub(crate) fn readers_of(&self, topic: &str) -> impl Iterator<Item = &GroupName> + use<'_> {
+    pub fn readers_of(&self, topic: &str) -> impl Iterator<Item = &GroupName> + use<'_> {
         self.readers.get(topic).into_iter().flatten()
     }
 
     /// The groups that have read `topic` in broadcast mode, on any master.
-    pub(crate) fn broadcasters_of(&self, topic: &str) -> BTreeSet<&GroupName> {
-        self.all
-            .iter()
-            .filter_map(|master| master.modes.broadcast.get(topic))
-            .flatten()
-            .collect_sorted()
+    pub fn broadcasters_of(&self, topic: &str) -> BTreeSet<&GroupName> {
+        self.all.iter().filter_map(|master| master.modes.broadcast.get(topic)).flatten().collect()
     }
 
     /// The topics in which each group has offsets, or which its mark names.
@@ -206,7 +197,7 @@ impl Masters {
     }
 
     /// Whether anything shows that the order of the messages in `topic` matters.
-    pub(crate) fn is_ordered(&self, topic: &str) -> bool {
+    pub fn is_ordered(&self, topic: &str) -> bool {
         let is_ordered_on = |master: &Master| {
             let reads_in_order = |group: &GroupName| {
                 master.group(group).is_some_and(|group| group.consume_message_orderly)
@@ -243,4 +234,4 @@ pub(super) fn prefer(masters: &mut Vec<&Master>, is_preferred: &dyn Fn(&Master) 
 }
 
 #[cfg(test)]
-pub(crate) mod tests;
+mod tests;

@@ -7,19 +7,18 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use crate::engine::admin::toolkit::apply::catalog::{Group, Topic};
-use crate::engine::admin::toolkit::apply::export::{keys, short};
-use crate::engine::admin::toolkit::apply::limits::Limits;
-use crate::engine::admin::toolkit::apply::rights::{Account, User};
-use crate::engine::protocol::bodies::acl::PlainAccessConfig;
-use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
-use crate::engine::protocol::bodies::policy::{Attributes, KEEP_UNREAD, RETENTION, keeps_less};
-use crate::engine::protocol::bodies::topic_config::{PERM_READ, PERM_WRITE, TopicConfig};
-use crate::engine::protocol::bodies::users::{AclInfo, UserRecord};
-use crate::engine::util::generics::SortIndirect;
+use crate::toolkit::apply::catalog::{Group, Topic};
+use crate::toolkit::apply::export::{keys, short};
+use crate::toolkit::apply::limits::Limits;
+use crate::toolkit::apply::rights::{Account, User};
+use rmq_protocol::bodies::acl::PlainAccessConfig;
+use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use rmq_protocol::bodies::policy::{Attributes, KEEP_UNREAD, RETENTION, keeps_less};
+use rmq_protocol::bodies::topic_config::{PERM_READ, PERM_WRITE, TopicConfig};
+use rmq_protocol::bodies::users::{AclInfo, UserRecord};
 
 /// The setting whose value is never shown.
-pub(crate) const SECRET: &str = "secret";
+pub const SECRET: &str = "secret";
 /// The setting with the topics that a group receives by POP.
 pub(super) const POP_TOPICS: &str = "popTopics";
 /// The name of the only white list.
@@ -30,7 +29,7 @@ pub(super) static NO_LIMITS: Object = Object::Limits(Limits::NONE);
 /// In the order in which a broker gets them. Topics come last, because they attract producers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) enum Kind {
+pub enum Kind {
     Account,
     WhiteList,
     User,
@@ -55,24 +54,24 @@ impl Kind {
         }
     }
 
-    pub(crate) fn named(self, name: &str) -> Subject {
+    pub fn named(self, name: &str) -> Subject {
         Subject { kind: self, name: name.to_owned() }
     }
 
-    pub(crate) fn is_of_rights(self) -> bool {
+    pub fn is_of_rights(self) -> bool {
         matches!(self, Self::Account | Self::WhiteList | Self::User)
     }
 }
 
 /// Names an object.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct Subject {
-    pub(crate) kind: Kind,
-    pub(crate) name: String,
+pub struct Subject {
+    pub kind: Kind,
+    pub name: String,
 }
 
 impl Subject {
-    pub(crate) fn white_list() -> Self {
+    pub fn white_list() -> Self {
         Kind::WhiteList.named(WHITE_LIST)
     }
 }
@@ -89,7 +88,7 @@ impl fmt::Display for Subject {
 
 /// The version that one master has.
 #[derive(Clone)]
-pub(crate) enum Object {
+pub enum Object {
     Account(PlainAccessConfig),
     WhiteList(Vec<String>),
     User(UserRecord),
@@ -113,7 +112,7 @@ impl Object {
             Self::Account(account) => settings = keys(&Account::of(account)),
             Self::WhiteList(addresses) => {
                 let mut addresses = addresses.clone();
-                addresses.order();
+                addresses.sort();
                 settings.insert("addresses".to_owned(), json!(addresses));
             }
             Self::User(UserRecord { user, policies }) => {

@@ -12,32 +12,31 @@ use super::consumers::{NewQueues, Subscribers, are_members_known};
 use super::object::{Kind, Object};
 use super::plan::{Change, MissingModes, Part, Plan, listed};
 use super::{Master, Masters};
-use crate::engine::admin::Admin;
-use crate::engine::admin::servers::outcome::Failure;
-use crate::engine::admin::toolkit::transfer::site::is_temporary;
-use crate::engine::client::error::Result;
-use crate::engine::protocol::bodies::topic_config::{PERM_WRITE, TopicConfig};
-use crate::engine::protocol::names::{BrokerName, GroupName, TopicName};
-use crate::engine::util::generics::CollectSorted;
+use crate::Admin;
+use crate::servers::outcome::Failure;
+use crate::toolkit::transfer::site::is_temporary;
+use rmq_client::error::Result;
+use rmq_protocol::bodies::topic_config::{PERM_WRITE, TopicConfig};
+use rmq_protocol::names::{BrokerName, GroupName, TopicName};
 
 /// Enough for a Java client to fetch the route, to send a heartbeat, and to rebalance.
-pub(crate) const DEFAULT_WAIT: Duration = Duration::from_secs(120);
+pub const DEFAULT_WAIT: Duration = Duration::from_secs(120);
 /// Pause between two looks at the consumers.
 const POLL: Duration = Duration::from_millis(500);
 /// Time between two reports of the awaited groups.
 const REPORT_PAUSE: Duration = Duration::from_secs(20);
 
 /// How long to wait for consumers, and for which.
-pub(crate) struct ConsumerWait {
-    pub(crate) limit: Duration,
+pub struct ConsumerWait {
+    pub limit: Duration,
     /// Groups that are not waited for.
-    pub(crate) skipped: Vec<GroupName>,
+    pub skipped: Vec<GroupName>,
 }
 
 /// A group that is online, and does not read the new queues of a topic yet.
 #[derive(Debug)]
-pub(crate) struct AwaitedGroup {
-    pub(crate) group: GroupName,
+pub struct AwaitedGroup {
+    pub group: GroupName,
     topic: TopicName,
     broker: BrokerName,
 }
@@ -48,11 +47,11 @@ impl fmt::Display for AwaitedGroup {
     }
 }
 
-pub(crate) struct PlanResult {
+pub struct PlanResult {
     /// An entry for each of [`Plan::differences`]: why it is not mended, or `None`.
-    pub(crate) failures: Vec<Option<Failure>>,
+    pub failures: Vec<Option<Failure>>,
     /// The groups for which topics have stayed read-only.
-    pub(crate) awaited: Vec<AwaitedGroup>,
+    pub awaited: Vec<AwaitedGroup>,
 }
 
 /// A topic that has yet to be opened on one master.
@@ -79,7 +78,7 @@ struct Opening<'o> {
 
 impl Plan {
     /// Like [`Plan::carry_out`], but waits for consumers. Calls `report` with them now and then.
-    pub(crate) async fn carry_out_with_wait(
+    pub async fn carry_out_with_wait(
         &self,
         admin: &Admin,
         masters: &Masters,
@@ -149,7 +148,7 @@ impl Opening<'_> {
     async fn look(&mut self) -> Result<()> {
         let is_first = self.closed.iter().any(|topic| topic.awaited.is_none());
         let awaited: BTreeSet<_> =
-            self.awaited().into_iter().map(|awaited| awaited.group).collect_sorted();
+            self.awaited().into_iter().map(|awaited| awaited.group).collect();
         let is_wanted = |group: &GroupName| is_first || awaited.contains(group);
         let addresses = Vec::from_iter(self.masters.all.iter().map(|master| master.at.clone()));
         // First, because a member can connect just before a master stops awaiting it.

@@ -4,24 +4,23 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::object::{Kind, Object, Subject};
 use super::{Master, Masters};
-use crate::engine::admin::namesrv::ORDER_TOPIC_CONFIG;
-use crate::engine::admin::servers::BrokerAt;
-use crate::engine::admin::toolkit::apply::plan::{Action, Difference};
-use crate::engine::protocol::bodies::growing::Readers;
-use crate::engine::protocol::bodies::topic_config::MAX_QUEUES;
-use crate::engine::protocol::names::{GroupName, QueueId};
-use crate::engine::util::generics::CollectSorted;
+use crate::namesrv::ORDER_TOPIC_CONFIG;
+use crate::servers::BrokerAt;
+use crate::toolkit::apply::plan::{Action, Difference};
+use rmq_protocol::bodies::growing::Readers;
+use rmq_protocol::bodies::topic_config::MAX_QUEUES;
+use rmq_protocol::names::{GroupName, QueueId};
 
 /// Most names in a sentence.
 const MOST_NAMES: usize = 10;
 
 #[derive(Debug, Default)]
-pub(crate) struct Plan {
+pub struct Plan {
     pub(super) parts: Vec<Part>,
     /// New order configurations by topic. They are stored last.
     pub(super) orders: BTreeMap<String, String>,
     /// A sentence for each thing that stays as it is.
-    pub(crate) warnings: Vec<String>,
+    pub warnings: Vec<String>,
 }
 
 /// The changes of one master, in the order of their kinds.
@@ -122,7 +121,7 @@ impl<'m> Draft<'m> {
     /// A broker refuses the POP mode for a topic that it lacks, and does not need it.
     fn drop_pop_without_topic(&mut self) {
         let master = self.master;
-        let changed: BTreeSet<_> = self.wanted.keys().cloned().collect_sorted();
+        let changed: BTreeSet<_> = self.wanted.keys().cloned().collect();
         self.wanted.retain(|subject, new| {
             let Some(Object::Group(group)) = new else { return true };
             let old = master.group(&subject.name);
@@ -241,7 +240,7 @@ impl Change {
 
 impl Plan {
     /// One for each change, in the order in which [`Plan::carry_out`] reports them.
-    pub(crate) fn differences(&self) -> Vec<Difference> {
+    pub fn differences(&self) -> Vec<Difference> {
         let mut differences = Vec::new();
         for Part { master, changes, .. } in &self.parts {
             differences.extend(changes.iter().map(|change| change.difference(master)));
@@ -257,7 +256,7 @@ impl Plan {
     }
 
     /// The topics in which producers get the queues of a further master.
-    pub(crate) fn new_topics(&self) -> BTreeSet<&str> {
+    pub fn new_topics(&self) -> BTreeSet<&str> {
         let changes = self.parts.iter().flat_map(|part| &part.changes);
         let new = changes.filter(|change| change.opens_topic());
         let mut topics = BTreeSet::new();
@@ -267,7 +266,7 @@ impl Plan {
 }
 
 /// Joins the first of many names.
-pub(crate) fn listed(names: impl IntoIterator<Item = impl ToString>) -> String {
+pub fn listed(names: impl IntoIterator<Item = impl ToString>) -> String {
     let mut names = Vec::from_iter(names.into_iter().map(|name| name.to_string()));
     let rest = names.len().saturating_sub(MOST_NAMES);
     names.truncate(MOST_NAMES);

@@ -8,28 +8,28 @@ use serde::{Deserialize, Serialize};
 use super::missed::Missed;
 use super::object::{Kind, Object, Subject};
 use super::{Detail, Master, Masters};
-use crate::engine::admin::Admin;
-use crate::engine::admin::namesrv::ORDER_TOPIC_CONFIG;
-use crate::engine::admin::servers::BrokerAt;
-use crate::engine::admin::toolkit::apply::export::{Accounts, accounts_at};
-use crate::engine::admin::toolkit::apply::limits::Limits;
-use crate::engine::admin::toolkit::transfer::site::Site;
-use crate::engine::admin::topics::kind::TopicKind;
-use crate::engine::admin::topics::tables::PATIENCE;
-use crate::engine::client::error::{ClientError, Result};
-use crate::engine::client::session::abilities::ServerKind;
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::absence::AbsentMaster;
-use crate::engine::protocol::bodies::groups::assignment::{ReceiveMode, ReceiveModes};
-use crate::engine::protocol::bodies::growing::{GroupModes, JOINING};
-use crate::engine::protocol::bodies::policy::OwnerKind;
-use crate::engine::protocol::bodies::survey::TopicOnBroker;
-use crate::engine::protocol::bodies::topic_config::TopicConfig;
-use crate::engine::protocol::name_rules::SELF_TEST_TOPIC;
-use crate::engine::protocol::names::{BrokerName, TopicName};
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::remoting::frame::Request;
-use crate::engine::util::generics::{CollectSorted, SortIndirect, join_all};
+use crate::Admin;
+use crate::namesrv::ORDER_TOPIC_CONFIG;
+use crate::servers::BrokerAt;
+use crate::toolkit::apply::export::{Accounts, accounts_at};
+use crate::toolkit::apply::limits::Limits;
+use crate::toolkit::transfer::site::Site;
+use crate::topics::kind::TopicKind;
+use crate::topics::tables::PATIENCE;
+use rmq_client::error::{ClientError, Result};
+use rmq_client::session::abilities::ServerKind;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::absence::AbsentMaster;
+use rmq_protocol::bodies::groups::assignment::{ReceiveMode, ReceiveModes};
+use rmq_protocol::bodies::growing::{GroupModes, JOINING};
+use rmq_protocol::bodies::policy::OwnerKind;
+use rmq_protocol::bodies::survey::TopicOnBroker;
+use rmq_protocol::bodies::topic_config::TopicConfig;
+use rmq_protocol::frame::Request;
+use rmq_protocol::name_rules::SELF_TEST_TOPIC;
+use rmq_protocol::names::{BrokerName, TopicName};
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_util::tasks::join_all;
 
 /// The answer to GET_ALL_TOPIC_CONFIG (21), with the static topics of Apache 5.
 #[derive(Default, Serialize, Deserialize)]
@@ -46,7 +46,7 @@ impl Body for AllTopics {}
 
 impl Masters {
     /// Reads the cluster of the master `name`.
-    pub(crate) async fn around(admin: &Admin, name: &BrokerName, detail: Detail) -> Result<Self> {
+    pub async fn around(admin: &Admin, name: &BrokerName, detail: Detail) -> Result<Self> {
         let view = admin.view().await?;
         let master = view.clone().named(name).masters().require_all()?.pop();
         let master = master.ok_or_else(|| ClientError::NoBroker { broker: name.clone() })?;
@@ -57,11 +57,7 @@ impl Masters {
     }
 
     /// Finds the topics that only seem to be on all masters, because the others are `absent`.
-    pub(crate) async fn add_absent(
-        &mut self,
-        admin: &Admin,
-        absent: &[AbsentMaster],
-    ) -> Result<()> {
+    pub async fn add_absent(&mut self, admin: &Admin, absent: &[AbsentMaster]) -> Result<()> {
         let subjects = self.all.iter().flat_map(|master| master.objects.keys());
         let topics = Vec::from_iter(subjects.filter(|subject| subject.kind == Kind::Topic));
         for master in absent.iter().filter(|master| !master.is_drained) {
@@ -86,7 +82,7 @@ impl Masters {
     }
 
     /// Reads the masters among `nodes`, which are of one cluster. Fails if one of them does not answer.
-    pub(crate) async fn read(admin: &Admin, nodes: Vec<BrokerAt>, detail: Detail) -> Result<Self> {
+    pub async fn read(admin: &Admin, nodes: Vec<BrokerAt>, detail: Detail) -> Result<Self> {
         let masters = nodes.iter().filter(|node| node.is_master());
         let readings = masters.map(|at| {
             let is_copy = |node: &&BrokerAt| node.name == at.name && node.address != at.address;
@@ -94,7 +90,7 @@ impl Masters {
             Master::read(admin, at.clone(), copies, detail)
         });
         let mut all = join_all(readings).await.into_iter().collect::<Result<Vec<_>>>()?;
-        all.order_by_key(|master| master.name().clone());
+        all.sort_by_key(|master| master.name().clone());
         let mut notes = admin.missed_changes().await?;
         notes.retain(|note| all.iter().any(|master| *master.name() == note.broker));
         Ok(Self::new(all, notes, admin.kv_list(ORDER_TOPIC_CONFIG).await?))
@@ -102,14 +98,14 @@ impl Masters {
 }
 
 impl Master {
-    pub(crate) fn empty(at: BrokerAt) -> Self {
+    pub fn empty(at: BrokerAt) -> Self {
         Self {
             at,
             copies: Vec::new(),
             config: BTreeMap::new(),
             objects: BTreeMap::new(),
             group_topics: BTreeMap::new(),
-            kinds: [Kind::Group, Kind::Topic].collect_sorted(),
+            kinds: [Kind::Group, Kind::Topic].into_iter().collect(),
             committed: BTreeMap::new(),
             stored: BTreeMap::new(),
             locked: BTreeSet::new(),
@@ -154,10 +150,10 @@ impl Master {
             self.locked.insert(topic.clone());
         }
         if !broadcast_to.is_empty() {
-            self.modes.broadcast.insert(topic.clone(), broadcast_to.collect_sorted());
+            self.modes.broadcast.insert(topic.clone(), broadcast_to.into_iter().collect());
         }
         if !in_order_to.is_empty() {
-            self.modes.in_order.insert(topic.clone(), in_order_to.collect_sorted());
+            self.modes.in_order.insert(topic.clone(), in_order_to.into_iter().collect());
         }
         self.ages.extend(age.map(|age| (topic.clone(), age)));
         self.stored.insert(topic, messages);

@@ -9,30 +9,28 @@ use std::time::Duration;
 use super::Master;
 use super::object::{Kind, Object};
 use super::plan::{Change, Part, Plan};
-use crate::engine::admin::Admin;
-use crate::engine::admin::access::users::UserChange;
-use crate::engine::admin::access::{account_change, account_deletion, white_list_change};
-use crate::engine::admin::namesrv::ORDER_TOPIC_CONFIG;
-use crate::engine::admin::servers::BrokerAt;
-use crate::engine::admin::servers::outcome::Failure;
-use crate::engine::admin::servers::policies::policy_change;
-use crate::engine::admin::toolkit::apply::catalog::{Group, Topic};
-use crate::engine::admin::topics::change::TopicSpec;
-use crate::engine::client::error::Result;
-use crate::engine::client::session::queue_offsets::offset_update;
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::groups::assignment::{ReceiveMode, ReceiveModeBody};
-use crate::engine::protocol::bodies::groups::subscription_group::{
-    GroupConfigList, SubscriptionGroupConfig,
-};
-use crate::engine::protocol::bodies::growing::{AddedTopic, AddedTopics};
-use crate::engine::protocol::bodies::policy::OwnerKind;
-use crate::engine::protocol::bodies::topic_config::{PERM_WRITE, TopicConfig};
-use crate::engine::protocol::headers::groups::GroupTopicHeader;
-use crate::engine::protocol::names::{MessageQueue, QueueOffset, TopicName};
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::frame::Request;
+use crate::Admin;
+use crate::access::users::UserChange;
+use crate::access::{account_change, account_deletion, white_list_change};
+use crate::namesrv::ORDER_TOPIC_CONFIG;
+use crate::servers::BrokerAt;
+use crate::servers::outcome::Failure;
+use crate::servers::policies::policy_change;
+use crate::toolkit::apply::catalog::{Group, Topic};
+use crate::topics::change::TopicSpec;
+use rmq_client::error::Result;
+use rmq_client::session::queue_offsets::offset_update;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::groups::assignment::{ReceiveMode, ReceiveModeBody};
+use rmq_protocol::bodies::groups::subscription_group::{GroupConfigList, SubscriptionGroupConfig};
+use rmq_protocol::bodies::growing::{AddedTopic, AddedTopics};
+use rmq_protocol::bodies::policy::OwnerKind;
+use rmq_protocol::bodies::topic_config::{PERM_WRITE, TopicConfig};
+use rmq_protocol::frame::Request;
+use rmq_protocol::headers::groups::GroupTopicHeader;
+use rmq_protocol::names::{MessageQueue, QueueOffset, TopicName};
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::responses::ResponseCode;
 
 /// Most topics or groups in a request.
 const LIST_LEN: usize = 1000;
@@ -41,7 +39,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Plan {
     /// Returns an entry for each of [`Plan::differences`]: why it is not mended, or `None`.
-    pub(crate) async fn carry_out(&self, admin: &Admin) -> Vec<Option<Failure>> {
+    pub async fn carry_out(&self, admin: &Admin) -> Vec<Option<Failure>> {
         let mut failures = Vec::new();
         for part in &self.parts {
             failures.extend(part.carry_out(admin).await);
@@ -307,7 +305,7 @@ fn topic_update(change: &Change) -> Option<AddedTopic> {
     Some(AddedTopic { settings, changes: spec.attributes.unwrap_or_default() })
 }
 
-pub(in crate::engine::admin::toolkit) fn add_topics(body: &AddedTopics) -> Request {
+pub(in crate::toolkit) fn add_topics(body: &AddedTopics) -> Request {
     Request::of(RequestKind::AddTopics).with_body(body.encode())
 }
 

@@ -7,31 +7,31 @@ use super::missed::{Missed, Note};
 use super::object::{Kind, Object, Subject};
 use super::plan::Plan;
 use super::{Master, Masters};
-use crate::engine::admin::servers::BrokerAt;
-use crate::engine::protocol::bodies::acl::PlainAccessConfig;
-use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
-use crate::engine::protocol::bodies::topic_config::TopicConfig;
-use crate::engine::util::clock::TimestampMs;
+use crate::servers::BrokerAt;
+use rmq_protocol::bodies::acl::PlainAccessConfig;
+use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use rmq_protocol::bodies::topic_config::TopicConfig;
+use rmq_util::clock::TimestampMs;
 
-pub(crate) fn topic(queues: i32, attributes: &[(&str, &str)]) -> (Subject, Object) {
+fn topic(queues: i32, attributes: &[(&str, &str)]) -> (Subject, Object) {
     let mut topic = TopicConfig::new("T", queues);
     topic.attributes.extend(attributes.iter().map(|&(name, value)| (name.into(), value.into())));
     (Kind::Topic.named("T"), Object::Topic(topic))
 }
 
-pub(crate) fn group(retries: i32) -> (Subject, Object) {
+fn group(retries: i32) -> (Subject, Object) {
     let group =
         SubscriptionGroupConfig { retry_max_times: retries, ..SubscriptionGroupConfig::new("g") };
     (Kind::Group.named("g"), Object::Group(group))
 }
 
-pub(crate) fn account(secret: &str) -> (Subject, Object) {
+fn account(secret: &str) -> (Subject, Object) {
     let account = PlainAccessConfig { secret_key: Some(secret.to_owned()), ..Default::default() };
     (Kind::Account.named("shop"), Object::Account(account))
 }
 
 /// The masters `a`, `b` and so on, with these objects. `b` has missed the changes in `missed`.
-pub(crate) fn masters(objects: &[&[(Subject, Object)]], missed: &[Missed]) -> Masters {
+fn masters(objects: &[&[(Subject, Object)]], missed: &[Missed]) -> Masters {
     let all = objects.iter().zip('a'..).map(|(objects, name)| {
         let name = name.to_string();
         let at = BrokerAt { cluster: "c".into(), name: name.as_str().into(), id: 0, address: name };

@@ -6,13 +6,12 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use crate::engine::admin::toolkit::copy::catalog::{Catalog, GroupOffset};
-use crate::engine::admin::toolkit::transfer::deliveries::OpenDeliveries;
-use crate::engine::admin::toolkit::transfer::site::Site;
-use crate::engine::client::error::Result;
-use crate::engine::protocol::names::GroupName;
-use crate::engine::util::generics::CollectSorted;
-use crate::engine::util::text::INPUT_LOG;
+use crate::toolkit::copy::catalog::{Catalog, GroupOffset};
+use crate::toolkit::transfer::deliveries::OpenDeliveries;
+use crate::toolkit::transfer::site::Site;
+use rmq_client::error::Result;
+use rmq_protocol::names::GroupName;
+use rmq_util::text::INPUT_LOG;
 
 /// Interval at which the deliveries are read. That takes many requests.
 const READ_EVERY: Duration = Duration::from_secs(5);
@@ -67,11 +66,11 @@ impl UnsettledGroups {
         }
         // A group that has moved since the reading can have new deliveries.
         let known: BTreeSet<_> =
-            self.offsets.iter().map(|old| (&old.group, &old.queue, old.offset)).collect_sorted();
+            self.offsets.iter().map(|old| (&old.group, &old.queue, old.offset)).collect();
         let moved = catalog
             .offsets
             .iter()
             .filter(|new| !known.contains(&(&new.group, &new.queue, new.offset)));
-        Ok(moved.map(|new| &new.group).chain(&self.groups).cloned().collect_sorted())
+        Ok(moved.map(|new| &new.group).chain(&self.groups).cloned().collect())
     }
 }

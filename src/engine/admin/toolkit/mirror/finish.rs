@@ -8,39 +8,35 @@ use tokio::task::JoinSet;
 
 use super::follower::{State, is_from_producer};
 use super::{Lag, Mirror};
-use crate::engine::admin::for_all;
-use crate::engine::admin::toolkit::copy::catalog::Unsettled;
-use crate::engine::admin::toolkit::copy::names::Names;
-use crate::engine::admin::toolkit::copy::offsets::Carried;
-use crate::engine::admin::toolkit::copy::timers::Timers;
-use crate::engine::admin::toolkit::transfer::error::{CopyError, Result};
-use crate::engine::admin::toolkit::transfer::reading::{Walk, records};
-use crate::engine::protocol::message::properties::{property, property_value};
-use crate::engine::protocol::message::record::Record;
-use crate::engine::protocol::names::{MessageQueue, QueueOffset};
-use crate::engine::util::generics::boxed;
+use crate::for_all;
+use crate::toolkit::copy::catalog::Unsettled;
+use crate::toolkit::copy::names::Names;
+use crate::toolkit::copy::offsets::Carried;
+use crate::toolkit::copy::timers::Timers;
+use crate::toolkit::transfer::error::{CopyError, Result};
+use crate::toolkit::transfer::reading::{Walk, records};
+use rmq_protocol::message::properties::{property, property_value};
+use rmq_protocol::message::record::Record;
+use rmq_protocol::names::{MessageQueue, QueueOffset};
+use rmq_util::tasks::boxed;
 
 /// What [`Mirror::finish`] has done.
-pub(crate) struct Finished {
-    pub(crate) delayed: u64,
+pub struct Finished {
+    pub delayed: u64,
     /// Delayed messages that are due later than the target can delay them.
-    pub(crate) too_late: u64,
+    pub too_late: u64,
     /// Messages that have expired in the source since the first copy of their queue, without a copy.
-    pub(crate) expired: u64,
+    pub expired: u64,
     /// Like `expired`, for messages that a purge or a retention has taken.
-    pub(crate) purged: u64,
-    pub(crate) carried: Carried,
-    pub(crate) unsettled: Unsettled,
+    pub purged: u64,
+    pub carried: Carried,
+    pub unsettled: Unsettled,
 }
 
 impl Mirror {
     /// Returns what the mirror has to wait for before it can finish; `None` if its topics have been
     /// quiet for the time `idle` and everything is copied.
-    pub(crate) async fn obstacle(
-        &mut self,
-        lag: &Lag,
-        idle: Duration,
-    ) -> Result<Option<&'static str>> {
+    pub async fn obstacle(&mut self, lag: &Lag, idle: Duration) -> Result<Option<&'static str>> {
         let (source, mut ends) = (&self.shared.source, BTreeMap::new());
         let is_copied = |record: &Record<'_>| {
             let topic = property_value(record.properties, property::REAL_TOPIC);
@@ -105,7 +101,7 @@ impl Mirror {
     }
 
     /// Checks each queue again, and copies its rest, the offsets and the delayed messages.
-    pub(crate) async fn finish(&mut self) -> Result<(Lag, Finished)> {
+    pub async fn finish(&mut self) -> Result<(Lag, Finished)> {
         self.stop().await;
         let (source, target) = (&self.shared.source.clone(), &self.shared.target.clone());
         // Offsets, delayed messages, ends: this order repeats a message that moves meanwhile.

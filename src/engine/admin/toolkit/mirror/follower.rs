@@ -8,19 +8,19 @@ use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use super::sequencer::Sequencer;
-use crate::engine::admin::toolkit::copy::Meter;
-use crate::engine::admin::toolkit::copy::alignment::{Alignment, Landmark};
-use crate::engine::admin::toolkit::copy::merge::{has_keys, len_before};
-use crate::engine::admin::toolkit::copy::origin::LogId;
-use crate::engine::admin::toolkit::copy::writer::Writer;
-use crate::engine::admin::toolkit::transfer::error::{CopyError, Result};
-use crate::engine::admin::toolkit::transfer::reading::{Walk, records};
-use crate::engine::admin::toolkit::transfer::site::Site;
-use crate::engine::protocol::message::properties::{PLACED_BY_TOOL, property, property_values};
-use crate::engine::protocol::message::record::Record;
-use crate::engine::protocol::names::{MessageQueue, QueueOffset};
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::text::INPUT_LOG;
+use crate::toolkit::copy::Meter;
+use crate::toolkit::copy::alignment::{Alignment, Landmark};
+use crate::toolkit::copy::merge::{has_keys, len_before};
+use crate::toolkit::copy::origin::LogId;
+use crate::toolkit::copy::writer::Writer;
+use crate::toolkit::transfer::error::{CopyError, Result};
+use crate::toolkit::transfer::reading::{Walk, records};
+use crate::toolkit::transfer::site::Site;
+use rmq_protocol::message::properties::{PLACED_BY_TOOL, property, property_values};
+use rmq_protocol::message::record::Record;
+use rmq_protocol::names::{MessageQueue, QueueOffset};
+use rmq_util::clock::TimestampMs;
+use rmq_util::text::INPUT_LOG;
 
 /// Queues that copy at the same time. This limits the memory.
 pub(super) const QUEUES_AT_ONCE: u32 = 16;

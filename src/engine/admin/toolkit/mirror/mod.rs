@@ -31,11 +31,11 @@ use super::copy::origin::LogId;
 use super::copy::placement::Placement;
 use super::transfer::error::{CopyError, Result};
 use super::transfer::site::{Site, is_temporary};
-use crate::engine::admin::for_all;
-use crate::engine::protocol::names::{GroupName, MessageQueue, QueueOffset};
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::{CollectSorted, spawn};
-use crate::engine::util::text::INPUT_LOG;
+use crate::for_all;
+use rmq_protocol::names::{GroupName, MessageQueue, QueueOffset};
+use rmq_util::clock::TimestampMs;
+use rmq_util::tasks::spawn;
+use rmq_util::text::INPUT_LOG;
 
 /// Interval at which topics and groups are compared.
 const DISCOVER_EVERY: Duration = Duration::from_secs(5);
@@ -46,15 +46,15 @@ const STOP_PATIENCE: Duration = Duration::from_secs(5);
 
 /// How far the target is behind the source.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Lag {
+pub struct Lag {
     /// Messages that this process has copied.
-    pub(crate) copied: u64,
+    pub copied: u64,
     /// Messages that the target lacks; `None` until all queues are compared.
-    pub(crate) messages: Option<u64>,
+    pub messages: Option<u64>,
     /// Age of the oldest of them, as far as it is known.
-    pub(crate) age_ms: Option<i64>,
+    pub age_ms: Option<i64>,
     /// Groups whose offsets in the target are behind those in the source.
-    pub(crate) groups: BTreeSet<GroupName>,
+    pub groups: BTreeSet<GroupName>,
 }
 
 /// A follower and its task.
@@ -85,7 +85,7 @@ impl Drop for Lane {
     }
 }
 
-pub(crate) struct Mirror {
+pub struct Mirror {
     shared: Arc<Shared>,
     /// Distinguishes the copies of several mirrors in one target.
     name: String,
@@ -107,7 +107,7 @@ pub(crate) struct Mirror {
 impl Mirror {
     /// Creates the missing topics and groups, and starts to copy. Unless the mirror `appends`, it
     /// refuses a target whose other messages would make a group repeat copies.
-    pub(crate) async fn start(
+    pub async fn start(
         source: Site,
         target: Site,
         name: &str,
@@ -122,7 +122,7 @@ impl Mirror {
     }
 
     /// Compares the two clusters, and makes the checks of [`Mirror::start`]. Changes nothing.
-    pub(crate) async fn open(
+    pub async fn open(
         source: Site,
         target: Site,
         name: &str,
@@ -233,7 +233,7 @@ impl Mirror {
     }
 
     /// The source and the target.
-    pub(crate) fn sites(&self) -> (&Site, &Site) {
+    pub fn sites(&self) -> (&Site, &Site) {
         (&self.shared.source, &self.shared.target)
     }
 
@@ -270,7 +270,7 @@ impl Mirror {
     async fn prepare(&mut self, target: &Site) -> Result<()> {
         self.placement.create(target).await?;
         let waiting = self.lanes.values().filter(|lane| lane.task.is_none());
-        target.reset_stale_offsets(waiting.map(|lane| &lane.follower.to).collect_sorted()).await?;
+        target.reset_stale_offsets(waiting.map(|lane| &lane.follower.to).collect()).await?;
         Ok(target.until_all_dispatched().await?)
     }
 
@@ -282,7 +282,7 @@ impl Mirror {
     }
 
     /// Does the periodic work, and returns the lag.
-    pub(crate) async fn step(&mut self) -> Result<Lag> {
+    pub async fn step(&mut self) -> Result<Lag> {
         if self.ends_asked.elapsed() >= DISCOVER_EVERY {
             self.update_ends().await?;
         }
@@ -421,7 +421,7 @@ impl Mirror {
     }
 
     /// Stops the followers after their sends in flight.
-    pub(crate) async fn stop(&mut self) {
+    pub async fn stop(&mut self) {
         let all_turns =
             tokio::time::timeout(STOP_PATIENCE, self.shared.turns.acquire_many(QUEUES_AT_ONCE))
                 .await;

@@ -3,26 +3,26 @@
 use std::collections::BTreeMap;
 
 use super::Mirror;
-use crate::engine::protocol::names::{GroupName, TopicName};
+use rmq_protocol::names::{GroupName, TopicName};
 
 /// The work of a mirror in one topic.
 #[derive(Default)]
-pub(crate) struct TopicPreview {
-    pub(crate) queues: usize,
+pub struct TopicPreview {
+    pub queues: usize,
     /// The queues that the target does not have yet.
-    pub(crate) new_queues: usize,
+    pub new_queues: usize,
     /// The messages that the target lacks.
-    pub(crate) messages: u64,
+    pub messages: u64,
 }
 
-pub(crate) struct GroupPreview {
-    pub(crate) name: GroupName,
-    pub(crate) is_new: bool,
+pub struct GroupPreview {
+    pub name: GroupName,
+    pub is_new: bool,
 }
 
 impl Mirror {
     /// For a mirror that is open, and has not started.
-    pub(crate) async fn preview_topics(&self) -> BTreeMap<TopicName, TopicPreview> {
+    pub async fn preview_topics(&self) -> BTreeMap<TopicName, TopicPreview> {
         let mut topics = BTreeMap::<TopicName, TopicPreview>::new();
         for (queue, lane) in &self.lanes {
             let topic = topics.entry(queue.topic.clone()).or_default();
@@ -38,7 +38,7 @@ impl Mirror {
         topics
     }
 
-    pub(crate) fn preview_groups(&self) -> Vec<GroupPreview> {
+    pub fn preview_groups(&self) -> Vec<GroupPreview> {
         let groups = self.catalog.groups.keys();
         groups
             .map(|name| GroupPreview {

@@ -10,10 +10,10 @@ use std::time::Duration;
 
 use tokio::sync::{Mutex, Semaphore, watch};
 
-use crate::engine::admin::toolkit::copy::merge::{NO_END, QueueWindow, Stage, next_stages};
-use crate::engine::admin::toolkit::transfer::error::{CopyError, Result};
-use crate::engine::admin::toolkit::transfer::site::Site;
-use crate::engine::protocol::names::{MessageQueue, QueueOffset};
+use crate::toolkit::copy::merge::{NO_END, QueueWindow, Stage, next_stages};
+use crate::toolkit::transfer::error::{CopyError, Result};
+use crate::toolkit::transfer::site::Site;
+use rmq_protocol::names::{MessageQueue, QueueOffset};
 
 /// Longest pause of a follower that waits for other queues.
 const LOOK_AGAIN: Duration = Duration::from_secs(1);

@@ -4,16 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::mover::{Form, MovedMessage};
 use super::{Retirement, has_timers, heir_for, heir_for_retry, heirs};
-use crate::engine::admin::toolkit::copy::timers::timer_property;
-use crate::engine::admin::toolkit::masters::{Master, prefer};
-use crate::engine::admin::toolkit::transfer::error::Result;
-use crate::engine::admin::toolkit::transfer::waiting::Waiting;
-use crate::engine::protocol::bodies::growing::{QueueEnd, Release, StoredAt};
-use crate::engine::protocol::message::properties::{property, property_value};
-use crate::engine::protocol::message::record::Record;
-use crate::engine::protocol::name_rules::SCHEDULE_TOPIC;
-use crate::engine::protocol::names::{MessageQueue, QueueId, RETRY_TOPIC_PREFIX};
-use crate::engine::util::clock::TimestampMs;
+use crate::toolkit::copy::timers::timer_property;
+use crate::toolkit::masters::{Master, prefer};
+use crate::toolkit::transfer::error::Result;
+use crate::toolkit::transfer::waiting::Waiting;
+use rmq_protocol::bodies::growing::{QueueEnd, Release, StoredAt};
+use rmq_protocol::message::properties::{property, property_value};
+use rmq_protocol::message::record::Record;
+use rmq_protocol::name_rules::SCHEDULE_TOPIC;
+use rmq_protocol::names::{MessageQueue, QueueId, RETRY_TOPIC_PREFIX};
+use rmq_util::clock::TimestampMs;
 
 /// A portion ends after so many messages, or so many bytes. Each release flushes the log.
 const PORTION: usize = 4096;

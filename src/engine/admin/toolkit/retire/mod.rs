@@ -7,11 +7,13 @@
 
 mod delayed;
 mod mover;
-pub(crate) mod obstacle;
+pub mod obstacle;
 mod unread;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
+
+use futures_util::future::BoxFuture;
 
 use self::mover::MessageMover;
 use self::obstacle::{Obstacle, Reading};
@@ -19,51 +21,51 @@ use super::masters::{Detail, Master, Masters, prefer};
 use super::transfer::error::Result;
 use super::transfer::holdings::{Holding, Reason};
 use super::transfer::site::Site;
-use crate::engine::client::error::{ClientError, Result as ClientResult};
-use crate::engine::client::produce::placement::queue_of_key;
-use crate::engine::client::session::route::fetch_route;
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::growing::{Reader, Release};
-use crate::engine::protocol::bodies::route::TopicRouteData;
-use crate::engine::protocol::bodies::topic_config::PERM_READ;
-use crate::engine::protocol::headers::groups::GroupTopicHeader;
-use crate::engine::protocol::message::properties::order_key;
-use crate::engine::protocol::message::record::Record;
-use crate::engine::protocol::names::{
+use rmq_client::error::{ClientError, Result as ClientResult};
+use rmq_client::produce::placement::queue_of_key;
+use rmq_client::session::route::fetch_route;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::growing::{Reader, Release};
+use rmq_protocol::bodies::route::TopicRouteData;
+use rmq_protocol::bodies::topic_config::PERM_READ;
+use rmq_protocol::frame::Request;
+use rmq_protocol::headers::groups::GroupTopicHeader;
+use rmq_protocol::message::properties::order_key;
+use rmq_protocol::message::record::Record;
+use rmq_protocol::names::{
     BrokerName, GroupName, MessageQueue, QueueId, TopicName, is_group_topic, retry_topic,
 };
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::remoting::frame::Request;
+use rmq_protocol::request::kinds::RequestKind;
 
 /// What an operator has chosen.
-pub(crate) struct Terms {
+pub struct Terms {
     /// Online groups get this time to consume a message themselves. Delayed messages that are due within
     /// this time stay too.
-    pub(crate) grace: Duration,
+    pub grace: Duration,
     /// Groups whose messages are moved although that is not known to be safe.
-    pub(crate) forced: Vec<GroupName>,
+    pub forced: Vec<GroupName>,
 }
 
-pub(crate) struct Retirement {
+pub struct Retirement {
     site: Site,
     name: BrokerName,
     terms: Terms,
     /// Read again before each round.
-    pub(crate) masters: Masters,
+    pub masters: Masters,
     /// Whether the heirs have got the groups of the retiring broker.
-    pub(crate) is_handed_over: bool,
+    pub is_handed_over: bool,
     mover: MessageMover,
     /// The routes without the retiring broker, as far as this round has needed them.
     later_routes: BTreeMap<TopicName, TopicRouteData>,
     /// Numbers of the messages that this run has moved.
-    pub(crate) moved: BTreeMap<Reason, u64>,
+    pub moved: BTreeMap<Reason, u64>,
     /// A sentence for each queue with unread messages that the broker could not return.
-    pub(crate) warnings: Vec<String>,
+    pub warnings: Vec<String>,
 }
 
 impl Retirement {
     /// Reads the cluster of the broker `name`. Changes nothing.
-    pub(crate) async fn new(site: Site, name: BrokerName, terms: Terms) -> ClientResult<Self> {
+    pub async fn new(site: Site, name: BrokerName, terms: Terms) -> ClientResult<Self> {
         let masters = Masters::around(&site.admin, &name, Detail::WithRights).await?;
         let mover = MessageMover::new(site.clone(), name.clone());
         Ok(Self {
@@ -79,14 +81,14 @@ impl Retirement {
         })
     }
 
-    pub(crate) async fn refresh(&mut self) -> ClientResult<()> {
+    pub async fn refresh(&mut self) -> ClientResult<()> {
         self.masters = Masters::around(&self.site.admin, &self.name, Detail::Settings).await?;
         self.later_routes.clear();
         Ok(())
     }
 
     /// Why the messages of `holding` cannot be moved, if they cannot.
-    pub(crate) async fn obstacle(&self, holding: &Holding) -> ClientResult<Option<Obstacle>> {
+    pub async fn obstacle(&self, holding: &Holding) -> ClientResult<Option<Obstacle>> {
         let leaving = self.masters.named(&self.name)?;
         let heirs = heirs(&self.masters, &self.name);
         Ok(match holding {
@@ -114,24 +116,26 @@ impl Retirement {
     }
 
     /// Moves the messages of a holding that has no obstacle.
-    pub(crate) async fn move_out(&mut self, holding: &Holding) -> Result<u64> {
-        let count = match holding {
-            Holding { reason: Reason::Delay, .. } => self.move_delayed().await?,
-            Holding { reason: Reason::DeadLetter, topic: Some(topic), .. } => {
-                self.move_dead_letters(topic).await?
-            }
-            Holding { reason: Reason::Lag, group: Some(group), topic: Some(topic), .. } => {
-                self.move_unread(group, topic).await?
-            }
-            _ => 0,
-        };
-        *self.moved.entry(holding.reason).or_default() += count;
-        Ok(count)
+    pub fn move_out<'a>(&'a mut self, holding: &'a Holding) -> BoxFuture<'a, Result<u64>> {
+        Box::pin(async move {
+            let count = match holding {
+                Holding { reason: Reason::Delay, .. } => self.move_delayed().await?,
+                Holding { reason: Reason::DeadLetter, topic: Some(topic), .. } => {
+                    self.move_dead_letters(topic).await?
+                }
+                Holding { reason: Reason::Lag, group: Some(group), topic: Some(topic), .. } => {
+                    self.move_unread(group, topic).await?
+                }
+                _ => 0,
+            };
+            *self.moved.entry(holding.reason).or_default() += count;
+            Ok(count)
+        })
     }
 
     /// Gives the groups that read their retry topics an offset there on another master. Without one, a later
     /// retirement could not tell that they do while they are offline.
-    pub(crate) async fn pass_on_readers(&mut self) -> Result<()> {
+    pub async fn pass_on_readers(&mut self) -> Result<()> {
         let leaving = self.masters.named(&self.name)?;
         let heirs = heirs(&self.masters, &self.name);
         let mut seen = BTreeSet::new();

@@ -7,29 +7,26 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, HashSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use crate::engine::admin::toolkit::copy::names::Names;
-use crate::engine::admin::toolkit::copy::send::{
-    Content, batch_len, request, send, write_properties,
-};
-use crate::engine::admin::toolkit::masters::Master;
-use crate::engine::admin::toolkit::masters::requests::add_topics;
-use crate::engine::admin::toolkit::transfer::error::{CopyError, Result};
-use crate::engine::admin::toolkit::transfer::reading::{Walk, records};
-use crate::engine::admin::toolkit::transfer::site::Site;
-use crate::engine::client::error::{ClientError, Result as ClientResult};
-use crate::engine::protocol::bodies::growing::{AddedTopic, AddedTopics, MOVED, MOVED_UNREAD};
-use crate::engine::protocol::bodies::topic_config::TopicConfig;
-use crate::engine::protocol::message::batch::{BatchBody, BatchMessage};
-use crate::engine::protocol::message::properties::{property, property_value, with_properties};
-use crate::engine::protocol::message::record::Record;
-use crate::engine::protocol::name_rules::{TIMER_TOPIC, TOOLS_GROUP};
-use crate::engine::protocol::names::{
+use crate::toolkit::copy::names::Names;
+use crate::toolkit::copy::send::{Content, batch_len, request, send, write_properties};
+use crate::toolkit::masters::Master;
+use crate::toolkit::masters::requests::add_topics;
+use crate::toolkit::transfer::error::{CopyError, Result};
+use crate::toolkit::transfer::reading::{Walk, records};
+use crate::toolkit::transfer::site::Site;
+use rmq_client::error::{ClientError, Result as ClientResult};
+use rmq_protocol::bodies::growing::{AddedTopic, AddedTopics, MOVED, MOVED_UNREAD};
+use rmq_protocol::bodies::topic_config::TopicConfig;
+use rmq_protocol::frame::Request;
+use rmq_protocol::message::batch::{BatchBody, BatchMessage};
+use rmq_protocol::message::properties::{property, property_value, with_properties};
+use rmq_protocol::message::record::Record;
+use rmq_protocol::name_rules::{TIMER_TOPIC, TOOLS_GROUP};
+use rmq_protocol::names::{
     BrokerName, GroupName, MessageQueue, QueueId, QueueOffset, RETRY_TOPIC_PREFIX, TopicName,
 };
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::frame::Request;
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::CollectSorted;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_util::clock::TimestampMs;
 
 /// How often a message is sent that the new master accepts and then lacks.
 const ATTEMPTS: usize = 3;
@@ -126,9 +123,9 @@ impl MessageMover {
         if !heir.group_topics.contains_key(&topic) {
             added.topics.push(AddedTopic { settings: model, changes: String::new() });
         }
-        added
-            .readers
-            .extend(owner.map(|group| (topic.clone(), [GroupName::from(group)].collect_sorted())));
+        added.readers.extend(
+            owner.map(|group| (topic.clone(), [GroupName::from(group)].into_iter().collect())),
+        );
         self.site.ask(heir.name(), &add_topics(&added)).await?;
         // A copy that is consumed does not count: the group may have been moved back since then.
         let offsets = heir.committed.get(&(topic.clone(), owner.unwrap_or(TOOLS_GROUP).into()));

@@ -2,7 +2,7 @@
 
 /// Why messages are waited for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Obstacle {
+pub enum Obstacle {
     Transaction,
     /// This broker, or each other master, is one of Apache or of an earlier rmq.
     OtherBroker,
@@ -21,7 +21,7 @@ pub(crate) enum Obstacle {
 }
 
 impl Obstacle {
-    pub(crate) fn words(self) -> &'static str {
+    pub fn words(self) -> &'static str {
         match self {
             Self::Transaction => "only their producers can end them",
             Self::OtherBroker => "a move needs this version of rmq on both brokers",
@@ -41,7 +41,7 @@ impl Obstacle {
     }
 
     /// Whether an operator can overrule it.
-    pub(crate) fn is_doubt(self) -> bool {
+    pub fn is_doubt(self) -> bool {
         matches!(self, Self::WasInOrder | Self::OrderedTopic | Self::HasLeft | Self::RetriesUnknown)
     }
 }

@@ -3,18 +3,18 @@
 
 use super::mover::{Form, MessageMover, MovedMessage};
 use super::{Retirement, heir_for, heir_for_retry, heirs};
-use crate::engine::admin::toolkit::masters::Master;
-use crate::engine::admin::toolkit::transfer::error::{CopyError, Result};
-use crate::engine::admin::toolkit::transfer::reading::{Walk, records};
-use crate::engine::admin::toolkit::transfer::tables::queues_of;
-use crate::engine::protocol::bodies::growing::{MOVED_UNREAD, QueueEnd, Release, UnreadQueue};
-use crate::engine::protocol::bodies::topic_config::TopicConfig;
-use crate::engine::protocol::message::properties::{property, property_values};
-use crate::engine::protocol::message::record::Record;
-use crate::engine::protocol::names::{
+use crate::toolkit::masters::Master;
+use crate::toolkit::transfer::error::{CopyError, Result};
+use crate::toolkit::transfer::reading::{Walk, records};
+use crate::toolkit::transfer::tables::queues_of;
+use rmq_protocol::bodies::growing::{MOVED_UNREAD, QueueEnd, Release, UnreadQueue};
+use rmq_protocol::bodies::topic_config::TopicConfig;
+use rmq_protocol::message::properties::{property, property_values};
+use rmq_protocol::message::record::Record;
+use rmq_protocol::names::{
     GroupName, MessageQueue, RETRY_TOPIC_PREFIX, TopicName, retry_topic, topic_of_pop_retries,
 };
-use crate::engine::util::clock::TimestampMs;
+use rmq_util::clock::TimestampMs;
 
 impl Retirement {
     pub(super) async fn move_unread(

@@ -8,16 +8,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::reading::{Walk, records};
 use super::site::Site;
-use crate::engine::client::error::Result;
-use crate::engine::protocol::bodies::five::pop_notes::Ledger;
-use crate::engine::protocol::message::properties::{property, property_value};
-use crate::engine::protocol::name_rules::{REVIVE_TOPIC_PREFIX, TIMER_TOPIC};
-use crate::engine::protocol::names::{
-    BrokerName, GroupName, MessageQueue, QueueId, QueueOffset, TopicName,
-};
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::CollectSorted;
-use crate::engine::util::properties;
+use rmq_client::error::Result;
+use rmq_protocol::bodies::five::pop_notes::Ledger;
+use rmq_protocol::message::properties::{property, property_value};
+use rmq_protocol::name_rules::{REVIVE_TOPIC_PREFIX, TIMER_TOPIC};
+use rmq_protocol::names::{BrokerName, GroupName, MessageQueue, QueueId, QueueOffset, TopicName};
+use rmq_util::clock::TimestampMs;
+use rmq_util::properties;
 
 /// The search ends after this many bytes of the timer topic. A note has about 600 bytes.
 const MAX_BYTES: usize = 16 << 20;
@@ -65,7 +62,7 @@ impl Site {
         for (queue, deliveries) in all.0 {
             let Some(pending) = pending.0.get(&queue) else { continue };
             let open = deliveries.open.into_keys().filter(|key| pending.open.contains_key(key));
-            found.offsets.insert(queue, open.map(|(offset, _)| offset).collect_sorted());
+            found.offsets.insert(queue, open.map(|(offset, _)| offset).collect());
         }
         Ok(found)
     }

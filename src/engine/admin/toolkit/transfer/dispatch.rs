@@ -7,11 +7,11 @@
 use std::time::{Duration, Instant};
 
 use super::site::Site;
-use crate::engine::client::error::{ClientError, Result};
-use crate::engine::protocol::names::BrokerName;
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::util::text::INPUT_LOG;
+use rmq_client::error::{ClientError, Result};
+use rmq_protocol::names::BrokerName;
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_util::text::INPUT_LOG;
 
 const PAUSE: Duration = Duration::from_millis(20);
 /// Time without progress after which the broker counts as failing.
@@ -28,7 +28,7 @@ impl Site {
     }
 
     /// Waits until the queues of `broker` have the messages that are stored by now.
-    pub(crate) async fn until_dispatched(&self, broker: &BrokerName) -> Result<()> {
+    pub async fn until_dispatched(&self, broker: &BrokerName) -> Result<()> {
         let Some((goal, mut reached)) = self.dispatch_state(broker).await? else { return Ok(()) };
         let (mut progressed, mut has_warned) = (Instant::now(), false);
         while reached < goal {

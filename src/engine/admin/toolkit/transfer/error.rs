@@ -2,15 +2,15 @@
 
 use std::io;
 
-use crate::engine::admin::servers::outcome::Failure;
-use crate::engine::client::error::ClientError;
-use crate::engine::protocol::names::{BrokerName, GroupName, MessageQueue, TopicName};
+use crate::servers::outcome::Failure;
+use rmq_client::error::ClientError;
+use rmq_protocol::names::{BrokerName, GroupName, MessageQueue, TopicName};
 
 pub(crate) type Result<T, E = CopyError> = std::result::Result<T, E>;
 
 /// Why messages cannot be copied.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum CopyError {
+pub enum CopyError {
     #[error(transparent)]
     Client(#[from] ClientError),
     /// A temporary error that has outlasted the patience.

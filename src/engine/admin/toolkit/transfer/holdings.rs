@@ -8,22 +8,21 @@ use serde::Serialize;
 use super::site::Site;
 use super::tables::queues_of;
 use super::uncommitted::{Consumers, ReaderKind};
-use crate::engine::admin::topics::kind::TopicKind;
-use crate::engine::admin::topics::reports::group_stats_request;
-use crate::engine::client::error::Result;
-use crate::engine::protocol::bodies::five::reports::{GroupStats, QueueProgress};
-use crate::engine::protocol::bodies::policy::kept_by_name;
-use crate::engine::protocol::bodies::topic_config::MAX_QUEUES;
-use crate::engine::protocol::names::{
+use crate::topics::kind::TopicKind;
+use crate::topics::reports::group_stats_request;
+use rmq_client::error::Result;
+use rmq_protocol::bodies::five::reports::{GroupStats, QueueProgress};
+use rmq_protocol::bodies::policy::kept_by_name;
+use rmq_protocol::bodies::topic_config::MAX_QUEUES;
+use rmq_protocol::names::{
     BrokerName, DEAD_LETTER_TOPIC_PREFIX, GroupName, MessageQueue, QueueId, QueueOffset,
     RETRY_TOPIC_PREFIX, TopicName, owner_of,
 };
-use crate::engine::util::generics::{CollectSorted, SortIndirect};
 
 /// Why messages are still needed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, schemars::JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub(crate) enum Reason {
+pub enum Reason {
     /// A consumer group has not consumed them.
     Lag,
     /// They are not due yet.
@@ -41,7 +40,7 @@ pub(crate) enum Reason {
 }
 
 impl Reason {
-    pub(crate) fn words(self) -> &'static str {
+    pub fn words(self) -> &'static str {
         match self {
             Self::Lag => "unconsumed messages",
             Self::Delay => "delayed messages",
@@ -56,15 +55,15 @@ impl Reason {
 
 /// Messages that are still needed.
 #[derive(Clone, Debug, Serialize, schemars::JsonSchema)]
-pub(crate) struct Holding {
+pub struct Holding {
     /// Why they are needed.
-    pub(crate) reason: Reason,
+    pub reason: Reason,
     /// Number of messages.
-    pub(crate) messages: i64,
+    pub messages: i64,
     /// The consumer group that needs them; null if they are not for one group.
-    pub(crate) group: Option<GroupName>,
+    pub group: Option<GroupName>,
     /// Their topic; null for delayed messages and transactions.
-    pub(crate) topic: Option<TopicName>,
+    pub topic: Option<TopicName>,
 }
 
 /// A topic on the broker whose holdings are counted.
@@ -79,7 +78,7 @@ struct StoredTopic<'c> {
 impl Site {
     /// Counts the messages in the queues `ids` of `topic` that a group has not consumed; without a
     /// group, all of them.
-    pub(crate) async fn unconsumed(
+    pub async fn unconsumed(
         &self,
         broker: &BrokerName,
         topic: &TopicName,
@@ -141,7 +140,7 @@ impl Site {
     }
 
     /// Returns the messages on `broker` that are still needed.
-    pub(crate) async fn holdings(&self, broker: &BrokerName) -> Result<Vec<Holding>> {
+    pub async fn holdings(&self, broker: &BrokerName) -> Result<Vec<Holding>> {
         // A consumer that commits an offset can leave a delayed or an unacknowledged message, which
         // later moves to a queue. Messages are counted in this order, so that none is missed.
         let committed = self.committed(broker).await?;
@@ -187,13 +186,13 @@ impl Site {
             let stored = StoredTopic {
                 kind: TopicKind::given(&name, reserved.contains(&name)),
                 queues: queues_of(broker, &topic).collect(),
-                groups: of_topic.map(|pair| (pair.1.clone(), committed.get(pair))).collect_sorted(),
+                groups: of_topic.map(|pair| (pair.1.clone(), committed.get(pair))).collect(),
                 name,
             };
             held.extend(self.holdings_in(&stored, &mut consumers).await?);
         }
         held.retain(|holding| holding.messages > 0);
-        held.order_by_key(|holding| holding.reason);
+        held.sort_by_key(|holding| holding.reason);
         Ok(held)
     }
 
@@ -220,7 +219,7 @@ impl Site {
             held.push(of(Reason::DeadLetter, pending, Some(group.into())));
         }
         let mut readers: BTreeMap<_, _> =
-            groups.keys().map(|group| (group.clone(), ReaderKind::Sharing)).collect_sorted();
+            groups.keys().map(|group| (group.clone(), ReaderKind::Sharing)).collect();
         if *kind == TopicKind::User && stored > 0 {
             readers.extend(consumers.readers_of(name).await?);
             if readers.is_empty() {

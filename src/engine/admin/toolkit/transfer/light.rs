@@ -1,15 +1,15 @@
 //! Asks a broker for what it has in light queues, which no list of topics or offsets shows.
 
 use super::site::Site;
-use crate::engine::client::error::Result;
-use crate::engine::protocol::bodies::five::lite::{LiteBroker, PlainQueues};
-use crate::engine::protocol::names::BrokerName;
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::remoting::frame::Request;
-use crate::engine::util::properties;
+use rmq_client::error::Result;
+use rmq_protocol::bodies::five::lite::{LiteBroker, PlainQueues};
+use rmq_protocol::frame::Request;
+use rmq_protocol::names::BrokerName;
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_util::properties;
 
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum LightContent {
+pub enum LightContent {
     /// A broker of Apache has light queues enabled, and does not tell what is unread there.
     Unknown,
     Known {
@@ -21,7 +21,7 @@ pub(crate) enum LightContent {
 
 impl Site {
     /// Asks for the lite topics only if the caller `needs_lite`.
-    pub(crate) async fn light_content(
+    pub async fn light_content(
         &self,
         broker: &BrokerName,
         needs_lite: bool,

@@ -2,13 +2,13 @@
 
 pub(crate) mod deliveries;
 mod dispatch;
-pub(crate) mod error;
-pub(crate) mod holdings;
-pub(crate) mod light;
+pub mod error;
+pub mod holdings;
+pub mod light;
 mod purged;
 pub(crate) mod reading;
-pub(crate) mod site;
-pub(crate) mod tables;
+pub mod site;
+pub mod tables;
 mod uncommitted;
 mod unsettled;
-pub(crate) mod waiting;
+pub mod waiting;

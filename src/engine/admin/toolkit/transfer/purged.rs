@@ -3,12 +3,12 @@
 use std::ops::Range;
 
 use super::site::Site;
-use crate::engine::client::error::{ClientError, Result, unreadable};
-use crate::engine::protocol::bodies::policy::PURGED_TO;
-use crate::engine::protocol::headers::offsets::TopicQueueHeader;
-use crate::engine::protocol::names::{MessageQueue, QueueOffset, RETRY_TOPIC_PREFIX};
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::remoting::frame::Request;
+use rmq_client::error::{ClientError, Result, unreadable};
+use rmq_protocol::bodies::policy::PURGED_TO;
+use rmq_protocol::frame::Request;
+use rmq_protocol::headers::offsets::TopicQueueHeader;
+use rmq_protocol::names::{MessageQueue, QueueOffset, RETRY_TOPIC_PREFIX};
+use rmq_protocol::request::kinds::RequestKind;
 
 impl Site {
     /// The offset before which `queue` is purged; 0 on Apache.

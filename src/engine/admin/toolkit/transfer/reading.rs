@@ -5,23 +5,24 @@ use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 
 use super::site::Site;
-use crate::engine::admin::messages::cursor::ended_early;
-use crate::engine::client::error::{ClientError, Result, unreadable};
-use crate::engine::client::session::entries::{EntryRecords, is_unreadable_topic};
-use crate::engine::client::session::read_ahead::{PulledPart, ReadAhead};
-use crate::engine::client::session::requests::for_broker;
-use crate::engine::protocol::bodies::groups::heartbeat::EXPRESSION_TAG;
-use crate::engine::protocol::headers::messages::pull::{PullMessageHeader, PullMessageReply};
-use crate::engine::protocol::message::properties::{property, property_value};
-use crate::engine::protocol::message::record::{Record, RecordError};
-use crate::engine::protocol::message::sys_flag;
-use crate::engine::protocol::name_rules::{TOOLS_GROUP, holds_state};
-use crate::engine::protocol::names::{BrokerName, MessageQueue, QueueOffset};
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::frame::Request;
+use crate::messages::cursor::ended_early;
+use rmq_client::error::{ClientError, Result, unreadable};
+use rmq_client::session::entries::{EntryRecords, is_unreadable_topic};
+use rmq_client::session::read_ahead::{PulledPart, ReadAhead};
+use rmq_client::session::requests::for_broker;
+use rmq_protocol::bodies::groups::heartbeat::EXPRESSION_TAG;
+use rmq_protocol::frame::Request;
+use rmq_protocol::headers::messages::pull::{PullMessageHeader, PullMessageReply};
+use rmq_protocol::message::properties::{property, property_value};
+use rmq_protocol::message::record::{Record, RecordError};
+use rmq_protocol::message::sys_flag;
+use rmq_protocol::name_rules::{TOOLS_GROUP, holds_state};
+use rmq_protocol::names::{BrokerName, MessageQueue, QueueOffset};
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::responses::ResponseCode;
 
 /// Most messages in a pull. By default, brokers return at most 32.
 const PULL_COUNT: i64 = 1024;
@@ -84,23 +85,25 @@ impl Site {
     }
 
     /// Like [`Site::read`]. May leave out records for whose tag code `is_wanted` is false.
-    pub(crate) async fn read_wanted(
-        &self,
-        queue: &MessageQueue,
+    pub(crate) fn read_wanted<'a>(
+        &'a self,
+        queue: &'a MessageQueue,
         (from, end): (QueueOffset, QueueOffset),
         wait: Duration,
-        is_wanted: &(dyn Fn(i64) -> bool + Sync),
-    ) -> Result<Chunk> {
-        match self.pull(queue, from..end, wait).await {
-            Err(error) if is_closed_to_pulls(queue, &error) => {
-                let chunk = self.read_by_units(queue, (from, end), is_wanted).await?.chunk;
-                if chunk.next == from {
-                    tokio::time::sleep(wait.min(Duration::from_secs(1))).await;
+        is_wanted: &'a (dyn Fn(i64) -> bool + Sync),
+    ) -> BoxFuture<'a, Result<Chunk>> {
+        Box::pin(async move {
+            match self.pull(queue, from..end, wait).await {
+                Err(error) if is_closed_to_pulls(queue, &error) => {
+                    let chunk = self.read_by_units(queue, (from, end), is_wanted).await?.chunk;
+                    if chunk.next == from {
+                        tokio::time::sleep(wait.min(Duration::from_secs(1))).await;
+                    }
+                    Ok(chunk)
                 }
-                Ok(chunk)
+                pulled => pulled,
             }
-            pulled => pulled,
-        }
+        })
     }
 
     /// Returns the record at `offset` of `queue`; no bytes if there is none.

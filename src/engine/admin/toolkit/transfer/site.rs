@@ -9,18 +9,18 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-use crate::engine::admin::Admin;
-use crate::engine::admin::servers::BrokerAt;
-use crate::engine::client::error::{ClientError, Result, unreadable, unreadable_body};
-use crate::engine::client::session::abilities::Abilities;
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::route::BrokerData;
-use crate::engine::protocol::headers::offsets::{OffsetReply, TopicQueueHeader};
-use crate::engine::protocol::names::{BrokerName, ClusterName, MessageQueue, QueueOffset};
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::frame::{Frame, Request};
-use crate::engine::util::text::INPUT_LOG;
+use crate::Admin;
+use crate::servers::BrokerAt;
+use rmq_client::error::{ClientError, Result, unreadable, unreadable_body};
+use rmq_client::session::abilities::Abilities;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::route::BrokerData;
+use rmq_protocol::frame::{Frame, Request};
+use rmq_protocol::headers::offsets::{OffsetReply, TopicQueueHeader};
+use rmq_protocol::names::{BrokerName, ClusterName, MessageQueue, QueueOffset};
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_util::text::INPUT_LOG;
 
 /// The producer group in requests that need one.
 pub(crate) const PRODUCER_GROUP: &str = "rmq-toolkit";
@@ -29,12 +29,12 @@ pub(crate) const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// The masters of a cluster. Clones share the connections.
 #[derive(Clone)]
-pub(crate) struct Site {
-    pub(crate) admin: Admin,
+pub struct Site {
+    pub admin: Admin,
     /// `None` for all clusters of the name servers.
     cluster: Option<ClusterName>,
     /// Longest wait for a broker.
-    pub(crate) patience: Duration,
+    pub patience: Duration,
     /// Whether the site shows only the queues of the topics in [`Admin::about_topics`].
     pub(crate) is_behind_proxy: bool,
     masters: Arc<Mutex<Masters>>,
@@ -59,7 +59,7 @@ pub(crate) struct Attempts {
 impl Site {
     /// Asks the name server for the registered brokers. Fails at once if there is no answer or no broker. A job
     /// that needs the absent ones too connects through `coverage.rs`.
-    pub(crate) async fn connect(
+    pub async fn connect(
         admin: Admin,
         cluster: Option<ClusterName>,
         patience: Duration,
@@ -75,7 +75,7 @@ impl Site {
     }
 
     /// A site of one broker, which is not waited for.
-    pub(crate) fn of_broker(admin: Admin, broker: &BrokerAt) -> Self {
+    pub fn of_broker(admin: Admin, broker: &BrokerAt) -> Self {
         let site = Self {
             admin,
             cluster: None,
@@ -121,17 +121,17 @@ impl Site {
     }
 
     /// The brokers whose part the result lacks.
-    pub(crate) fn left_out(&self) -> Vec<BrokerName> {
+    pub fn left_out(&self) -> Vec<BrokerName> {
         self.masters.lock().left_out.clone()
     }
 
     /// The names of the brokers, sorted.
-    pub(crate) fn brokers(&self) -> Vec<BrokerName> {
+    pub fn brokers(&self) -> Vec<BrokerName> {
         self.masters.lock().addresses.keys().cloned().collect()
     }
 
     /// The last known address of the master of `broker`.
-    pub(crate) fn address(&self, broker: &BrokerName) -> Result<String> {
+    pub fn address(&self, broker: &BrokerName) -> Result<String> {
         let address = self.masters.lock().addresses.get(broker).cloned().flatten();
         address.ok_or_else(|| ClientError::NoBroker { broker: broker.clone() })
     }
@@ -242,7 +242,7 @@ impl Site {
 }
 
 /// Whether a restart, a failover or less load can end `error`.
-pub(crate) fn is_temporary(error: &ClientError) -> bool {
+pub fn is_temporary(error: &ClientError) -> bool {
     let is_busy = matches!(
         error.response_code(),
         Some(ResponseCode::SystemBusy | ResponseCode::ServiceNotAvailable)

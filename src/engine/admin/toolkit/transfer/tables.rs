@@ -3,23 +3,19 @@
 use std::collections::{BTreeMap, HashMap};
 
 use super::site::Site;
-use crate::engine::admin::for_many;
-use crate::engine::admin::servers::BrokerAt;
-use crate::engine::client::error::Result;
-use crate::engine::protocol::bodies::groups::offsets::{
-    ConsumerOffsetTable, TOPIC_GROUP_SEPARATOR,
-};
-use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
-use crate::engine::protocol::bodies::lists::KvTable;
-use crate::engine::protocol::bodies::survey::QueueOnBroker;
-use crate::engine::protocol::bodies::topic_config::{MAX_QUEUES, TopicConfig};
-use crate::engine::protocol::light::is_light_queue;
-use crate::engine::protocol::names::{
-    BrokerName, GroupName, MessageQueue, QueueId, QueueOffset, TopicName,
-};
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::remoting::frame::Request;
-use crate::engine::util::generics::join_all;
+use crate::for_many;
+use crate::servers::BrokerAt;
+use rmq_client::error::Result;
+use rmq_protocol::bodies::groups::offsets::{ConsumerOffsetTable, TOPIC_GROUP_SEPARATOR};
+use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use rmq_protocol::bodies::lists::KvTable;
+use rmq_protocol::bodies::survey::QueueOnBroker;
+use rmq_protocol::bodies::topic_config::{MAX_QUEUES, TopicConfig};
+use rmq_protocol::frame::Request;
+use rmq_protocol::light::is_light_queue;
+use rmq_protocol::names::{BrokerName, GroupName, MessageQueue, QueueId, QueueOffset, TopicName};
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_util::tasks::join_all;
 
 /// Number of queues on one broker from which a survey of all its queues is cheaper than requests for each.
 const QUEUES_FOR_SURVEY: usize = 128;
@@ -28,7 +24,7 @@ const QUEUES_FOR_SURVEY: usize = 128;
 pub(crate) type Committed = BTreeMap<(TopicName, GroupName), BTreeMap<QueueId, QueueOffset>>;
 
 /// The queues of `topic` on `broker` that can have messages.
-pub(crate) fn queues_of(
+pub fn queues_of(
     broker: &BrokerName,
     topic: &TopicConfig,
 ) -> impl Iterator<Item = MessageQueue> + use<> {
@@ -44,7 +40,7 @@ pub(crate) fn queues_of(
 
 impl Site {
     /// Returns the runtime figures of `broker`.
-    pub(crate) async fn figures(&self, broker: &BrokerName) -> Result<BTreeMap<String, String>> {
+    pub async fn figures(&self, broker: &BrokerName) -> Result<BTreeMap<String, String>> {
         let request = Request::of(RequestKind::GetBrokerRuntimeInfo);
         Ok(self.body::<KvTable>(broker, &request).await?.table)
     }
@@ -65,16 +61,13 @@ impl Site {
     }
 
     /// Returns the topics of users on `broker`, with retry and dead-letter topics.
-    pub(crate) async fn topics(
-        &self,
-        broker: &BrokerName,
-    ) -> Result<BTreeMap<TopicName, TopicConfig>> {
+    pub async fn topics(&self, broker: &BrokerName) -> Result<BTreeMap<TopicName, TopicConfig>> {
         let table = |at: String| async move { self.admin.user_topics(&at, true).await };
         Ok(self.patiently(broker, table).await?.topic_config_table)
     }
 
     /// Returns the first offset and the end of each of `queues`, in their order.
-    pub(crate) async fn all_ends(
+    pub async fn all_ends(
         &self,
         queues: Vec<MessageQueue>,
     ) -> Result<Vec<(QueueOffset, QueueOffset)>> {

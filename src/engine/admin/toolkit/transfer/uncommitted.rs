@@ -5,21 +5,21 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::site::Site;
-use crate::engine::admin::servers::BrokerAt;
-use crate::engine::client::error::{ClientError, Result};
-use crate::engine::protocol::bodies::groups::connections::ConsumerConnection;
-use crate::engine::protocol::bodies::groups::heartbeat::MessageModel;
-use crate::engine::protocol::bodies::groups::offsets::ConsumerStatusBody;
-use crate::engine::protocol::bodies::growing::Readers;
-use crate::engine::protocol::bodies::lists::GroupList;
-use crate::engine::protocol::bodies::route::MASTER_ID;
-use crate::engine::protocol::bodies::survey::TopicOnBroker;
-use crate::engine::protocol::headers::clients::ConsumerStatusHeader;
-use crate::engine::protocol::headers::topics::TopicHeader;
-use crate::engine::protocol::names::{BrokerName, GroupName, MessageQueue, QueueOffset, TopicName};
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::frame::Request;
+use crate::servers::BrokerAt;
+use rmq_client::error::{ClientError, Result};
+use rmq_protocol::bodies::groups::connections::ConsumerConnection;
+use rmq_protocol::bodies::groups::heartbeat::MessageModel;
+use rmq_protocol::bodies::groups::offsets::ConsumerStatusBody;
+use rmq_protocol::bodies::growing::Readers;
+use rmq_protocol::bodies::lists::GroupList;
+use rmq_protocol::bodies::route::MASTER_ID;
+use rmq_protocol::bodies::survey::TopicOnBroker;
+use rmq_protocol::frame::Request;
+use rmq_protocol::headers::clients::ConsumerStatusHeader;
+use rmq_protocol::headers::topics::TopicHeader;
+use rmq_protocol::names::{BrokerName, GroupName, MessageQueue, QueueOffset, TopicName};
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::responses::ResponseCode;
 
 /// The broker waits 5 s for the offsets of a member.
 const MEMBERS_TIMEOUT: Duration = Duration::from_secs(8);

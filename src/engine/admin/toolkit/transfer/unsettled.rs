@@ -6,18 +6,15 @@ use std::collections::BTreeMap;
 
 use super::reading::{Walk, records};
 use super::site::Site;
-use crate::engine::admin::messages::waiting::CHECKING_GROUP;
-use crate::engine::client::error::Result;
-use crate::engine::protocol::bodies::five::pop_notes::{Ledger, REVIVE_GROUP};
-use crate::engine::protocol::bodies::topic_config::MAX_QUEUES;
-use crate::engine::protocol::message::properties::{property, property_value};
-use crate::engine::protocol::name_rules::{HALF_TOPIC, OP_HALF_TOPIC, REVIVE_TOPIC_PREFIX};
-use crate::engine::protocol::names::{
-    BrokerName, GroupName, MessageQueue, QueueId, QueueOffset, TopicName,
-};
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::CollectSorted;
-use crate::engine::util::properties::{self, Property};
+use crate::messages::waiting::CHECKING_GROUP;
+use rmq_client::error::Result;
+use rmq_protocol::bodies::five::pop_notes::{Ledger, REVIVE_GROUP};
+use rmq_protocol::bodies::topic_config::MAX_QUEUES;
+use rmq_protocol::message::properties::{property, property_value};
+use rmq_protocol::name_rules::{HALF_TOPIC, OP_HALF_TOPIC, REVIVE_TOPIC_PREFIX};
+use rmq_protocol::names::{BrokerName, GroupName, MessageQueue, QueueId, QueueOffset, TopicName};
+use rmq_util::clock::TimestampMs;
+use rmq_util::properties::{self, Property};
 
 /// Settings with which Apache 5 keeps state in RocksDB, where no request shows it.
 const IN_ROCKSDB: [(&str, &str); 3] = [
@@ -28,10 +25,10 @@ const IN_ROCKSDB: [(&str, &str); 3] = [
 
 /// The open transactions of one topic.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Open {
-    pub(crate) count: i64,
+pub struct Open {
+    pub count: i64,
     /// The earliest send time, if it is known.
-    pub(crate) oldest: Option<TimestampMs>,
+    pub oldest: Option<TimestampMs>,
 }
 
 /// A queue, and the offsets of a part of it.
@@ -40,7 +37,7 @@ type Part = (MessageQueue, (QueueOffset, QueueOffset));
 impl Site {
     /// Returns the undecided transactions on `broker`, by the topic of their producer. If this account or
     /// release cannot read them, all half messages that are not checked yet count, under the empty name.
-    pub(crate) async fn open_transactions(
+    pub async fn open_transactions(
         &self,
         broker: &BrokerName,
     ) -> Result<BTreeMap<TopicName, Open>> {
@@ -63,7 +60,8 @@ impl Site {
         match async { self.undecided(halves, &unchecked(OP_HALF_TOPIC).await?).await }.await {
             Err(error) if error.is_beyond_account_or_version() => {
                 Ok([(TopicName::from(""), Open { count: end.since(*from), oldest: None })]
-                    .collect_sorted())
+                    .into_iter()
+                    .collect())
             }
             open => open,
         }
@@ -79,7 +77,7 @@ impl Site {
         let first = self.record_at(queue, ends.0).await?;
         let first = records(&first).next().map(|(half, _)| half.physical_offset);
         // Start and end of each run of undecided messages.
-        let mut runs: BTreeMap<_, _> = [*ends].collect_sorted();
+        let mut runs: BTreeMap<_, _> = [*ends].into_iter().collect();
         let mut walk = Walk::new(self, &notes.0, notes.1);
         while let Some(chunk) = walk.next().await? {
             for (note, _) in records(&chunk).filter(|(note, _)| Some(note.physical_offset) > first)
@@ -168,7 +166,7 @@ impl Site {
     }
 
     /// Names the kinds of message that `broker` may hold without showing them.
-    pub(crate) async fn hidden_state(&self, broker: &BrokerName) -> Result<Vec<&'static str>> {
+    pub async fn hidden_state(&self, broker: &BrokerName) -> Result<Vec<&'static str>> {
         let settings = self.settings(broker).await?;
         let hidden =
             IN_ROCKSDB.iter().filter(|(key, _)| properties::value(&settings, key) == Some("true"));

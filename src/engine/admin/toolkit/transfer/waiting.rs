@@ -11,19 +11,19 @@ use bytes::{Buf, Bytes};
 
 use super::reading::{Walk, id_of, records};
 use super::site::{PRODUCER_GROUP, Site};
-use crate::engine::client::error::{ClientError, Result};
-use crate::engine::protocol::bodies::groups::offsets::DelayOffsetTable;
-use crate::engine::protocol::delay_level::{DelayLevels, stored_delay_ms};
-use crate::engine::protocol::headers::messages::recall::RecallMessageHeader;
-use crate::engine::protocol::message::properties::{property, property_value, property_values};
-use crate::engine::protocol::message::recall_handle::RecallHandle;
-use crate::engine::protocol::message::record::Record;
-use crate::engine::protocol::name_rules::{REVIVE_TOPIC_PREFIX, SCHEDULE_TOPIC, TIMER_TOPIC};
-use crate::engine::protocol::names::{BrokerName, MessageQueue, QueueId, QueueOffset, TopicName};
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::remoting::frame::Request;
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::properties;
+use rmq_client::error::{ClientError, Result};
+use rmq_protocol::bodies::groups::offsets::DelayOffsetTable;
+use rmq_protocol::delay_level::{DelayLevels, stored_delay_ms};
+use rmq_protocol::frame::Request;
+use rmq_protocol::headers::messages::recall::RecallMessageHeader;
+use rmq_protocol::message::properties::{property, property_value, property_values};
+use rmq_protocol::message::recall_handle::RecallHandle;
+use rmq_protocol::message::record::Record;
+use rmq_protocol::name_rules::{REVIVE_TOPIC_PREFIX, SCHEDULE_TOPIC, TIMER_TOPIC};
+use rmq_protocol::names::{BrokerName, MessageQueue, QueueId, QueueOffset, TopicName};
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_util::clock::TimestampMs;
+use rmq_util::properties;
 
 /// GET_TIMER_CHECK_POINT of Apache 5.
 const TIMER_CHECKPOINT: i32 = 60;
@@ -39,14 +39,14 @@ pub(crate) struct Delaying {
 
 /// A delayed message.
 #[derive(Clone, Debug)]
-pub(crate) struct Waiting {
+pub struct Waiting {
     /// The record in the internal topic.
-    pub(crate) record: Bytes,
+    pub record: Bytes,
     /// The topic and the queue to which the message will be delivered.
-    pub(crate) queue: MessageQueue,
-    pub(crate) due: TimestampMs,
+    pub queue: MessageQueue,
+    pub due: TimestampMs,
     /// `None` for a timer message.
-    pub(crate) level: Option<i32>,
+    pub level: Option<i32>,
 }
 
 impl Waiting {
@@ -62,12 +62,12 @@ impl Waiting {
     }
 
     /// The id that users see.
-    pub(crate) fn id(&self) -> String {
+    pub fn id(&self) -> String {
         Record::decode(&self.record).map(|record| id_of(&record).into_owned()).unwrap_or_default()
     }
 
     /// Whether `id` is the unique id of the message, or its offset id.
-    pub(crate) fn has_id(&self, id: &str) -> bool {
+    pub fn has_id(&self, id: &str) -> bool {
         Record::decode(&self.record).is_ok_and(|r| id_of(&r) == id || r.offset_message_id() == id)
     }
 }
@@ -96,7 +96,7 @@ impl Delivered {
 }
 
 /// The messages that waited on a broker at one moment. Reads them from the broker part by part.
-pub(crate) struct Backlog {
+pub struct Backlog {
     site: Site,
     parts: VecDeque<Part>,
     delivered: Delivered,
@@ -162,7 +162,7 @@ impl Site {
     }
 
     /// Notes which messages wait on `broker` now.
-    pub(crate) async fn backlog(&self, broker: &BrokerName) -> Result<Backlog> {
+    pub async fn backlog(&self, broker: &BrokerName) -> Result<Backlog> {
         let empty = Backlog {
             site: self.clone(),
             parts: VecDeque::new(),
@@ -189,7 +189,7 @@ impl Site {
     }
 
     /// Takes back a timer message.
-    pub(crate) async fn recall(&self, message: &Waiting) -> Result<()> {
+    pub async fn recall(&self, message: &Waiting) -> Result<()> {
         let MessageQueue { topic, broker_name, .. } = &message.queue;
         // Apache rounds the time of a handle down to the step before it.
         let after = TimestampMs(message.due.0.saturating_add(1));
@@ -237,7 +237,7 @@ impl Backlog {
     }
 
     /// Returns the next messages, or `None` after the last ones.
-    pub(crate) async fn next(&mut self) -> Result<Option<Vec<Waiting>>> {
+    pub async fn next(&mut self) -> Result<Option<Vec<Waiting>>> {
         while let Some(part) = self.parts.front().cloned() {
             let delivered = self.delivered;
             // In the timer queue of rmq, the tag code of a message is its due time.

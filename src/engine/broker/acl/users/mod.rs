@@ -19,11 +19,10 @@ use serde::{Deserialize, Serialize};
 
 use self::policy::{Pattern, User, is_default_policy};
 use super::AclError;
-use crate::engine::broker::config::keys::BrokerConfig;
-use crate::engine::broker::parts::catalog::table_file::{TableFile, TableFolder};
-use crate::engine::protocol::bodies::users::{PolicyInfo, UserInfo, UserRecord, UserTable};
-use crate::engine::util::generics::CollectSorted;
-use crate::engine::util::text::versioned;
+use crate::config::keys::BrokerConfig;
+use crate::parts::catalog::table_file::{TableFile, TableFolder};
+use rmq_protocol::bodies::users::{PolicyInfo, UserInfo, UserRecord, UserTable};
+use rmq_util::text::versioned;
 
 /// Largest size of all users and policies as JSON, in bytes. They must fit into one frame.
 const MAX_SIZE: usize = 8 << 20;
@@ -42,7 +41,7 @@ struct Stored {
 
 /// Why the users were not changed.
 #[derive(Debug, thiserror::Error)]
-pub(in crate::engine::broker) enum Unchanged {
+pub enum Unchanged {
     /// The reason, worded as in Apache where that has one.
     #[error("{0}")]
     Refused(String),
@@ -52,7 +51,7 @@ pub(in crate::engine::broker) enum Unchanged {
 
 /// Who changes the users, and where.
 #[derive(Clone, Copy)]
-pub(in crate::engine::broker) struct Editor {
+pub struct Editor {
     /// Whether super users may be changed.
     pub is_super: bool,
     /// Whether the change may have arrived by replication already. Tools send it to every copy of a
@@ -70,7 +69,7 @@ impl Editor {
 }
 
 /// The users of a broker.
-pub(in crate::engine::broker) struct Users {
+pub struct Users {
     pub file: TableFile,
     /// The users in the configuration.
     initial: Vec<Arc<User>>,
@@ -265,7 +264,7 @@ impl Users {
         let missing =
             self.initial.iter().map(|user| user.name()).filter(|name| !new.contains_key(*name));
         let deleted = missing.filter(|name| deleted.contains(*name) || self.get(name).is_some());
-        Stored { table: records_of(new), deleted: deleted.map(str::to_owned).collect_sorted() }
+        Stored { table: records_of(new), deleted: deleted.map(str::to_owned).collect() }
     }
 
     fn save(&self, stored: &Stored) -> io::Result<()> {
@@ -280,7 +279,7 @@ impl Users {
 
 fn table_of(stored: &UserTable) -> Result<Table, String> {
     let users: Vec<User> = stored.users.iter().map(User::of_record).collect::<Result<_, _>>()?;
-    Ok(users.into_iter().map(|user| (user.name().to_owned(), Arc::new(user))).collect_sorted())
+    Ok(users.into_iter().map(|user| (user.name().to_owned(), Arc::new(user))).collect())
 }
 
 fn records_of(table: &Table) -> UserTable {

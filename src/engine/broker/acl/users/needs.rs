@@ -4,23 +4,21 @@
 //! in [`if_strict`], as with Apache 5.5.0.
 
 use super::policy::{Actions, Kind, Need};
-use crate::engine::broker::acl::needs::{Fields, topic_behind};
-use crate::engine::protocol::bodies::groups::assignment::{QueryAssignmentBody, ReceiveModeBody};
-use crate::engine::protocol::bodies::groups::batch_ack::BatchAckBody;
-use crate::engine::protocol::bodies::groups::heartbeat::{CheckClientBody, HeartbeatData};
-use crate::engine::protocol::bodies::groups::lock_batch::LockBatchBody;
-use crate::engine::protocol::bodies::groups::subscription_group::{
-    GroupConfigList, SubscriptionGroupConfig,
-};
-use crate::engine::protocol::bodies::lists::{GroupsToDelete, TopicList};
-use crate::engine::protocol::bodies::topic_config::TopicConfigList;
-use crate::engine::protocol::bodies::{Body, BodyError};
-use crate::engine::protocol::headers::messages::send::SendMessageHeader;
-use crate::engine::protocol::name_rules::is_reply_topic;
-use crate::engine::protocol::names::RETRY_TOPIC_PREFIX;
-use crate::engine::protocol::request::acl_rule::AclRule;
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::remoting::frame::Frame;
+use crate::acl::needs::{Fields, topic_behind};
+use rmq_protocol::bodies::groups::assignment::{QueryAssignmentBody, ReceiveModeBody};
+use rmq_protocol::bodies::groups::batch_ack::BatchAckBody;
+use rmq_protocol::bodies::groups::heartbeat::{CheckClientBody, HeartbeatData};
+use rmq_protocol::bodies::groups::lock_batch::LockBatchBody;
+use rmq_protocol::bodies::groups::subscription_group::{GroupConfigList, SubscriptionGroupConfig};
+use rmq_protocol::bodies::lists::{GroupsToDelete, TopicList};
+use rmq_protocol::bodies::topic_config::TopicConfigList;
+use rmq_protocol::bodies::{Body, BodyError};
+use rmq_protocol::frame::Frame;
+use rmq_protocol::headers::messages::send::SendMessageHeader;
+use rmq_protocol::name_rules::is_reply_topic;
+use rmq_protocol::names::RETRY_TOPIC_PREFIX;
+use rmq_protocol::request::acl_rule::AclRule;
+use rmq_protocol::request::kinds::RequestKind;
 
 const PUB: Actions = Actions::PUB;
 const SUB: Actions = Actions::SUB;
@@ -122,7 +120,7 @@ fn if_strict(code: RequestKind) -> Option<(Actions, &'static [Named])> {
 }
 
 /// Whether the answer is about the whole broker, and not about the topics and groups that a request names.
-pub(in crate::engine::broker::acl) fn is_about_others(code: RequestKind) -> bool {
+pub(in crate::acl) fn is_about_others(code: RequestKind) -> bool {
     matches!(
         code,
         RequestKind::SurveyGroups
@@ -189,7 +187,7 @@ fn is_open_to_operators(code: RequestKind) -> bool {
 
 /// Calls `check` with everything that `request` needs on a broker of `cluster`. Also fails if the header
 /// or the body cannot be decoded.
-pub(in crate::engine::broker::acl) fn for_each_need(
+pub(in crate::acl) fn for_each_need(
     request: &Frame,
     fields: &Fields<'_>,
     (cluster, is_strict): (&str, bool),

@@ -3,21 +3,21 @@
 use std::fmt;
 use std::net::IpAddr;
 
-use crate::engine::protocol::bodies::users::{
+use rmq_protocol::bodies::users::{
     ALLOW, CUSTOM, DEFAULT, DENY, DISABLED, ENABLED, EntryInfo, NORMAL, PolicyInfo, SUPER,
     UserInfo, UserRecord,
 };
-use crate::engine::protocol::name_rules::holds_state;
-use crate::engine::protocol::names::RETRY_TOPIC_PREFIX;
-use crate::engine::protocol::request::signature::Credentials;
-use crate::engine::util::addresses::Network;
+use rmq_protocol::name_rules::holds_state;
+use rmq_protocol::names::RETRY_TOPIC_PREFIX;
+use rmq_protocol::request::signature::Credentials;
+use rmq_util::addresses::Network;
 
 /// Longest name of a user or resource, and longest password, in bytes.
 const MAX_LEN: usize = 1024;
 
 /// A set of actions. Of the actions that a request needs, one is enough.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::engine::broker) struct Actions(u8);
+pub struct Actions(u8);
 
 impl Actions {
     pub const PUB: Self = Self(1);
@@ -68,7 +68,7 @@ impl Kind {
 
 /// What a request does with one resource.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::engine::broker::acl) struct Need<'n> {
+pub(in crate::acl) struct Need<'n> {
     kind: Kind,
     name: &'n str,
     actions: Actions,
@@ -220,7 +220,7 @@ impl Entry {
 
 /// A user with its policies.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::engine::broker) struct User {
+pub struct User {
     pub credentials: Credentials,
     pub is_super: bool,
     pub is_enabled: bool,
@@ -321,11 +321,7 @@ impl User {
     }
 
     /// Decides about a request from `peer`. The error is the reason, worded as in Apache.
-    pub(in crate::engine::broker::acl) fn check(
-        &self,
-        need: Need<'_>,
-        peer: IpAddr,
-    ) -> Result<(), String> {
+    pub(in crate::acl) fn check(&self, need: Need<'_>, peer: IpAddr) -> Result<(), String> {
         if self.is_super {
             return Ok(());
         }

@@ -5,18 +5,18 @@ use std::sync::Arc;
 
 use super::Users;
 use super::policy::User;
-use crate::engine::broker::acl::permission::split;
-use crate::engine::broker::acl::{Acl, AclError};
-use crate::engine::broker::config::keys::BrokerConfig;
-use crate::engine::protocol::bodies::acl::PlainAccessConfig;
-use crate::engine::protocol::bodies::users::{
+use crate::acl::permission::split;
+use crate::acl::{Acl, AclError};
+use crate::config::keys::BrokerConfig;
+use rmq_protocol::bodies::acl::PlainAccessConfig;
+use rmq_protocol::bodies::users::{
     CUSTOM, DEFAULT, EntryInfo, NORMAL, PolicyInfo, SUPER, UserInfo, UserRecord,
 };
-use crate::engine::protocol::request::signature::Credentials;
+use rmq_protocol::request::signature::Credentials;
 
 /// What is checked in a request of a user.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::engine::broker) struct Checks {
+pub struct Checks {
     pub signature: bool,
     pub rights: bool,
 }
@@ -44,7 +44,7 @@ impl Switch {
 }
 
 /// The users of a broker on which one of the switches is on.
-pub(in crate::engine::broker::acl) struct Guard {
+pub(in crate::acl) struct Guard {
     pub users: Arc<Users>,
     pub cluster: String,
     /// The user with which the broker should sign its own requests.
@@ -113,9 +113,7 @@ fn configured(config: &BrokerConfig) -> Result<Vec<Credentials>, AclError> {
 
 /// The users that a broker creates at its start if they are missing; `None` if `config` does not use
 /// ACL 2.0. Fails if a key of ACL 2.0 has a value that rmq cannot follow.
-pub(in crate::engine::broker) fn initial_users(
-    config: &BrokerConfig,
-) -> Result<Option<Vec<User>>, AclError> {
+pub(crate) fn initial_users(config: &BrokerConfig) -> Result<Option<Vec<User>>, AclError> {
     check_classes(config)?;
     let has_provider = config.authentication_metadata_provider.is_some()
         || config.authorization_metadata_provider.is_some();

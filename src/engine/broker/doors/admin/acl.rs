@@ -4,22 +4,21 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::engine::broker::Broker;
-use crate::engine::broker::acl::Acl;
-use crate::engine::broker::acl::edit::EditError;
-use crate::engine::broker::doors::failover::settings::confirm;
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::acl::PlainAccessConfig;
-use crate::engine::protocol::bodies::data_version::DataVersion;
-use crate::engine::protocol::headers::acl::{
+use crate::Broker;
+use crate::acl::Acl;
+use crate::acl::edit::EditError;
+use crate::doors::failover::settings::confirm;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::acl::PlainAccessConfig;
+use rmq_protocol::bodies::data_version::DataVersion;
+use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::headers::acl::{
     AclInfoReply, DeleteAclConfigHeader, UpdateAclConfigHeader, UpdateGlobalWhiteAddrsHeader,
 };
-use crate::engine::protocol::names::{BrokerName, ClusterName};
-use crate::engine::protocol::request::ext::FieldList;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::connection::Connection;
-use crate::engine::remoting::frame::{Frame, Reply};
-use crate::engine::util::generics::CollectSorted;
+use rmq_protocol::names::{BrokerName, ClusterName};
+use rmq_protocol::request::ext::FieldList;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_remoting::connection::Connection;
 
 /// Splits a list that is separated by commas; `None` if it is absent.
 fn list(text: Option<&str>) -> Option<Vec<String>> {
@@ -111,10 +110,8 @@ pub fn set_white_list(
 /// GET_BROKER_CLUSTER_ACL_INFO (52): versions of the access control files.
 pub fn versions(broker: &Broker, _: &Arc<Connection>, _: &Frame) -> Result<Reply, Reply> {
     let (version, files) = acl_of(&broker.acl, ResponseCode::SystemError)?.versions();
-    let files: BTreeMap<String, DataVersion> = files
-        .into_iter()
-        .map(|(path, version)| (path.display().to_string(), version))
-        .collect_sorted();
+    let files: BTreeMap<String, DataVersion> =
+        files.into_iter().map(|(path, version)| (path.display().to_string(), version)).collect();
     let config = broker.settings();
     Ok(Reply::with_header(&AclInfoReply {
         version: String::from_utf8_lossy(&version.encode()).into_owned(),

@@ -5,17 +5,17 @@
 
 use std::collections::BTreeMap;
 
-use crate::engine::broker::Broker;
-use crate::engine::broker::operations::timers::apache::without_dropped;
-use crate::engine::broker::operations::transactions::half_messages::{HALF_QUEUE, check_progress};
-use crate::engine::broker::parts::appends::hidden_messages::is_withdrawn;
-use crate::engine::broker::parts::appends::hidden_messages::{real_topic, units_from};
-use crate::engine::broker::parts::timers::records::entries_of;
-use crate::engine::broker::parts::timers::state::QUEUE;
-use crate::engine::broker::parts::transactions::{Half, Standing};
-use crate::engine::protocol::message::record::Record;
-use crate::engine::protocol::name_rules::{HALF_TOPIC, TIMER_TOPIC};
-use crate::engine::util::clock::TimestampMs;
+use crate::Broker;
+use crate::operations::timers::apache::without_dropped;
+use crate::operations::transactions::half_messages::{HALF_QUEUE, check_progress};
+use crate::parts::appends::hidden_messages::is_withdrawn;
+use crate::parts::appends::hidden_messages::{real_topic, units_from};
+use crate::parts::timers::records::entries_of;
+use crate::parts::timers::state::QUEUE;
+use crate::parts::transactions::{Half, Standing};
+use rmq_protocol::message::record::Record;
+use rmq_protocol::name_rules::{HALF_TOPIC, TIMER_TOPIC};
+use rmq_util::clock::TimestampMs;
 
 const MAX_READ: usize = 20_000;
 /// Most units of the timer topic that are looked at, from its end.

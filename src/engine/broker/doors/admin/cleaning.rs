@@ -3,12 +3,12 @@
 
 use std::sync::Arc;
 
-use crate::engine::broker::Broker;
-use crate::engine::broker::operations::{lifecycle, light};
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::connection::Connection;
-use crate::engine::remoting::frame::{Frame, Reply};
-use crate::engine::store::StoreError;
+use crate::Broker;
+use crate::operations::{lifecycle, light};
+use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_remoting::connection::Connection;
+use rmq_store::StoreError;
 
 /// CLEAN_EXPIRED_CONSUMEQUEUE (306): deletes queues that have no messages left.
 pub fn expired_queues(

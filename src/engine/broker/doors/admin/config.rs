@@ -3,23 +3,23 @@
 
 use std::sync::Arc;
 
-use crate::engine::broker::Broker;
-use crate::engine::broker::config::keys::BrokerConfig;
-use crate::engine::broker::config::live::ChangeError;
-use crate::engine::broker::config::startable;
-use crate::engine::broker::operations::release;
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::topic_config::PERM_WRITE;
-use crate::engine::protocol::headers::admin::GetBrokerConfigReply;
-use crate::engine::protocol::headers::own::AT_NEXT_START;
-use crate::engine::protocol::request::availability::{
+use crate::Broker;
+use crate::config::keys::BrokerConfig;
+use crate::config::live::ChangeError;
+use crate::config::startable;
+use crate::operations::release;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::topic_config::PERM_WRITE;
+use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::headers::admin::GetBrokerConfigReply;
+use rmq_protocol::headers::own::AT_NEXT_START;
+use rmq_protocol::request::availability::{
     ABILITIES, RELEASE_MESSAGES, REPORT_LIGHT_QUEUES, RESEND_LITE, with_abilities,
 };
-use crate::engine::protocol::request::ext::Header;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::connection::Connection;
-use crate::engine::remoting::frame::{Frame, Reply};
-use crate::engine::util::properties;
+use rmq_protocol::request::ext::Header;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_remoting::connection::Connection;
+use rmq_util::properties;
 
 /// GET_BROKER_CONFIG (26).
 pub fn get(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Reply {

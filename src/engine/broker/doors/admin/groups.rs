@@ -6,26 +6,26 @@ use std::sync::Arc;
 
 use super::policies::checks::{check_changes, check_deletion};
 use super::{check_list_len, check_master, check_queues, not_saved};
-use crate::engine::broker::Broker;
-use crate::engine::broker::doors::failover::settings::{confirm, share};
-use crate::engine::broker::operations::caller::Caller;
-use crate::engine::broker::operations::pop::receive::LONGEST_INVISIBLE_MS;
-use crate::engine::broker::operations::{journals, lifecycle};
-use crate::engine::broker::parts::catalog::settings::Settings;
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::five::lite_settings::check_group_attribute;
-use crate::engine::protocol::bodies::groups::retry_policy::GroupRetryPolicy;
-use crate::engine::protocol::bodies::groups::subscription_group::{
+use crate::Broker;
+use crate::doors::failover::settings::{confirm, share};
+use crate::operations::caller::Caller;
+use crate::operations::pop::receive::LONGEST_INVISIBLE_MS;
+use crate::operations::{journals, lifecycle};
+use crate::parts::catalog::settings::Settings;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::five::lite_settings::check_group_attribute;
+use rmq_protocol::bodies::groups::retry_policy::GroupRetryPolicy;
+use rmq_protocol::bodies::groups::subscription_group::{
     GroupConfigList, PRIORITY_FACTOR, SubscriptionGroupConfig,
 };
-use crate::engine::protocol::bodies::lists::GroupsToDelete;
-use crate::engine::protocol::bodies::policy::{ACCOUNT_LIMITS, OwnerKind, is_policy};
-use crate::engine::protocol::headers::groups::{DeleteSubscriptionGroupHeader, GroupHeader};
-use crate::engine::protocol::headers::own::EXISTING_ONLY;
-use crate::engine::protocol::names::{GroupName, check_len};
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::connection::Connection;
-use crate::engine::remoting::frame::{Frame, Reply};
+use rmq_protocol::bodies::lists::GroupsToDelete;
+use rmq_protocol::bodies::policy::{ACCOUNT_LIMITS, OwnerKind, is_policy};
+use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::headers::groups::{DeleteSubscriptionGroupHeader, GroupHeader};
+use rmq_protocol::headers::own::EXISTING_ONLY;
+use rmq_protocol::names::{GroupName, check_len};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_remoting::connection::Connection;
 
 /// Most pauses in a retry policy.
 const MAX_PAUSES: usize = 1000;
@@ -54,7 +54,7 @@ pub fn update(
 }
 
 /// UPDATE_AND_CREATE_SUBSCRIPTIONGROUP_LIST (225). Changes all groups or none.
-pub(in crate::engine::broker) fn update_all(
+pub(crate) fn update_all(
     broker: &Broker,
     connection: &Arc<Connection>,
     request: &Frame,
@@ -166,7 +166,7 @@ pub fn delete(
 }
 
 /// DELETE_SUBSCRIPTION_GROUP_LIST (5003). A blank name deletes nothing. A later failure is not undone.
-pub(in crate::engine::broker) fn delete_all(
+pub(crate) fn delete_all(
     broker: &Broker,
     connection: &Arc<Connection>,
     request: &Frame,

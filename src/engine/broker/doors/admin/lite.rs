@@ -5,33 +5,32 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::sync::Arc;
 
-use crate::engine::broker::Broker;
-use crate::engine::broker::operations::light::plain;
-use crate::engine::broker::operations::lite::find::{Room, find, store_time};
-use crate::engine::broker::operations::lite::subscribe::position;
-use crate::engine::broker::operations::progress::lag::Lag;
-use crate::engine::broker::parts::lite::Reading;
-use crate::engine::broker::parts::lite::backlog::Name;
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::five::lite::{
+use crate::Broker;
+use crate::operations::light::plain;
+use crate::operations::lite::find::{Room, find, store_time};
+use crate::operations::lite::subscribe::position;
+use crate::operations::progress::lag::Lag;
+use crate::parts::lite::Reading;
+use crate::parts::lite::backlog::Name;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::five::lite::{
     LiteBroker, LiteClient, LiteGroup, LiteLag, LiteTopic, ParentTopic, Subscriber,
 };
-use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
-use crate::engine::protocol::bodies::route::TopicRouteData;
-use crate::engine::protocol::bodies::stats::{OffsetWrapper, TopicOffset};
-use crate::engine::protocol::bodies::topic_config::TopicConfig;
-use crate::engine::protocol::headers::five::LiteHeader;
-use crate::engine::protocol::light::{Digest, LightName, lite_queue};
-use crate::engine::protocol::message::properties::{property, property_value};
-use crate::engine::protocol::message::record::Record;
-use crate::engine::protocol::names::{GroupName, TopicName};
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::connection::Connection;
-use crate::engine::remoting::frame::{Frame, Reply};
-use crate::engine::store::StoreError;
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::SortIndirect;
-use crate::engine::util::generics::spawn_and_wait;
+use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use rmq_protocol::bodies::route::TopicRouteData;
+use rmq_protocol::bodies::stats::{OffsetWrapper, TopicOffset};
+use rmq_protocol::bodies::topic_config::TopicConfig;
+use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::headers::five::LiteHeader;
+use rmq_protocol::light::{Digest, LightName, lite_queue};
+use rmq_protocol::message::properties::{property, property_value};
+use rmq_protocol::message::record::Record;
+use rmq_protocol::names::{GroupName, TopicName};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_remoting::connection::Connection;
+use rmq_store::StoreError;
+use rmq_util::clock::TimestampMs;
+use rmq_util::tasks::spawn_and_wait;
 
 /// Most names in a list.
 const MAX_LISTED: usize = 1000;
@@ -275,7 +274,7 @@ fn lowest<K: Ord>(
         }
     }
     let mut kept = kept.into_vec();
-    kept.order();
+    kept.sort();
     kept.into_iter().map(|(_, digest)| digest).collect()
 }
 

@@ -25,10 +25,10 @@ pub(super) mod topic_surveys;
 pub mod topics;
 pub(super) mod users;
 
-use crate::engine::broker::Broker;
-use crate::engine::protocol::bodies::topic_config::MAX_QUEUES;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::frame::Reply;
+use crate::Broker;
+use rmq_protocol::bodies::topic_config::MAX_QUEUES;
+use rmq_protocol::frame::Reply;
+use rmq_protocol::request::responses::ResponseCode;
 
 /// Most topics or groups in one request.
 const MAX_LISTED: usize = 10_000;

@@ -5,30 +5,29 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use super::stats::{MAX_ROWS, consume_stats, is_from_rmq, light_stats, queues_of, too_many_rows};
-use crate::engine::broker::Broker;
-use crate::engine::broker::doors::offsets::commit;
-use crate::engine::broker::doors::peers::{queue_ends, report};
-use crate::engine::broker::doors::pull::query::await_dispatch;
-use crate::engine::broker::operations::lifecycle;
-use crate::engine::broker::operations::progress::lag::LightLag;
-use crate::engine::broker::operations::progress::{consumed_topics, lite_bindings};
-use crate::engine::broker::parts::catalog::offsets::Offsets;
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::five::reports::AllGroupStats;
-use crate::engine::protocol::bodies::groups::offsets::CorrectionOffsetBody;
-use crate::engine::protocol::bodies::groups::time_span::{ConsumeTimeSpanBody, QueueTimeSpan};
-use crate::engine::protocol::bodies::stats::{ConsumeStats, ConsumeStatsList};
-use crate::engine::protocol::headers::groups::{
+use crate::Broker;
+use crate::doors::offsets::commit;
+use crate::doors::peers::{queue_ends, report};
+use crate::doors::pull::query::await_dispatch;
+use crate::operations::lifecycle;
+use crate::operations::progress::lag::LightLag;
+use crate::operations::progress::{consumed_topics, lite_bindings};
+use crate::parts::catalog::offsets::Offsets;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::five::reports::AllGroupStats;
+use rmq_protocol::bodies::groups::offsets::CorrectionOffsetBody;
+use rmq_protocol::bodies::groups::time_span::{ConsumeTimeSpanBody, QueueTimeSpan};
+use rmq_protocol::bodies::stats::{ConsumeStats, ConsumeStatsList};
+use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::headers::groups::{
     CloneGroupOffsetHeader, GetBrokerConsumeStatsHeader, QueryConsumeTimeSpanHeader,
     QueryCorrectionOffsetHeader,
 };
-use crate::engine::protocol::names::{GroupName, MessageQueue, QueueId, QueueOffset, TopicName};
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::connection::Connection;
-use crate::engine::remoting::frame::{Frame, Reply};
-use crate::engine::store::Store;
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::{CollectSorted, SortIndirect};
+use rmq_protocol::names::{GroupName, MessageQueue, QueueId, QueueOffset, TopicName};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_remoting::connection::Connection;
+use rmq_store::Store;
+use rmq_util::clock::TimestampMs;
 
 /// Value for an unknown time.
 const NO_TIME: TimestampMs = TimestampMs(-1);
@@ -78,7 +77,7 @@ pub fn all_groups(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Resu
             list.total_diff = list.total_diff.saturating_add(stats.total_diff());
             by_topic.push(stats);
         }
-        list.consume_stats_list.push([(group, by_topic)].collect_sorted());
+        list.consume_stats_list.push([(group, by_topic)].into_iter().collect());
     }
     Ok(Reply::with_body(list.encode()))
 }
@@ -90,7 +89,7 @@ fn stats_of_all_groups(
     only_ordered: bool,
 ) -> Result<AllGroupStats, Reply> {
     let mut groups: Vec<GroupName> = broker.groups.snapshot().entries.into_keys().collect();
-    groups.order();
+    groups.sort();
     let mut topics = HashMap::<GroupName, BTreeSet<TopicName>>::new();
     for (topic, group) in pairs {
         if broker.topics.get(&topic).is_some_and(|topic| topic.order || !only_ordered) {
@@ -116,7 +115,7 @@ fn stats_of_all_groups(
                 by_topic.push(stats);
             }
         }
-        all.consume_stats_list.push([(group, by_topic)].collect_sorted());
+        all.consume_stats_list.push([(group, by_topic)].into_iter().collect());
     }
     Ok(all)
 }
@@ -156,7 +155,7 @@ pub fn clone_offsets(
 pub fn correction(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
     let header: QueryCorrectionOffsetHeader = request.header()?;
     let left_out: BTreeSet<&str> =
-        header.filter_groups.as_deref().unwrap_or_default().split(',').collect_sorted();
+        header.filter_groups.as_deref().unwrap_or_default().split(',').collect();
     let mut least: BTreeMap<QueueId, QueueOffset> = BTreeMap::new();
     for group in broker.offsets.groups_of(&header.topic) {
         if left_out.contains(&*group) {

@@ -2,15 +2,13 @@
 
 use std::sync::Arc;
 
-use crate::engine::broker::Broker;
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::five::replication::{
-    MasterLink, ReplicationStatus, SlaveLink,
-};
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::connection::Connection;
-use crate::engine::remoting::frame::{Frame, Reply};
-use crate::engine::util::clock::TimestampMs;
+use crate::Broker;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::five::replication::{MasterLink, ReplicationStatus, SlaveLink};
+use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_remoting::connection::Connection;
+use rmq_util::clock::TimestampMs;
 
 /// GET_BROKER_HA_STATUS (907).
 pub fn status(broker: &Broker, _: &Arc<Connection>, _: &Frame) -> Result<Reply, Reply> {

@@ -3,15 +3,15 @@
 use std::sync::Arc;
 
 use super::check_list_len;
-use crate::engine::broker::Broker;
-use crate::engine::broker::doors::pull::query::await_dispatch;
-use crate::engine::broker::operations::pop::receive::not_serving;
-use crate::engine::broker::operations::release;
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::growing::Release;
-use crate::engine::protocol::headers::groups::GroupTopicHeader;
-use crate::engine::remoting::connection::Connection;
-use crate::engine::remoting::frame::{Frame, Reply};
+use crate::Broker;
+use crate::doors::pull::query::await_dispatch;
+use crate::operations::pop::receive::not_serving;
+use crate::operations::release;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::growing::Release;
+use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::headers::groups::GroupTopicHeader;
+use rmq_remoting::connection::Connection;
 
 /// Only a master that has loaded the cursors knows what is acknowledged.
 fn check_serving(broker: &Broker) -> Result<(), Reply> {

@@ -5,32 +5,28 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::engine::broker::Broker;
-use crate::engine::broker::config::keys::BrokerConfig;
-use crate::engine::broker::doors::pull::query::await_dispatch;
-use crate::engine::broker::operations::light::read::OpenQueue;
-use crate::engine::broker::operations::progress::lag::{Lag, LightLag};
-use crate::engine::broker::parts::catalog::light_offsets::Reader;
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::five::reports::{
-    FIELDS_OF_5, GroupStats, QueueProgress, TopicStats,
-};
-use crate::engine::protocol::bodies::lists::GroupList;
-use crate::engine::protocol::bodies::stats::{ConsumeStats, TopicOffset, TopicStatsTable};
-use crate::engine::protocol::headers::admin::ViewBrokerStatsHeader;
-use crate::engine::protocol::headers::groups::GetConsumeStatsHeader;
-use crate::engine::protocol::headers::topics::TopicHeader;
-use crate::engine::protocol::light::{LIGHT_QUEUE_PREFIX, is_light_queue};
-use crate::engine::protocol::names::{
-    BrokerName, GroupName, MessageQueue, QueueId, QueueOffset, TopicName,
-};
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::protocol::version::VERSION_5;
-use crate::engine::remoting::connection::Connection;
-use crate::engine::remoting::frame::{Frame, MAX_FRAME_LEN, Reply};
-use crate::engine::store::Store;
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::CollectSorted;
+use crate::Broker;
+use crate::config::keys::BrokerConfig;
+use crate::doors::pull::query::await_dispatch;
+use crate::operations::light::read::OpenQueue;
+use crate::operations::progress::lag::{Lag, LightLag};
+use crate::parts::catalog::light_offsets::Reader;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::five::reports::{FIELDS_OF_5, GroupStats, QueueProgress, TopicStats};
+use rmq_protocol::bodies::lists::GroupList;
+use rmq_protocol::bodies::stats::{ConsumeStats, TopicOffset, TopicStatsTable};
+use rmq_protocol::frame::{Frame, MAX_FRAME_LEN, Reply};
+use rmq_protocol::headers::admin::ViewBrokerStatsHeader;
+use rmq_protocol::headers::groups::GetConsumeStatsHeader;
+use rmq_protocol::headers::topics::TopicHeader;
+use rmq_protocol::light::is_light_queue;
+use rmq_protocol::name_rules::LIGHT_QUEUE_PREFIX;
+use rmq_protocol::names::{BrokerName, GroupName, MessageQueue, QueueId, QueueOffset, TopicName};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::version::VERSION_5;
+use rmq_remoting::connection::Connection;
+use rmq_store::Store;
+use rmq_util::clock::TimestampMs;
 
 /// Most queues in one answer. Each queue takes more than 64 bytes, so more would not fit into a
 /// frame.
@@ -121,7 +117,7 @@ pub fn consume(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<
     let stats = match (listed, header.topic) {
         (Some(list), _) => {
             let known = list.split(';').filter(|topic| broker.topics.get(topic).is_some());
-            let topics = Vec::from_iter(known.map(TopicName::from).collect_sorted::<BTreeSet<_>>());
+            let topics = Vec::from_iter(known.map(TopicName::from).collect::<BTreeSet<_>>());
             consume_stats(broker, &group, &topics)?
         }
         (None, Some(topic)) if !topic.trim().is_empty() => consume_stats(broker, &group, &[topic])?,
@@ -221,8 +217,7 @@ pub fn consumed_by_whom(
 
 /// The groups that subscribe to `topic`, have offsets in it, or are bound to it.
 pub(super) fn groups_of(broker: &Broker, topic: &str) -> BTreeSet<GroupName> {
-    let mut groups: BTreeSet<GroupName> =
-        broker.consumers.groups_of(topic).into_iter().collect_sorted();
+    let mut groups: BTreeSet<GroupName> = broker.consumers.groups_of(topic).into_iter().collect();
     groups.extend(broker.offsets.groups_of(topic));
     if broker.topics.get(topic).is_none_or(|settings| settings.is_lite()) {
         groups.extend(super::lite::groups_of(broker, topic));

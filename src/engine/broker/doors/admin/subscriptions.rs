@@ -6,18 +6,18 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::check_master;
-use crate::engine::broker::Broker;
-use crate::engine::broker::doors::failover::settings::confirm;
-use crate::engine::broker::operations::send::checks::group_not_exist;
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::groups::heartbeat::SubscriptionData;
-use crate::engine::protocol::bodies::lists::TopicList;
-use crate::engine::protocol::headers::groups::{GroupHeader, GroupTopicHeader};
-use crate::engine::protocol::name_rules::check_topic;
-use crate::engine::protocol::names::{GroupName, TopicName};
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::connection::Connection;
-use crate::engine::remoting::frame::{Frame, Reply};
+use crate::Broker;
+use crate::doors::failover::settings::confirm;
+use crate::operations::send::checks::group_not_exist;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::groups::heartbeat::SubscriptionData;
+use rmq_protocol::bodies::lists::TopicList;
+use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::headers::groups::{GroupHeader, GroupTopicHeader};
+use rmq_protocol::name_rules::check_topic;
+use rmq_protocol::names::{GroupName, TopicName};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_remoting::connection::Connection;
 
 /// Body of the answers to 345 and 353.
 #[derive(Default, Serialize, Deserialize)]

@@ -4,35 +4,30 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Instant;
 
-use crate::engine::broker::Broker;
-use crate::engine::broker::doors::pull::query::await_dispatch;
-use crate::engine::broker::operations::lite::standing::has_finished;
-use crate::engine::broker::operations::lite::stuck::held_lite_topics;
-use crate::engine::broker::operations::policies::limits::report;
-use crate::engine::broker::operations::progress::lag::{Lag, LightLag};
-use crate::engine::broker::operations::progress::observer::{
-    Circumstances, Evidence, Observation, Observer,
-};
-use crate::engine::broker::operations::progress::{
-    consumed_topics, first_selected, oldest_unfinished,
-};
-use crate::engine::broker::parts::catalog::reading_modes::ReadingMode;
-use crate::engine::broker::stats::Stats;
-use crate::engine::broker::stats::paces::{Front, Stage};
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::policy::{OwnerKind, Rate};
-use crate::engine::protocol::bodies::survey::{
+use crate::Broker;
+use crate::doors::pull::query::await_dispatch;
+use crate::operations::lite::standing::has_finished;
+use crate::operations::lite::stuck::held_lite_topics;
+use crate::operations::policies::limits::report;
+use crate::operations::progress::lag::{Lag, LightLag};
+use crate::operations::progress::observer::{Circumstances, Evidence, Observation, Observer};
+use crate::operations::progress::{consumed_topics, first_selected, oldest_unfinished};
+use crate::parts::catalog::reading_modes::ReadingMode;
+use crate::stats::Stats;
+use crate::stats::paces::{Front, Stage};
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::policy::{OwnerKind, Rate};
+use rmq_protocol::bodies::survey::{
     ConsumedQueue, ConsumedTopic, GroupOnBroker, Loss, LossCause, MessageFate, StallCause,
     SurveyPage, TopicOnBroker,
 };
-use crate::engine::protocol::headers::clients::ConsumerGroupHeader;
-use crate::engine::protocol::headers::own::{MessageOfGroupHeader, SurveyHeader};
-use crate::engine::protocol::light::LIGHT_QUEUE_PREFIX;
-use crate::engine::protocol::names::{GroupName, QueueId, QueueOffset, TopicName};
-use crate::engine::remoting::connection::Connection;
-use crate::engine::remoting::frame::{Frame, Reply};
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::SortIndirect;
+use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::headers::clients::ConsumerGroupHeader;
+use rmq_protocol::headers::own::{MessageOfGroupHeader, SurveyHeader};
+use rmq_protocol::name_rules::LIGHT_QUEUE_PREFIX;
+use rmq_protocol::names::{GroupName, QueueId, QueueOffset, TopicName};
+use rmq_remoting::connection::Connection;
+use rmq_util::clock::TimestampMs;
 
 /// Most entries in a page. A group also counts once for each of its queues, members, subscriptions and losses.
 const PAGE: usize = 10_000;
@@ -54,7 +49,7 @@ pub fn group(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Re
 
 fn page_of_groups(broker: &Broker, mut names: Vec<GroupName>) -> Result<Reply, Reply> {
     await_dispatch(&broker.store);
-    names.order();
+    names.sort();
     let mut topics = HashMap::<GroupName, Vec<TopicName>>::new();
     for (topic, group) in consumed_topics(broker) {
         topics.entry(group).or_default().push(topic);
@@ -288,7 +283,7 @@ where
 {
     let SurveyHeader { after } = request.header()?;
     let mut all = Vec::from_iter(all.filter(|(name, _)| Some(name) > after.as_ref()));
-    all.order_by(|a, b| a.0.cmp(&b.0));
+    all.sort_by(|a, b| a.0.cmp(&b.0));
     let next = all.get(PAGE - 1).map(|(name, _)| name.clone());
     let entries =
         all.into_iter().take(PAGE).map(|(_, item)| describe(item)).collect::<Result<_, _>>()?;

@@ -4,17 +4,16 @@ use std::sync::Arc;
 
 use super::stats::groups_of;
 use super::survey::page_of;
-use crate::engine::broker::Broker;
-use crate::engine::broker::acl::Actions;
-use crate::engine::broker::doors::pull::query::await_dispatch;
-use crate::engine::broker::operations::caller::Caller;
-use crate::engine::protocol::bodies::survey::{MessageFlow, QueueOnBroker, TrafficOnBroker};
-use crate::engine::protocol::headers::own::SurveyKeyHeader;
-use crate::engine::protocol::names::{TopicName, is_group_topic};
-use crate::engine::remoting::connection::Connection;
-use crate::engine::remoting::frame::{Frame, Reply};
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::CollectSorted;
+use crate::Broker;
+use crate::acl::Actions;
+use crate::doors::pull::query::await_dispatch;
+use crate::operations::caller::Caller;
+use rmq_protocol::bodies::survey::{MessageFlow, QueueOnBroker, TrafficOnBroker};
+use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::headers::own::SurveyKeyHeader;
+use rmq_protocol::names::{TopicName, is_group_topic};
+use rmq_remoting::connection::Connection;
+use rmq_util::clock::TimestampMs;
 
 /// SURVEY_QUEUES (51137). Leaves out light queues, and the queues that have never had a message.
 pub fn queues(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
@@ -36,7 +35,7 @@ pub fn traffic(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<
             let flow = flow("GROUP_GET_NUMS", &format!("{topic}@{group}"));
             (group, flow)
         });
-        let delivered = delivered.collect_sorted();
+        let delivered = delivered.collect();
         Ok(TrafficOnBroker { stored: flow("TOPIC_PUT_NUMS", &topic), delivered, topic })
     })
 }

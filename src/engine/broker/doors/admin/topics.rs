@@ -8,32 +8,31 @@ use std::time::Duration;
 
 use super::policies::checks::{check_changes, check_deletion};
 use super::{check_list_len, check_master, check_queues, not_saved};
-use crate::engine::broker::Broker;
-use crate::engine::broker::doors::failover::settings::{confirm, share};
-use crate::engine::broker::operations::caller::Caller;
-use crate::engine::broker::operations::presence;
-use crate::engine::broker::operations::{lifecycle, light, lite};
-use crate::engine::broker::parts::catalog::Topics;
-use crate::engine::broker::parts::catalog::settings::{Settings, Snapshot};
-use crate::engine::broker::parts::catalog::topic_ages::TopicsWithAges;
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::five::lite_settings::{EXPIRATION, LITE, check_expiration};
-use crate::engine::protocol::bodies::five::static_topic::Mapping;
-use crate::engine::protocol::bodies::growing::{AddedTopic, AddedTopics};
-use crate::engine::protocol::bodies::lists::TopicList;
-use crate::engine::protocol::bodies::policy::{OwnerKind, is_policy};
-use crate::engine::protocol::bodies::topic_config::{
+use crate::Broker;
+use crate::doors::failover::settings::{confirm, share};
+use crate::operations::caller::Caller;
+use crate::operations::presence;
+use crate::operations::{lifecycle, light, lite};
+use crate::parts::catalog::Topics;
+use crate::parts::catalog::settings::{Settings, Snapshot};
+use crate::parts::catalog::topic_ages::TopicsWithAges;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::five::lite_settings::{EXPIRATION, LITE, check_expiration};
+use rmq_protocol::bodies::five::static_topic::Mapping;
+use rmq_protocol::bodies::growing::{AddedTopic, AddedTopics};
+use rmq_protocol::bodies::lists::TopicList;
+use rmq_protocol::bodies::policy::{OwnerKind, is_policy};
+use rmq_protocol::bodies::topic_config::{
     MESSAGE_TYPE, TopicConfig, TopicConfigList, TopicConfigTable, TopicFilterType, TopicType,
 };
-use crate::engine::protocol::headers::own::WITH_AGES;
-use crate::engine::protocol::headers::topics::{TopicHeader, UpdateTopicHeader};
-use crate::engine::protocol::light::{check_plain_name, has_light_queues, is_light_queue};
-use crate::engine::protocol::names::TopicName;
-use crate::engine::protocol::request::ext::FieldList;
-use crate::engine::protocol::request::responses::{NO_REMARK, ResponseCode};
-use crate::engine::remoting::connection::Connection;
-use crate::engine::remoting::frame::{Frame, MAX_FRAME_LEN, Reply};
-use crate::engine::util::generics::SortIndirect;
+use rmq_protocol::frame::{Frame, MAX_FRAME_LEN, Reply};
+use rmq_protocol::headers::own::WITH_AGES;
+use rmq_protocol::headers::topics::{TopicHeader, UpdateTopicHeader};
+use rmq_protocol::light::{check_plain_name, has_light_queues, is_light_queue};
+use rmq_protocol::names::TopicName;
+use rmq_protocol::request::ext::FieldList;
+use rmq_protocol::request::responses::{NO_REMARK, ResponseCode};
+use rmq_remoting::connection::Connection;
 
 /// Ends the names of the topics in which RocketMQ Streams regroups messages by key.
 const SHUFFLE_SUFFIX: &str = "-shuffleTopic";
@@ -73,7 +72,7 @@ pub fn update(
 
 /// UPDATE_AND_CREATE_STATIC_TOPIC (513). RocketMQ Streams asks for its shuffle topics in this way, and
 /// also works with ordinary ones. All other static topics are refused.
-pub(in crate::engine::broker) fn update_static(
+pub(crate) fn update_static(
     broker: &Arc<Broker>,
     connection: &Arc<Connection>,
     request: &Frame,
@@ -90,7 +89,7 @@ pub(in crate::engine::broker) fn update_static(
 }
 
 /// UPDATE_AND_CREATE_TOPIC_LIST (18). Changes all topics or none.
-pub(in crate::engine::broker) fn update_all(
+pub(crate) fn update_all(
     broker: &Arc<Broker>,
     connection: &Arc<Connection>,
     request: &Frame,
@@ -118,7 +117,7 @@ pub(in crate::engine::broker) fn update_all(
 }
 
 /// ADD_TOPICS (51134). The groups get their offsets first, so that no crash leaves a topic without them.
-pub(in crate::engine::broker) fn add_with_readers(
+pub(crate) fn add_with_readers(
     broker: &Broker,
     connection: &Arc<Connection>,
     request: &Frame,
@@ -272,7 +271,7 @@ pub fn delete(
 }
 
 /// DELETE_TOPIC_IN_BROKER_LIST (5002). An invalid name deletes nothing. A later failure is not undone.
-pub(in crate::engine::broker) fn delete_all(
+pub(crate) fn delete_all(
     broker: &Broker,
     connection: &Arc<Connection>,
     request: &Frame,
@@ -356,6 +355,6 @@ pub fn get(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Repl
 /// GET_SYSTEM_TOPIC_LIST_FROM_BROKER (305).
 pub fn system(broker: &Broker, _: &Arc<Connection>, _: &Frame) -> Reply {
     let mut topic_list: Vec<_> = broker.topics.system().names().cloned().collect();
-    topic_list.order();
+    topic_list.sort();
     Reply::with_body(TopicList { broker_addr: None, topic_list }.encode())
 }

@@ -3,19 +3,17 @@
 
 use std::sync::Arc;
 
-use crate::engine::broker::Broker;
-use crate::engine::broker::acl::{Editor, Unchanged, User, Users};
-use crate::engine::broker::doors::failover::settings::confirm;
-use crate::engine::broker::operations::caller::Caller;
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::users::{AclInfo, UserInfo, subject_of, user_in};
-use crate::engine::protocol::headers::users::{
-    ListAclsHeader, ListUsersHeader, SubjectHeader, UserHeader,
-};
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::connection::Connection;
-use crate::engine::remoting::frame::{Frame, Reply};
+use crate::Broker;
+use crate::acl::{Editor, Unchanged, User, Users};
+use crate::doors::failover::settings::confirm;
+use crate::operations::caller::Caller;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::users::{AclInfo, UserInfo, subject_of, user_in};
+use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::headers::users::{ListAclsHeader, ListUsersHeader, SubjectHeader, UserHeader};
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_remoting::connection::Connection;
 
 fn users_of(users: &Option<Arc<Users>>) -> Result<&Users, Reply> {
     let remark = "this broker has no users (authenticationEnabled=false)";

@@ -7,24 +7,24 @@ pub mod relay;
 use std::sync::Arc;
 use std::time::Instant;
 
-use crate::engine::broker::Broker;
-use crate::engine::broker::filter::filters::compile;
-use crate::engine::broker::operations::caller::Caller;
-use crate::engine::broker::operations::presence;
-use crate::engine::broker::operations::presence::SILENCE_LIMIT;
-use crate::engine::broker::parts::online::members::Member;
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::groups::connections::ProducerTable;
-use crate::engine::protocol::bodies::groups::heartbeat::{CheckClientBody, HeartbeatData};
-use crate::engine::protocol::bodies::lists::ConsumerList;
-use crate::engine::protocol::headers::clients::{
+use crate::Broker;
+use crate::filter::filters::compile;
+use crate::operations::caller::Caller;
+use crate::operations::presence;
+use crate::operations::presence::SILENCE_LIMIT;
+use crate::parts::online::members::Member;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::groups::connections::ProducerTable;
+use rmq_protocol::bodies::groups::heartbeat::{CheckClientBody, HeartbeatData};
+use rmq_protocol::bodies::lists::ConsumerList;
+use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::headers::clients::{
     ConsumerGroupHeader, ProducerGroupHeader, UnregisterClientHeader,
 };
-use crate::engine::protocol::request::ext::FieldList;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::connection::Connection;
-use crate::engine::remoting::frame::{Frame, Reply};
-use crate::engine::util::clock::TimestampMs;
+use rmq_protocol::request::ext::FieldList;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_remoting::connection::Connection;
+use rmq_util::clock::TimestampMs;
 
 /// HEART_BEAT (34). Writes files if it creates a consumer group or its retry topic.
 pub fn heartbeat(

@@ -5,17 +5,17 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Instant;
 
-use crate::engine::broker::Broker;
-use crate::engine::broker::config::keys::BrokerConfig;
-use crate::engine::broker::operations::blocking::run_blocking;
-use crate::engine::broker::operations::presence::note_mode;
-use crate::engine::broker::parts::catalog::reading_modes::ReadingMode;
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::groups::lock_batch::{LockBatchBody, LockBatchReply};
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::connection::Connection;
-use crate::engine::remoting::frame::{Frame, Reply};
+use crate::Broker;
+use crate::config::keys::BrokerConfig;
+use crate::operations::blocking::run_blocking;
+use crate::operations::presence::note_mode;
+use crate::parts::catalog::reading_modes::ReadingMode;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::groups::lock_batch::{LockBatchBody, LockBatchReply};
+use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_remoting::connection::Connection;
 
 fn body(request: &Frame) -> Result<LockBatchBody, Reply> {
     let body = LockBatchBody::decode(request.body())?;

@@ -4,20 +4,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::engine::broker::Broker;
-use crate::engine::broker::acl::Actions;
-use crate::engine::broker::operations::blocking::run_blocking;
-use crate::engine::broker::operations::caller::Caller;
-use crate::engine::broker::parts::waiting::busy::{OVERLOAD, busy};
-use crate::engine::protocol::headers::clients::{
-    ConsumeMessageDirectlyHeader, ConsumerRunningInfoHeader,
-};
-use crate::engine::protocol::message::record::parse_offset_message_id;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::protocol::version::Language;
-use crate::engine::remoting::connection::{CallError, Connection};
-use crate::engine::remoting::frame::{Frame, Reply, Request};
-use crate::engine::remoting::passing::upstream::{answer_with, request_in};
+use crate::Broker;
+use crate::acl::Actions;
+use crate::operations::blocking::run_blocking;
+use crate::operations::caller::Caller;
+use crate::parts::waiting::busy::{OVERLOAD, busy};
+use rmq_protocol::frame::{Frame, Reply, Request};
+use rmq_protocol::headers::clients::{ConsumeMessageDirectlyHeader, ConsumerRunningInfoHeader};
+use rmq_protocol::message::record::parse_offset_message_id;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::version::Language;
+use rmq_remoting::connection::{CallError, Connection};
+use rmq_remoting::passing::upstream::{answer_with, request_in};
 
 /// Timeout for the consumer's answer.
 const PATIENCE: Duration = Duration::from_secs(10);

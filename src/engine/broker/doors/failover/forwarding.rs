@@ -14,19 +14,19 @@ use std::time::Duration;
 
 use tokio::sync::mpsc;
 
-use crate::engine::broker::Broker;
-use crate::engine::broker::parts::failover::GroupPlace;
-use crate::engine::broker::parts::waiting::busy::{OVERLOAD, busy};
-use crate::engine::consensus::transport::{CLIENT_ADDRESS, CLIENT_REQUEST};
-use crate::engine::protocol::headers::members::ChangeMembersHeader;
-use crate::engine::protocol::headers::messages::pop::PopMessageHeader;
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::connection::{Connection, Router};
-use crate::engine::remoting::frame::{Frame, Reply, Request};
-use crate::engine::remoting::limits::room::Taken;
-use crate::engine::remoting::passing::upstream::answer_with;
-use crate::engine::util::generics::{boxed, spawn};
+use crate::Broker;
+use crate::parts::failover::GroupPlace;
+use crate::parts::waiting::busy::{OVERLOAD, busy};
+use rmq_consensus::transport::{CLIENT_ADDRESS, CLIENT_REQUEST};
+use rmq_protocol::frame::{Frame, Reply, Request};
+use rmq_protocol::headers::members::ChangeMembersHeader;
+use rmq_protocol::headers::messages::pop::PopMessageHeader;
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_remoting::connection::{Connection, Router};
+use rmq_remoting::limits::room::Taken;
+use rmq_remoting::passing::upstream::answer_with;
+use rmq_util::tasks::{boxed, spawn};
 
 /// Timeout for the answer of the leader, as the send timeout of clients.
 const PATIENCE: Duration = Duration::from_secs(3);
@@ -113,7 +113,7 @@ impl GroupPlace {
 
 /// Takes the requests that other members pass on from the thread of the group, in their order. A flood of
 /// them would delay its heartbeats until the leader is deposed.
-pub(in crate::engine::broker) struct PassedOn {
+pub(crate) struct PassedOn {
     broker: Arc<Broker>,
     queue: mpsc::UnboundedSender<(Arc<Connection>, Frame, Taken)>,
 }

@@ -5,17 +5,17 @@ use std::future::pending;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use crate::engine::broker::Broker;
-use crate::engine::broker::config::keys::BrokerConfig;
-use crate::engine::broker::parts::failover::{GroupPlace, Master};
-use crate::engine::broker::parts::registration::Registration;
-use crate::engine::consensus::leader::Leadership;
-use crate::engine::consensus::transport::{CLIENT_ADDRESS, for_broker};
-use crate::engine::consensus::types::MemberId;
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::connection::Connection;
-use crate::engine::remoting::frame::{Frame, Reply, Request};
+use crate::Broker;
+use crate::config::keys::BrokerConfig;
+use crate::parts::failover::{GroupPlace, Master};
+use crate::parts::registration::Registration;
+use rmq_consensus::leader::Leadership;
+use rmq_consensus::transport::{CLIENT_ADDRESS, for_broker};
+use rmq_consensus::types::MemberId;
+use rmq_protocol::frame::{Frame, Reply, Request};
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_remoting::connection::Connection;
 
 /// Request code, sent with [`for_broker`]: asks the leader for its address. It answers once it serves.
 const ASK_MASTER: i32 = 51_102;

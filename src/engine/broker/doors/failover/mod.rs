@@ -1,17 +1,17 @@
 //! Starts and stops the membership of a broker in a group with automatic failover.
 
 pub mod forwarding;
-pub(in crate::engine::broker) mod master;
-pub(in crate::engine::broker) mod pair;
-pub(in crate::engine::broker) mod preference;
+pub(crate) mod master;
+pub(crate) mod pair;
+pub(crate) mod preference;
 pub(crate) mod relay;
 pub mod requests;
 mod role;
 pub mod settings;
-pub(in crate::engine::broker) mod shared;
+pub(crate) mod shared;
 pub(crate) mod stable;
 pub mod thread;
-pub(in crate::engine::broker) mod wake_consumers;
+pub(crate) mod wake_consumers;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -30,28 +30,28 @@ use self::pair::meeting::{Seat, take_seat};
 use self::pair::recovery::stop_if_left_behind;
 use self::settings::BrokerSettings;
 use self::thread::{FlushThread, GroupThread};
-use crate::engine::broker::Broker;
-use crate::engine::broker::config::BrokerRole;
-use crate::engine::broker::config::keys::BrokerConfig;
-use crate::engine::broker::config::rules::GroupMember;
-use crate::engine::broker::config::start_error::{StartError, listen_address, not_bound};
-use crate::engine::broker::parts::failover::addresses::MemberAddresses;
-use crate::engine::broker::parts::failover::keys::{MemberKeys, SigningDial};
-use crate::engine::broker::parts::failover::{GroupPlace, HeldRequests, group_timing};
-use crate::engine::consensus::journal::Journal;
-use crate::engine::consensus::leader::Leadership;
-use crate::engine::consensus::local::Work;
-use crate::engine::consensus::member::Member;
-use crate::engine::consensus::storage::Storage;
-use crate::engine::consensus::transport::MemberRouter;
-use crate::engine::consensus::{catch_up, leader};
-use crate::engine::remoting::connection::Router;
-use crate::engine::remoting::frame::Frame;
-use crate::engine::remoting::server::Server;
-use crate::engine::remoting::tls::ServerTls;
-use crate::engine::store::{GROUP_DIR, GROUP_MARKS_DIR, OsDisk};
-use crate::engine::util::generics::{boxed, spawn};
-use crate::engine::util::platform;
+use crate::Broker;
+use crate::config::BrokerRole;
+use crate::config::keys::BrokerConfig;
+use crate::config::rules::GroupMember;
+use crate::config::start_error::{StartError, listen_address, not_bound};
+use crate::parts::failover::addresses::MemberAddresses;
+use crate::parts::failover::keys::{MemberKeys, SigningDial};
+use crate::parts::failover::{GroupPlace, HeldRequests, group_timing};
+use rmq_consensus::journal::Journal;
+use rmq_consensus::leader::Leadership;
+use rmq_consensus::local::Work;
+use rmq_consensus::member::Member;
+use rmq_consensus::storage::Storage;
+use rmq_consensus::transport::MemberRouter;
+use rmq_consensus::{catch_up, leader};
+use rmq_protocol::frame::Frame;
+use rmq_remoting::connection::Router;
+use rmq_remoting::server::Server;
+use rmq_remoting::tls::ServerTls;
+use rmq_store::{GROUP_DIR, GROUP_MARKS_DIR, OsDisk};
+use rmq_util::platform;
+use rmq_util::tasks::{boxed, spawn};
 
 /// Number of entries in a file of the journal.
 const ENTRIES_PER_FILE: u64 = 1 << 20;
@@ -66,7 +66,7 @@ const GROUP_PORT: &str = "port for other members";
 const OF_PAIR: &str = "the store belongs to a group in controller mode: set enableControllerMode=true, or start its leader once as a single master";
 
 /// What a broker knows about its group before it opens its ports.
-pub(in crate::engine::broker) struct Enrolment {
+pub(crate) struct Enrolment {
     group: GroupMember,
     journal: Journal,
     /// Only in controller mode.
@@ -122,7 +122,7 @@ impl Membership {
         Self::start_with(broker, enrolment, tls, clients).await
     }
 
-    pub(in crate::engine::broker) async fn start_with(
+    pub(crate) async fn start_with(
         broker: &Arc<Broker>,
         enrolment: Enrolment,
         tls: &Arc<ServerTls>,

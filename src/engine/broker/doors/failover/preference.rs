@@ -4,14 +4,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::engine::broker::Broker;
-use crate::engine::broker::config::rules::member_id;
-use crate::engine::broker::parts::failover::GroupPlace;
+use crate::Broker;
+use crate::config::rules::member_id;
+use crate::parts::failover::GroupPlace;
 
-use crate::engine::protocol::request::responses::ResponseCode;
+use rmq_protocol::request::responses::ResponseCode;
 
-use crate::engine::remoting::frame::Reply;
-use crate::engine::store::Store;
+use rmq_protocol::frame::Reply;
+use rmq_store::Store;
 
 /// Time between checks whether another member is better off.
 const PERIOD: Duration = Duration::from_secs(1);

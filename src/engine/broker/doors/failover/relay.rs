@@ -20,23 +20,22 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
 use super::master::{BEGIN_RELAY, END_RELAY, MOVE_RELAY, RELAYING_MEMBER};
-use crate::engine::broker::Broker;
-use crate::engine::broker::doors::clients;
-use crate::engine::broker::operations::blocking::blocking;
-use crate::engine::broker::operations::caller::Refusal;
-use crate::engine::broker::operations::presence;
-use crate::engine::broker::parts::failover::{GroupPlace, Master};
-use crate::engine::broker::parts::waiting::busy::{OVERLOAD, busy};
-use crate::engine::consensus::transport::CLIENT_ADDRESS;
-use crate::engine::protocol::headers::messages::pull::PullMessageHeader;
-use crate::engine::protocol::message::sys_flag::PULL_SUSPEND;
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::connection::{Connection, Router};
-use crate::engine::remoting::frame::{Frame, Reply, Request};
-use crate::engine::remoting::limits::room::{Room, Taken};
-use crate::engine::remoting::passing::upstream::{LastHeartbeat, Upstream, is_poll, refuse};
-use crate::engine::util::generics::SortIndirect;
+use crate::Broker;
+use crate::doors::clients;
+use crate::operations::blocking::blocking;
+use crate::operations::caller::Refusal;
+use crate::operations::presence;
+use crate::parts::failover::{GroupPlace, Master};
+use crate::parts::waiting::busy::{OVERLOAD, busy};
+use rmq_consensus::transport::CLIENT_ADDRESS;
+use rmq_protocol::frame::{Frame, Reply, Request};
+use rmq_protocol::headers::messages::pull::PullMessageHeader;
+use rmq_protocol::message::sys_flag::PULL_SUSPEND;
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_remoting::connection::{Connection, Router};
+use rmq_remoting::limits::room::{Room, Taken};
+use rmq_remoting::passing::upstream::{LastHeartbeat, Upstream, is_poll, refuse};
 
 /// A connection that reaches no leader for this long is reset, so that the client tries another member.
 const NO_LEADER: Duration = Duration::from_secs(5);
@@ -210,7 +209,7 @@ impl Relay {
     /// The open requests that are still worth an answer, in their order.
     fn take_open(&mut self) -> Vec<Asked> {
         let mut open: Vec<_> = self.open.drain().map(|(_, asked)| asked).collect();
-        open.order_by_key(|(number, _)| *number);
+        open.sort_by_key(|(number, _)| *number);
         let open = open.into_iter().map(|(_, asked)| asked);
         open.filter(|asked| asked.is_poll() || asked.since.elapsed() < GIVEN_UP).collect()
     }

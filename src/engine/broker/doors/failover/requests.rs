@@ -6,19 +6,19 @@ use std::io;
 use std::sync::Arc;
 
 use super::pair::recovery::recover;
-use crate::engine::broker::Broker;
-use crate::engine::broker::config::rules::{member_address, member_id};
-use crate::engine::broker::parts::failover::GroupPlace;
-use crate::engine::broker::parts::failover::keys::SigningDial;
-use crate::engine::consensus::members::Step;
-use crate::engine::consensus::peers::Dial;
-use crate::engine::protocol::headers::members::{
+use crate::Broker;
+use crate::config::rules::{member_address, member_id};
+use crate::parts::failover::GroupPlace;
+use crate::parts::failover::keys::SigningDial;
+use rmq_consensus::members::Step;
+use rmq_consensus::peers::Dial;
+use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::headers::members::{
     ChangeMembersHeader, ChangeMembersReply, TransferLeaderHeader, TransferLeaderReply,
 };
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::connection::Connection;
-use crate::engine::remoting::frame::{Frame, Reply};
-use crate::engine::util::generics::boxed;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_remoting::connection::Connection;
+use rmq_util::tasks::boxed;
 
 /// LEADERSHIP_TRANSFER (51005).
 pub fn transfer(broker: &Arc<Broker>, connection: &Arc<Connection>, request: Frame) {

@@ -14,13 +14,13 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::shared;
-use crate::engine::broker::Broker;
-use crate::engine::broker::config::BrokerRole;
-use crate::engine::broker::doors::peers::role_tasks::RoleTasks;
-use crate::engine::broker::operations::lifecycle;
-use crate::engine::broker::parts::failover::GroupPlace;
-use crate::engine::protocol::bodies::route::MASTER_ID;
-use crate::engine::util::generics::spawn_blocking;
+use crate::Broker;
+use crate::config::BrokerRole;
+use crate::doors::peers::role_tasks::RoleTasks;
+use crate::operations::lifecycle;
+use crate::parts::failover::GroupPlace;
+use rmq_protocol::bodies::route::MASTER_ID;
+use rmq_util::tasks::spawn_blocking;
 
 /// Time between checks which members answer.
 const CHECK: Duration = Duration::from_millis(200);

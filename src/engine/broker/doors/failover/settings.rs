@@ -15,16 +15,16 @@ use futures_util::future::BoxFuture;
 use tokio::sync::mpsc::UnboundedSender;
 
 use super::shared;
-use crate::engine::broker::Broker;
-use crate::engine::broker::operations::lifecycle;
-use crate::engine::broker::parts::failover::changes::{Changed, Changes, Completeness};
-use crate::engine::broker::parts::failover::group_timing;
-use crate::engine::broker::parts::failover::keys::MemberKeys;
-use crate::engine::broker::parts::tables::entry::{Entry, Selection};
-use crate::engine::broker::parts::tables::sharing::{SharedTables, Watcher};
-use crate::engine::consensus::local::{LocalSettings, Scope, Work};
-use crate::engine::remoting::frame::Reply;
-use crate::engine::util::generics::spawn_blocking;
+use crate::Broker;
+use crate::operations::lifecycle;
+use crate::parts::failover::changes::{Changed, Changes, Completeness};
+use crate::parts::failover::group_timing;
+use crate::parts::failover::keys::MemberKeys;
+use crate::parts::tables::entry::{Entry, Selection};
+use crate::parts::tables::sharing::{SharedTables, Watcher};
+use rmq_consensus::local::{LocalSettings, Scope, Work};
+use rmq_protocol::frame::Reply;
+use rmq_util::tasks::spawn_blocking;
 
 /// The settings of a broker, for its group.
 pub struct BrokerSettings {

@@ -8,15 +8,15 @@ use std::collections::{BTreeMap, HashSet};
 use std::mem;
 use std::time::Instant;
 
-use crate::engine::broker::Broker;
-use crate::engine::broker::operations::{lifecycle, presence};
-use crate::engine::broker::parts::failover::changes::Changes;
-use crate::engine::broker::parts::online::consumers::Consumers;
-use crate::engine::broker::parts::tables::NotApplied;
-use crate::engine::broker::parts::tables::entry::{Entry, Selection, SettingsContent};
-use crate::engine::consensus::local::Scope;
-use crate::engine::protocol::bodies::groups::connections::ConsumerConnection;
-use crate::engine::protocol::names::GroupName;
+use crate::Broker;
+use crate::operations::{lifecycle, presence};
+use crate::parts::failover::changes::Changes;
+use crate::parts::online::consumers::Consumers;
+use crate::parts::tables::NotApplied;
+use crate::parts::tables::entry::{Entry, Selection, SettingsContent};
+use rmq_consensus::local::Scope;
+use rmq_protocol::bodies::groups::connections::ConsumerConnection;
+use rmq_protocol::names::GroupName;
 
 /// Adds the selected state to an entry that has the tables. Blocks.
 pub fn write_entry(broker: &Broker, changes: &Changes, selection: Selection, entry: &mut Entry) {

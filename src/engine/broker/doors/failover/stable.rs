@@ -10,13 +10,13 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use super::relay::{Client, Relay};
-use crate::engine::broker::Broker;
-use crate::engine::broker::doors::requests::proxied;
-use crate::engine::broker::parts::failover::{GroupPlace, Master};
-use crate::engine::remoting::connection::{Connection, Router};
-use crate::engine::remoting::frame::Frame;
-use crate::engine::remoting::http::HttpService;
-use crate::engine::util::generics::spawn;
+use crate::Broker;
+use crate::doors::requests::proxied;
+use crate::parts::failover::{GroupPlace, Master};
+use rmq_protocol::frame::Frame;
+use rmq_remoting::connection::{Connection, Router};
+use rmq_remoting::http::HttpService;
+use rmq_util::tasks::spawn;
 
 /// Longest time that a stop waits for the relays to end.
 const LEAVING: Duration = Duration::from_secs(2);

@@ -9,7 +9,7 @@ use std::sync::mpsc;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 
-use crate::engine::consensus::storage::FlushWork;
+use rmq_consensus::storage::FlushWork;
 
 /// A runtime with a thread of its own, which ends when this is dropped.
 pub struct GroupThread {

@@ -4,15 +4,15 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use crate::engine::broker::Broker;
-use crate::engine::broker::parts::failover::GroupPlace;
-use crate::engine::broker::parts::failover::cut_off::CutOff;
-use crate::engine::broker::parts::online::consumers::Consumers;
-use crate::engine::consensus::transport::for_broker;
-use crate::engine::protocol::names::{ClientId, GroupName};
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::remoting::frame::{Frame, Reply, Request};
-use crate::engine::util::generics::spawn;
+use crate::Broker;
+use crate::parts::failover::GroupPlace;
+use crate::parts::failover::cut_off::CutOff;
+use crate::parts::online::consumers::Consumers;
+use rmq_consensus::transport::for_broker;
+use rmq_protocol::frame::{Frame, Reply, Request};
+use rmq_protocol::names::{ClientId, GroupName};
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_util::tasks::spawn;
 
 /// Request code, sent with [`for_broker`]: asks a member to notify the consumers in the body.
 pub const WAKE: i32 = 51_105;

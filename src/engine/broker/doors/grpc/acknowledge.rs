@@ -8,22 +8,22 @@ use super::forward::{Passed, Target};
 use super::receive::{LONGEST_INVISIBLE, duration, ms};
 use super::routes::names::topic_and_group;
 use super::status::{Answer, not_acknowledged, ok, overall, refused, status};
-use crate::engine::broker::Broker;
-use crate::engine::broker::operations::blocking::blocking;
-use crate::engine::broker::operations::journals::{backlogs, cursors};
-use crate::engine::broker::operations::lite::acknowledge::{Attempt, LiteDeliveries};
-use crate::engine::broker::operations::pop::acknowledge::Deliveries;
-use crate::engine::broker::operations::pop::receive::not_serving;
-use crate::engine::broker::operations::retry::bury_at;
-use crate::engine::broker::parts::pop::Progress;
-use crate::engine::protocol::grpc::calls::{
+use crate::Broker;
+use crate::operations::blocking::blocking;
+use crate::operations::journals::{backlogs, cursors};
+use crate::operations::lite::acknowledge::{Attempt, LiteDeliveries};
+use crate::operations::pop::acknowledge::Deliveries;
+use crate::operations::pop::receive::not_serving;
+use crate::operations::retry::bury_at;
+use crate::parts::pop::Progress;
+use rmq_protocol::grpc::calls::{
     AckMessageEntry, AckMessageRequest, AckMessageResponse, AckMessageResultEntry,
     ChangeInvisibleDurationRequest, ChangeInvisibleDurationResponse,
     ForwardMessageToDeadLetterQueueRequest, StatusResponse,
 };
-use crate::engine::protocol::grpc::shared::{Code, Resource, Status};
-use crate::engine::protocol::message::receipt_handle::ReceiptHandle;
-use crate::engine::store::RefusedReason;
+use rmq_protocol::grpc::shared::{Code, Resource, Status};
+use rmq_protocol::message::receipt_handle::ReceiptHandle;
+use rmq_store::RefusedReason;
 
 /// Milliseconds for which a message is invisible while it becomes a dead letter.
 const BURIAL_MS: i64 = 30_000;

@@ -8,17 +8,17 @@ use hyper::HeaderMap;
 use super::session::{Introduction, Session};
 use super::sessions::{Identity, Sessions};
 use super::status::{refused, status};
-use crate::engine::broker::Broker;
-use crate::engine::broker::acl::{Acl, Checks};
-use crate::engine::broker::operations::caller::Caller;
-use crate::engine::protocol::grpc::shared::{Code, Status};
-use crate::engine::protocol::names::ClientId;
-use crate::engine::protocol::version::{Language, version_number};
-use crate::engine::remoting::http::Lifeline;
-use crate::engine::remoting::passing::deadline::deadline_of;
-use crate::engine::remoting::passing::link::CLIENT_ID;
-use crate::engine::remoting::passing::origin::{Entrance, Origin};
-use crate::engine::util::addresses::Ends;
+use crate::Broker;
+use crate::acl::{Acl, Checks};
+use crate::operations::caller::Caller;
+use rmq_protocol::grpc::shared::{Code, Status};
+use rmq_protocol::names::ClientId;
+use rmq_protocol::version::{Language, version_number};
+use rmq_remoting::http::Lifeline;
+use rmq_remoting::passing::deadline::deadline_of;
+use rmq_remoting::passing::link::CLIENT_ID;
+use rmq_remoting::passing::origin::{Entrance, Origin};
+use rmq_util::addresses::Ends;
 
 /// A call with the client that makes it.
 #[derive(Clone)]

@@ -3,14 +3,14 @@
 use md5::{Digest as _, Md5};
 use prost_types::Timestamp;
 
-use crate::engine::protocol::grpc::shared::{
+use rmq_protocol::grpc::shared::{
     Digest, DigestType, Encoding, Message, MessageType, Resource, SystemProperties,
 };
-use crate::engine::protocol::light::has_light_queues;
-use crate::engine::protocol::message::properties::{property, property_values};
-use crate::engine::protocol::message::received::ReceivedMessage;
-use crate::engine::protocol::message::record::upper_hex;
-use crate::engine::util::clock::TimestampMs;
+use rmq_protocol::light::has_light_queues;
+use rmq_protocol::message::properties::{property, property_values};
+use rmq_protocol::message::received::ReceivedMessage;
+use rmq_protocol::message::record::upper_hex;
+use rmq_util::clock::TimestampMs;
 
 /// Properties that the system sets, in addition to [`property::RESERVED`].
 const HIDDEN: [&str; 11] = [

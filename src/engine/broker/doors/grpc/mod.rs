@@ -22,7 +22,7 @@ mod transaction;
 use std::sync::Arc;
 
 use self::session::Unclaimed;
-use crate::engine::broker::Broker;
+use crate::Broker;
 
 pub use self::calls::answer;
 pub use self::sessions::{Sessions, expire};

@@ -13,21 +13,19 @@ use super::lite::member::{bound_group, client};
 use super::message::{timestamp, translate};
 use super::routes::names::topic_and_group;
 use super::status::{ok, refused, status};
-use crate::engine::broker::Phase;
-use crate::engine::broker::operations::lite::receive as lite_receive;
-use crate::engine::broker::operations::pop::receive;
-use crate::engine::broker::operations::pop::receive::{ReceiveOptions, Subscription};
-use crate::engine::broker::parts::pop::cursor::{RENEWAL_MS, Recipient};
-use crate::engine::protocol::bodies::groups::heartbeat::{EXPRESSION_SQL92, SUBSCRIBE_ALL};
-use crate::engine::protocol::bodies::topic_config::PERM_READ;
-use crate::engine::protocol::grpc::calls::{
-    ReceiveMessageRequest, ReceiveMessageResponse, Received,
-};
-use crate::engine::protocol::grpc::shared::{Code, FilterType, Resource, Status};
-use crate::engine::protocol::headers::messages::pop::PopMessageReply;
-use crate::engine::protocol::message::received::ReceivedMessage;
-use crate::engine::protocol::version::version_number;
-use crate::engine::util::clock::TimestampMs;
+use crate::Phase;
+use crate::operations::lite::receive as lite_receive;
+use crate::operations::pop::receive;
+use crate::operations::pop::receive::{ReceiveOptions, Subscription};
+use crate::parts::pop::cursor::{RENEWAL_MS, Recipient};
+use rmq_protocol::bodies::groups::heartbeat::{EXPRESSION_SQL92, SUBSCRIBE_ALL};
+use rmq_protocol::bodies::topic_config::PERM_READ;
+use rmq_protocol::grpc::calls::{ReceiveMessageRequest, ReceiveMessageResponse, Received};
+use rmq_protocol::grpc::shared::{Code, FilterType, Resource, Status};
+use rmq_protocol::headers::messages::pop::PopMessageReply;
+use rmq_protocol::message::received::ReceivedMessage;
+use rmq_protocol::version::version_number;
+use rmq_util::clock::TimestampMs;
 
 /// Time for an answer to reach the client before it gives up.
 const TRANSFER: Duration = Duration::from_millis(200);

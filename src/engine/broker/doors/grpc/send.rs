@@ -20,38 +20,38 @@ use super::message::{is_reserved, milliseconds, type_of};
 use super::routes::names::topic_name;
 use super::status::{of_code, ok, overall, refused, status};
 use super::transaction::transaction_id;
-use crate::engine::broker::Broker;
-use crate::engine::broker::acl::Actions;
-use crate::engine::broker::config::keys::BrokerConfig;
-use crate::engine::broker::operations::blocking::blocking;
-use crate::engine::broker::operations::send::checks::{NotAccepted, Outgoing};
-use crate::engine::broker::operations::send::light::not_a_parent;
-use crate::engine::broker::operations::send::results::{Answer, Producer, Stored, When};
-use crate::engine::broker::operations::send::{Pace, Sends, Terms};
-use crate::engine::broker::operations::timers::recall;
-use crate::engine::broker::parts::limiters::{LONGEST_HOLD, REFUSAL_PAUSE};
-use crate::engine::broker::parts::timers;
-use crate::engine::protocol::bodies::topic_config::{PERM_WRITE, TopicConfig, TopicType};
-use crate::engine::protocol::grpc::calls::{
+use crate::Broker;
+use crate::acl::Actions;
+use crate::config::keys::BrokerConfig;
+use crate::operations::blocking::blocking;
+use crate::operations::send::checks::{NotAccepted, Outgoing};
+use crate::operations::send::light::not_a_parent;
+use crate::operations::send::results::{Answer, Producer, Stored, When};
+use crate::operations::send::{Pace, Sends, Terms};
+use crate::operations::timers::recall;
+use crate::parts::limiters::{LONGEST_HOLD, REFUSAL_PAUSE};
+use crate::parts::timers;
+use rmq_protocol::bodies::topic_config::{PERM_WRITE, TopicConfig, TopicType};
+use rmq_protocol::grpc::calls::{
     RecallMessageRequest, RecallMessageResponse, SendMessageRequest, SendMessageResponse,
     SendResultEntry,
 };
-use crate::engine::protocol::grpc::shared::{
+use rmq_protocol::grpc::shared::{
     Code, DigestType, Encoding, Message, MessageType, Status, SystemProperties,
 };
-use crate::engine::protocol::headers::messages::send::SendMessageHeader;
-use crate::engine::protocol::light::check_lite_name;
-use crate::engine::protocol::message::compression::{DEFLATED_FLAGS, MAX_PLAIN_LEN, deflate};
-use crate::engine::protocol::message::properties::{
+use rmq_protocol::headers::messages::send::SendMessageHeader;
+use rmq_protocol::light::check_lite_name;
+use rmq_protocol::message::compression::{DEFLATED_FLAGS, MAX_PLAIN_LEN, deflate};
+use rmq_protocol::message::properties::{
     NAME_VALUE_SEPARATOR, PROPERTY_SEPARATOR, property, push_property,
 };
-use crate::engine::protocol::message::recall_handle::RecallHandle;
-use crate::engine::protocol::message::record::upper_hex;
-use crate::engine::protocol::message::sys_flag;
-use crate::engine::protocol::names::{QueueId, RETRY_TOPIC_PREFIX};
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::store::Appended;
-use crate::engine::util::clock::TimestampMs;
+use rmq_protocol::message::recall_handle::RecallHandle;
+use rmq_protocol::message::record::upper_hex;
+use rmq_protocol::message::sys_flag;
+use rmq_protocol::names::{QueueId, RETRY_TOPIC_PREFIX};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_store::Appended;
+use rmq_util::clock::TimestampMs;
 
 const SEND: &str = "SendMessage";
 const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];

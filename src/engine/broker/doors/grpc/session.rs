@@ -15,18 +15,18 @@ use tokio::sync::{mpsc, watch};
 use super::forward::paths::Paths;
 use super::lite::state::LiteSession;
 use super::status::ok;
-use crate::engine::broker::Broker;
-use crate::engine::broker::operations::presence;
-use crate::engine::broker::parts::online::members::Member;
-use crate::engine::protocol::bodies::groups::heartbeat::HeartbeatData;
-use crate::engine::protocol::grpc::calls::{Command, TelemetryCommand};
-use crate::engine::protocol::names::ClientId;
-use crate::engine::protocol::version::Language;
-use crate::engine::remoting::connection::{Connection, NoRequests};
-use crate::engine::remoting::frame::Frame;
-use crate::engine::remoting::limits;
-use crate::engine::remoting::passing::link::Links;
-use crate::engine::remoting::passing::streams::{ClientStreams, Telemetry};
+use crate::Broker;
+use crate::operations::presence;
+use crate::parts::online::members::Member;
+use rmq_protocol::bodies::groups::heartbeat::HeartbeatData;
+use rmq_protocol::frame::Frame;
+use rmq_protocol::grpc::calls::{Command, TelemetryCommand};
+use rmq_protocol::names::ClientId;
+use rmq_protocol::version::Language;
+use rmq_remoting::connection::{Connection, NoRequests};
+use rmq_remoting::limits;
+use rmq_remoting::passing::link::Links;
+use rmq_remoting::passing::streams::{ClientStreams, Telemetry};
 
 /// Longest silence of a client without a telemetry stream: its process has probably ended, and others wait for
 /// the messages that it has received. Clients make a call every 10 s.
@@ -214,9 +214,9 @@ mod tests {
     use std::time::{Duration, Instant};
 
     use super::{Introduction, Session, Unclaimed, telemetry};
-    use crate::engine::protocol::names::ClientId;
-    use crate::engine::protocol::version::Language;
-    use crate::engine::remoting::passing::streams::ClientStream;
+    use rmq_protocol::names::ClientId;
+    use rmq_protocol::version::Language;
+    use rmq_remoting::passing::streams::ClientStream;
 
     #[test]
     fn a_client_without_telemetry_is_gone_earlier() {
@@ -233,7 +233,14 @@ mod tests {
         let (open, _commands) = telemetry();
         let is_silent = |s| session.is_silent(Instant::now() + Duration::from_secs(s));
         assert_eq!([is_silent(25), is_silent(35)], [false, true]);
-        session.change_streams(|streams| streams.add(ClientStream::without_settings(&open, 0)));
+        let stream = ClientStream {
+            settings: Default::default(),
+            headers: Default::default(),
+            commands: open.clone(),
+            is_answered: true,
+            hops: 0,
+        };
+        session.change_streams(|streams| streams.add(stream));
         assert_eq!([is_silent(35), is_silent(125)], [false, true]);
         session.change_streams(|streams| streams.remove(&open));
         assert!(is_silent(35));

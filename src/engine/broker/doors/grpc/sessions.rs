@@ -9,8 +9,8 @@ use parking_lot::Mutex;
 
 use super::forward::rule::Rules;
 use super::session::{Ending, Session, Unclaimed};
-use crate::engine::protocol::names::ClientId;
-use crate::engine::remoting::limits;
+use rmq_protocol::names::ClientId;
+use rmq_remoting::limits;
 
 /// Time between two checks for clients that are gone.
 const EXPIRY: Duration = Duration::from_secs(10);

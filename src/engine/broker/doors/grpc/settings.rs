@@ -11,28 +11,26 @@ use super::lite::member::check_bound;
 use super::receive::{duration, ms};
 use super::routes::names::{full_name, plain_name, topic_and_group, topic_name};
 use super::status::{ok, refused, status};
-use crate::engine::broker::Broker;
-use crate::engine::broker::acl::Actions;
-use crate::engine::broker::operations::blocking::blocking;
-use crate::engine::broker::operations::pop::receive::LONGEST_INVISIBLE_MS;
-use crate::engine::broker::operations::presence::join;
-use crate::engine::protocol::bodies::groups::heartbeat::{
+use crate::Broker;
+use crate::acl::Actions;
+use crate::operations::blocking::blocking;
+use crate::operations::pop::receive::LONGEST_INVISIBLE_MS;
+use crate::operations::presence::join;
+use rmq_protocol::bodies::groups::heartbeat::{
     ConsumeType, ConsumerData, EXPRESSION_SQL92, HeartbeatData, ProducerData, SubscriptionData,
 };
-use crate::engine::protocol::bodies::groups::retry_policy::{GroupRetryPolicy, RetryPolicyType};
-use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
-use crate::engine::protocol::delay_level::DelayLevels;
-use crate::engine::protocol::grpc::calls::{
-    HeartbeatRequest, NotifyClientTerminationRequest, StatusResponse,
-};
-use crate::engine::protocol::grpc::shared::{
+use rmq_protocol::bodies::groups::retry_policy::{GroupRetryPolicy, RetryPolicyType};
+use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use rmq_protocol::delay_level::DelayLevels;
+use rmq_protocol::frame::Reply;
+use rmq_protocol::grpc::calls::{HeartbeatRequest, NotifyClientTerminationRequest, StatusResponse};
+use rmq_protocol::grpc::shared::{
     Backoff, ClientType, Code, CustomizedBackoff, ExponentialBackoff, FilterExpression, FilterType,
     Metric, Resource, RetryPolicy, Role, Settings, Status, Subscription, SubscriptionEntry,
 };
-use crate::engine::protocol::names::{GroupName, TopicName, retry_topic};
-use crate::engine::remoting::frame::Reply;
-use crate::engine::remoting::limits;
-use crate::engine::util::clock::TimestampMs;
+use rmq_protocol::names::{GroupName, TopicName, retry_topic};
+use rmq_remoting::limits;
+use rmq_util::clock::TimestampMs;
 
 /// Checks that a consumer is a lite consumer if and only if its group is a lite group. Returns the number of lite
 /// topics to which a lite consumer may subscribe.

@@ -1,15 +1,15 @@
 //! Translates response codes of the broker to the codes that clients of RocketMQ 5 expect.
 
-use crate::engine::broker::operations::caller::Refusal;
-use crate::engine::broker::operations::pop::acknowledge::NotAcknowledged;
-use crate::engine::protocol::grpc::calls::{
+use crate::operations::caller::Refusal;
+use crate::operations::pop::acknowledge::NotAcknowledged;
+use rmq_protocol::frame::Reply;
+use rmq_protocol::grpc::calls::{
     AckMessageResponse, ChangeInvisibleDurationResponse, QueryAssignmentResponse,
     QueryRouteResponse, RecallMessageResponse, ReceiveMessageResponse, Received,
     SendMessageResponse, StatusResponse,
 };
-use crate::engine::protocol::grpc::shared::{Code, Status};
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::frame::Reply;
+use rmq_protocol::grpc::shared::{Code, Status};
+use rmq_protocol::request::responses::ResponseCode;
 
 /// A status with a code and an explanation.
 pub fn status(code: Code, message: impl Into<String>) -> Status {

@@ -12,24 +12,24 @@ use super::session::{Ending, Session};
 use super::settings::accept;
 use super::status::ok;
 use super::{forward, session, transaction};
-use crate::engine::broker::Broker;
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::groups::running_info::{
+use crate::Broker;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::groups::running_info::{
     ConsumerRunningInfo, DirectConsumeOutcome, DirectConsumeResult, ProcessQueueInfo, property,
 };
-use crate::engine::protocol::bodies::json::queue_map::QueueMap;
-use crate::engine::protocol::grpc::calls::{
+use rmq_protocol::bodies::json::queue_map::QueueMap;
+use rmq_protocol::frame::{Frame, HeaderForm, Reply};
+use rmq_protocol::grpc::calls::{
     Command, PrintThreadStackTraceCommand, TelemetryCommand, VerifyMessageCommand,
 };
-use crate::engine::protocol::grpc::shared::{Code, Resource};
-use crate::engine::protocol::headers::clients::ConsumerRunningInfoHeader;
-use crate::engine::protocol::message::received::ReceivedMessage;
-use crate::engine::protocol::names::{MessageQueue, QueueId};
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::protocol::version::version_name;
-use crate::engine::remoting::frame::{Frame, HeaderForm, Reply};
-use crate::engine::remoting::passing::streams::{ClientStream, Telemetry};
-use crate::engine::util::generics::{boxed, spawn};
+use rmq_protocol::grpc::shared::{Code, Resource};
+use rmq_protocol::headers::clients::ConsumerRunningInfoHeader;
+use rmq_protocol::message::received::ReceivedMessage;
+use rmq_protocol::names::{MessageQueue, QueueId};
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::version::version_name;
+use rmq_remoting::passing::streams::{ClientStream, Telemetry};
+use rmq_util::tasks::{boxed, spawn};
 
 /// Telemetry: answers the settings of the client. Returns the stream of commands for the client.
 pub fn open(

@@ -9,24 +9,24 @@ use super::message::translate;
 use super::routes::names::topic_name;
 use super::session::Session;
 use super::status::{ok, refused, status};
-use crate::engine::broker::acl::Actions;
-use crate::engine::broker::operations::blocking::blocking;
-use crate::engine::broker::operations::transactions::decide;
-use crate::engine::broker::parts::appends::hidden_messages::records_with_id;
-use crate::engine::broker::parts::transactions::Decision;
-use crate::engine::protocol::grpc::calls::{
+use crate::acl::Actions;
+use crate::operations::blocking::blocking;
+use crate::operations::transactions::decide;
+use crate::parts::appends::hidden_messages::records_with_id;
+use crate::parts::transactions::Decision;
+use rmq_protocol::frame::Frame;
+use rmq_protocol::grpc::calls::{
     AT_BROKER, Command, EndTransactionRequest, RecoverOrphanedTransactionCommand, StatusResponse,
     TransactionResolution,
 };
-use crate::engine::protocol::grpc::shared::{Code, Resource, Status};
-use crate::engine::protocol::headers::messages::transaction::EndTransactionHeader;
-use crate::engine::protocol::message::properties::{property, property_values};
-use crate::engine::protocol::message::received::ReceivedMessage;
-use crate::engine::protocol::message::record::Record;
-use crate::engine::protocol::name_rules::HALF_TOPIC;
-use crate::engine::protocol::names::{GroupName, PhysicalOffset, QueueOffset};
-use crate::engine::remoting::frame::Frame;
-use crate::engine::store::{Store, StoreError};
+use rmq_protocol::grpc::shared::{Code, Resource, Status};
+use rmq_protocol::headers::messages::transaction::EndTransactionHeader;
+use rmq_protocol::message::properties::{property, property_values};
+use rmq_protocol::message::received::ReceivedMessage;
+use rmq_protocol::message::record::Record;
+use rmq_protocol::name_rules::HALF_TOPIC;
+use rmq_protocol::names::{GroupName, PhysicalOffset, QueueOffset};
+use rmq_store::{Store, StoreError};
 
 /// EndTransaction.
 pub async fn end(call: Call, request: EndTransactionRequest) -> Result<StatusResponse, Status> {

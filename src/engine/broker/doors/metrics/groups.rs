@@ -3,19 +3,19 @@
 use std::collections::BTreeMap;
 
 use super::of_group;
-use crate::engine::broker::Broker;
-use crate::engine::broker::operations::progress::consumed_topics;
-use crate::engine::broker::operations::progress::lag::{Lag, LightLag};
-use crate::engine::broker::parts::online::consumers::Consumers;
-use crate::engine::broker::parts::online::members::Member;
-use crate::engine::broker::parts::online::producers::Producers;
-use crate::engine::protocol::bodies::groups::heartbeat::ConsumeType;
-use crate::engine::protocol::light::LIGHT_QUEUE_PREFIX;
-use crate::engine::protocol::name_rules::is_system_group;
-use crate::engine::protocol::names::{GroupName, QueueId, RETRY_TOPIC_PREFIX, TopicName};
-use crate::engine::protocol::version::version_name;
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::monitor::{Labels, Metrics};
+use crate::Broker;
+use crate::operations::progress::consumed_topics;
+use crate::operations::progress::lag::{Lag, LightLag};
+use crate::parts::online::consumers::Consumers;
+use crate::parts::online::members::Member;
+use crate::parts::online::producers::Producers;
+use rmq_protocol::bodies::groups::heartbeat::ConsumeType;
+use rmq_protocol::name_rules::LIGHT_QUEUE_PREFIX;
+use rmq_protocol::name_rules::is_system_group;
+use rmq_protocol::names::{GroupName, QueueId, RETRY_TOPIC_PREFIX, TopicName};
+use rmq_protocol::version::version_name;
+use rmq_util::clock::TimestampMs;
+use rmq_util::monitor::{Labels, Metrics};
 
 /// How far a group is behind in a topic.
 #[derive(Default)]

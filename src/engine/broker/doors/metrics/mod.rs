@@ -11,15 +11,15 @@ use std::time::Duration;
 
 use super::failover::pair;
 use super::peers::repair;
-use crate::engine::broker::parts::catalog::Topics;
-use crate::engine::broker::stats::Stats;
-use crate::engine::broker::stats::by_topic::SIZE_BOUNDS;
-use crate::engine::broker::stats::events::OfTopic;
-use crate::engine::broker::{Broker, Phase};
-use crate::engine::protocol::bodies::topic_config::{TopicConfig, TopicType};
-use crate::engine::protocol::name_rules::is_system_topic;
-use crate::engine::protocol::names::{GroupName, TopicName};
-use crate::engine::util::monitor::{Labels, Metrics, Monitored};
+use crate::parts::catalog::Topics;
+use crate::stats::Stats;
+use crate::stats::by_topic::SIZE_BOUNDS;
+use crate::stats::events::OfTopic;
+use crate::{Broker, Phase};
+use rmq_protocol::bodies::topic_config::{TopicConfig, TopicType};
+use rmq_protocol::name_rules::is_system_topic;
+use rmq_protocol::names::{GroupName, TopicName};
+use rmq_util::monitor::{Labels, Metrics, Monitored};
 
 /// Longest time without a leader that counts as an election.
 const ELECTION: Duration = Duration::from_secs(4);

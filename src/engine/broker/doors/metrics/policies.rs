@@ -1,11 +1,11 @@
 //! The figures about rate limits, and about groups that keep their unread messages.
 
 use super::of_group;
-use crate::engine::broker::Broker;
-use crate::engine::broker::operations::policies::keeping::{hold, kept_topics};
-use crate::engine::broker::operations::policies::limits::{all_policies, report};
-use crate::engine::protocol::bodies::policy::{Limit, Rate};
-use crate::engine::util::monitor::Metrics;
+use crate::Broker;
+use crate::operations::policies::keeping::{hold, kept_topics};
+use crate::operations::policies::limits::{all_policies, report};
+use rmq_protocol::bodies::policy::{Limit, Rate};
+use rmq_util::monitor::Metrics;
 
 pub fn limits(broker: &Broker, metrics: &mut Metrics) {
     let all = Vec::from_iter(

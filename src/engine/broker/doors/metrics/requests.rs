@@ -1,10 +1,10 @@
 //! The figures about requests.
 
-use crate::engine::broker::parts::waiting::lanes::{BlockingLanes, Class};
-use crate::engine::broker::stats::requests::{BOUNDS_MS, Exchange, RequestTimes};
-use crate::engine::protocol::request::kinds::{Execution, RequestKind};
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::util::monitor::{Labels, Metrics};
+use crate::parts::waiting::lanes::{BlockingLanes, Class};
+use crate::stats::requests::{BOUNDS_MS, Exchange, RequestTimes};
+use rmq_protocol::request::kinds::{Execution, RequestKind};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_util::monitor::{Labels, Metrics};
 
 pub fn times(times: &RequestTimes, metrics: &mut Metrics) {
     let all = times.all();

@@ -1,11 +1,11 @@
 //! The figures about timer messages and transactions.
 
 use super::of_storage;
-use crate::engine::broker::Broker;
-use crate::engine::broker::doors::admin::census;
-use crate::engine::broker::stats::events::{DELAY_BOUNDS_S, OfTopic};
-use crate::engine::protocol::names::TopicName;
-use crate::engine::util::monitor::{Labels, Metrics};
+use crate::Broker;
+use crate::doors::admin::census;
+use crate::stats::events::{DELAY_BOUNDS_S, OfTopic};
+use rmq_protocol::names::TopicName;
+use rmq_util::monitor::{Labels, Metrics};
 
 /// The times in seconds up to which `rocketmq_timer_message_snapshot` counts, as in Apache.
 const SNAPSHOT_BOUNDS_S: [i64; 8] = [5, 60, 300, 900, 3600, 14_400, 28_800, 86_400];

@@ -1,11 +1,11 @@
 //! Reads and changes the committed offsets in light queues. Nothing in this module blocks.
 
-use crate::engine::broker::Broker;
-use crate::engine::broker::operations::light::read::{OpenQueue, settings};
-use crate::engine::broker::parts::catalog::light_offsets::Reader;
-use crate::engine::protocol::names::QueueOffset;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::frame::Reply;
+use crate::Broker;
+use crate::operations::light::read::{OpenQueue, settings};
+use crate::parts::catalog::light_offsets::Reader;
+use rmq_protocol::frame::Reply;
+use rmq_protocol::names::QueueOffset;
+use rmq_protocol::request::responses::ResponseCode;
 
 /// Where `reader` continues. `None` leaves that to the client.
 pub fn committed(

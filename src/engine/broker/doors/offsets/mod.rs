@@ -6,25 +6,25 @@ pub(super) mod trouble;
 
 use std::sync::Arc;
 
-use crate::engine::broker::Broker;
-use crate::engine::broker::operations::blocking::run_blocking;
-use crate::engine::broker::operations::lifecycle;
-use crate::engine::broker::operations::positions::{self, CommitVerdict};
-use crate::engine::broker::operations::progress::{begins_at_first, start_of};
-use crate::engine::broker::parts::catalog::light_offsets::Reader;
-use crate::engine::broker::parts::online::consumers::Consumers;
-use crate::engine::protocol::bodies::survey::LossCause;
-use crate::engine::protocol::bodies::topic_config::TopicConfig;
-use crate::engine::protocol::headers::offsets::{
+use crate::Broker;
+use crate::operations::blocking::run_blocking;
+use crate::operations::lifecycle;
+use crate::operations::positions::{self, CommitVerdict};
+use crate::operations::progress::{begins_at_first, start_of};
+use crate::parts::catalog::light_offsets::Reader;
+use crate::parts::online::consumers::Consumers;
+use rmq_protocol::bodies::survey::LossCause;
+use rmq_protocol::bodies::topic_config::TopicConfig;
+use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::headers::offsets::{
     OffsetReply, QueryConsumerOffsetHeader, UpdateConsumerOffsetHeader,
 };
-use crate::engine::protocol::headers::own::IS_PROGRESS;
-use crate::engine::protocol::light::is_light_queue;
-use crate::engine::protocol::names::{QueueId, QueueOffset};
-use crate::engine::protocol::request::ext::FieldList;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::connection::Connection;
-use crate::engine::remoting::frame::{Frame, Reply};
+use rmq_protocol::headers::own::IS_PROGRESS;
+use rmq_protocol::light::is_light_queue;
+use rmq_protocol::names::{QueueId, QueueOffset};
+use rmq_protocol::request::ext::FieldList;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_remoting::connection::Connection;
 
 /// Commits an offset that a client or an operator has sent. Refuses it if the table is full, has no
 /// offset for this group and queue yet, and the broker does not know the group or the queue.

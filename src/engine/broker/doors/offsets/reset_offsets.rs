@@ -11,27 +11,27 @@ use std::time::Duration;
 
 use tokio::task::JoinSet;
 
-use crate::engine::broker::Broker;
+use crate::Broker;
 
-use crate::engine::broker::operations::lifecycle;
-use crate::engine::broker::parts::catalog::move_guards::Stage;
-use crate::engine::broker::parts::online::consumers::Consumers;
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::groups::heartbeat::ConsumeType;
-use crate::engine::protocol::bodies::groups::offsets::{ConsumerStatusBody, ResetOffsetBody};
-use crate::engine::protocol::bodies::json::queue_map::QueueMap;
-use crate::engine::protocol::headers::clients::ConsumerStatusHeader;
-use crate::engine::protocol::headers::offsets::{ResetOffsetHeader, ResetQueueHeader};
-use crate::engine::protocol::light::is_light_queue;
-use crate::engine::protocol::names::{BrokerName, MessageQueue, QueueId, QueueOffset};
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::protocol::request::responses::{NO_REMARK, ResponseCode};
-use crate::engine::protocol::version::Language;
-use crate::engine::remoting::connection::Connection;
-use crate::engine::remoting::frame::{Frame, Reply, Request};
-use crate::engine::store::Store;
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::{CollectSorted, boxed, spawn};
+use crate::operations::lifecycle;
+use crate::parts::catalog::move_guards::Stage;
+use crate::parts::online::consumers::Consumers;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::groups::heartbeat::ConsumeType;
+use rmq_protocol::bodies::groups::offsets::{ConsumerStatusBody, ResetOffsetBody};
+use rmq_protocol::bodies::json::queue_map::QueueMap;
+use rmq_protocol::frame::{Frame, Reply, Request};
+use rmq_protocol::headers::clients::ConsumerStatusHeader;
+use rmq_protocol::headers::offsets::{ResetOffsetHeader, ResetQueueHeader};
+use rmq_protocol::light::is_light_queue;
+use rmq_protocol::names::{BrokerName, MessageQueue, QueueId, QueueOffset};
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::responses::{NO_REMARK, ResponseCode};
+use rmq_protocol::version::Language;
+use rmq_remoting::connection::Connection;
+use rmq_store::Store;
+use rmq_util::clock::TimestampMs;
+use rmq_util::tasks::{boxed, spawn};
 
 /// The timestamp that stands for the end of the queue.
 const END_OF_QUEUE: TimestampMs = TimestampMs(-1);
@@ -261,7 +261,7 @@ fn ask_members(
     let (connection, request) = (connection.clone(), request.for_answer());
     spawn(async move {
         let answers = asked.join_all().await;
-        let consumer_table: BTreeMap<_, _> = answers.into_iter().flatten().collect_sorted();
+        let consumer_table: BTreeMap<_, _> = answers.into_iter().flatten().collect();
         let body = ConsumerStatusBody { consumer_table, ..ConsumerStatusBody::default() };
         let mut reply = Reply::refuse(ResponseCode::Success, NO_REMARK);
         reply.body = body.encode().into();

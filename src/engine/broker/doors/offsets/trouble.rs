@@ -3,23 +3,23 @@
 use std::sync::Arc;
 
 use super::reset_offsets;
-use crate::engine::broker::Broker;
-use crate::engine::broker::doors::admin::check_master;
-use crate::engine::broker::operations::lifecycle;
-use crate::engine::broker::operations::lite::stuck;
-use crate::engine::broker::operations::progress::{first_selected, waiting_offsets};
-use crate::engine::broker::operations::retry::bury;
-use crate::engine::broker::operations::send::checks::group_not_exist;
-use crate::engine::broker::parts::online::consumers::Consumers;
-use crate::engine::protocol::bodies::groups::offsets::ResetOffsetBody;
-use crate::engine::protocol::bodies::survey::LossCause;
-use crate::engine::protocol::headers::offsets::ResetOffsetHeader;
-use crate::engine::protocol::headers::own::{AcknowledgeLossesHeader, MessageOfGroupHeader};
-use crate::engine::protocol::names::{GroupName, MessageQueue, QueueOffset};
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::connection::Connection;
-use crate::engine::remoting::frame::{Frame, Reply};
-use crate::engine::util::clock::TimestampMs;
+use crate::Broker;
+use crate::doors::admin::check_master;
+use crate::operations::lifecycle;
+use crate::operations::lite::stuck;
+use crate::operations::progress::{first_selected, waiting_offsets};
+use crate::operations::retry::bury;
+use crate::operations::send::checks::group_not_exist;
+use crate::parts::online::consumers::Consumers;
+use rmq_protocol::bodies::groups::offsets::ResetOffsetBody;
+use rmq_protocol::bodies::survey::LossCause;
+use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::headers::offsets::ResetOffsetHeader;
+use rmq_protocol::headers::own::{AcknowledgeLossesHeader, MessageOfGroupHeader};
+use rmq_protocol::names::{GroupName, MessageQueue, QueueOffset};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_remoting::connection::Connection;
+use rmq_util::clock::TimestampMs;
 
 /// ACKNOWLEDGE_LOSSES (51124).
 pub fn acknowledge(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {

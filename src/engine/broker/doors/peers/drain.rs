@@ -9,11 +9,11 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::engine::broker::config::keys::BrokerConfig;
-use crate::engine::broker::parts::failover::{GroupPlace, Master};
-use crate::engine::broker::{Broker, Phase};
-use crate::engine::protocol::bodies::route::TopicRouteData;
-use crate::engine::protocol::bodies::topic_config::PERM_WRITE;
+use crate::config::keys::BrokerConfig;
+use crate::parts::failover::{GroupPlace, Master};
+use crate::{Broker, Phase};
+use rmq_protocol::bodies::route::TopicRouteData;
+use rmq_protocol::bodies::topic_config::PERM_WRITE;
 
 /// Time in which a load balancer notices that `/readyz` fails.
 const BALANCER: Duration = Duration::from_millis(1500);

@@ -5,5 +5,5 @@ pub(super) mod queue_ends;
 pub(crate) mod repair;
 pub mod replicate;
 pub(super) mod report;
-pub(crate) mod role_tasks;
+pub mod role_tasks;
 pub mod slave_sync;

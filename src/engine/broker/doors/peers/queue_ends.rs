@@ -5,10 +5,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset, TopicName};
-use crate::engine::store::Store;
-use crate::engine::util::generics::SortIndirect;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::names::{PhysicalOffset, QueueId, QueueOffset, TopicName};
+use rmq_store::Store;
 
 /// Field of GET_ALL_CONSUMER_OFFSET (43) that asks for a [`Page`], with the number of its first queue.
 /// Other brokers ignore the field.
@@ -32,7 +31,7 @@ impl Page {
     /// The page that begins with the queue number `from`.
     pub fn of(store: &Store, from: usize) -> Self {
         let mut all = store.queue_ends();
-        all.order();
+        all.sort();
         let has_more = all.len().saturating_sub(from) > PAGE_LEN;
         let queue_ends = all.into_iter().skip(from).take(PAGE_LEN).collect();
         Self { queue_ends, log_end: store.max_physical_offset(), has_more }

@@ -6,16 +6,14 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
-use crate::engine::broker::Broker;
-use crate::engine::broker::acl::Acl;
-use crate::engine::broker::config::keys::BrokerConfig;
-use crate::engine::broker::config::start_error::{
-    REPLICATION_PORT, StartError, listen_address, not_bound,
-};
-use crate::engine::replication::admission::Admission;
-use crate::engine::replication::master::{Master, MasterSettings};
-use crate::engine::replication::slave;
-use crate::engine::replication::slave::SlaveSettings;
+use crate::Broker;
+use crate::acl::Acl;
+use crate::config::keys::BrokerConfig;
+use crate::config::start_error::{REPLICATION_PORT, StartError, listen_address, not_bound};
+use rmq_replication::admission::Admission;
+use rmq_replication::master::{Master, MasterSettings};
+use rmq_replication::slave;
+use rmq_replication::slave::SlaveSettings;
 
 /// Listens for slaves. Returns `None` if this broker is a slave itself, or
 /// belongs to a group.

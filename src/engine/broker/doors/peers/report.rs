@@ -5,18 +5,18 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::engine::broker::Broker;
-use crate::engine::broker::acl::Offer;
-use crate::engine::broker::operations::caller::Caller;
-use crate::engine::broker::operations::journals;
-use crate::engine::broker::operations::positions::{self, CommitVerdict};
-use crate::engine::broker::parts::catalog::slave_progress::{Consumed, FirstPull};
-use crate::engine::broker::parts::tables::returned::Returned;
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::names::QueueOffset;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::connection::Connection;
-use crate::engine::remoting::frame::{Frame, Reply};
+use crate::Broker;
+use crate::acl::Offer;
+use crate::operations::caller::Caller;
+use crate::operations::journals;
+use crate::operations::positions::{self, CommitVerdict};
+use crate::parts::catalog::slave_progress::{Consumed, FirstPull};
+use crate::parts::tables::returned::Returned;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::names::QueueOffset;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_remoting::connection::Connection;
 
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]

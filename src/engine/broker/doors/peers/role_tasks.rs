@@ -7,11 +7,11 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::{replicate, slave_sync};
-use crate::engine::broker::Broker;
-use crate::engine::broker::doors::timers::delay_delivery;
-use crate::engine::broker::doors::transactions::check;
-use crate::engine::broker::operations::{journals, lite};
-use crate::engine::util::generics::{boxed, spawn_blocking};
+use crate::Broker;
+use crate::doors::timers::delay_delivery;
+use crate::doors::transactions::check;
+use crate::operations::{journals, lite};
+use rmq_util::tasks::{boxed, spawn_blocking};
 
 /// The running tasks of one role.
 pub struct RoleTasks {

@@ -5,17 +5,17 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::engine::broker::Broker;
-use crate::engine::broker::parts::pop::cursor::Delivery;
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::groups::batch_ack::BatchAckBody;
-use crate::engine::protocol::headers::messages::pop::{
+use crate::Broker;
+use crate::parts::pop::cursor::Delivery;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::groups::batch_ack::BatchAckBody;
+use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::headers::messages::pop::{
     AckMessageHeader, ChangeInvisibleTimeHeader, ChangeInvisibleTimeReply,
 };
-use crate::engine::protocol::message::receipt_handle::ReceiptHandle;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::connection::Connection;
-use crate::engine::remoting::frame::{Frame, Reply};
+use rmq_protocol::message::receipt_handle::ReceiptHandle;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_remoting::connection::Connection;
 
 /// The fields of a batch that say for each of its parts whether the messages were retries.
 #[derive(Default, Serialize, Deserialize)]

@@ -6,26 +6,26 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use super::deadline;
-use crate::engine::broker::Broker;
-use crate::engine::broker::config::keys::BrokerConfig;
-use crate::engine::broker::operations::pop::receive::{
+use crate::Broker;
+use crate::config::keys::BrokerConfig;
+use crate::operations::pop::receive::{
     Looked, MAX_MESSAGES, Subscription, admit, first_offset, inherited, poll,
 };
-use crate::engine::broker::operations::read_checks::read_limits;
-use crate::engine::broker::parts::catalog::Topics;
-use crate::engine::broker::parts::catalog::offsets::Offsets;
-use crate::engine::broker::parts::pop::Progress;
-use crate::engine::protocol::headers::messages::pop::{
+use crate::operations::read_checks::read_limits;
+use crate::parts::catalog::Topics;
+use crate::parts::catalog::offsets::Offsets;
+use crate::parts::pop::Progress;
+use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::headers::messages::pop::{
     ALL_QUEUES, NotificationHeader, NotificationReply, PeekMessageHeader, PollingInfoHeader,
     PollingInfoReply, PopMessageReply,
 };
-use crate::engine::protocol::names::{QueueId, QueueOffset, retry_topic};
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::connection::Connection;
-use crate::engine::remoting::frame::{Frame, Reply};
-use crate::engine::store::Store;
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::spawn_blocking;
+use rmq_protocol::names::{QueueId, QueueOffset, retry_topic};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_remoting::connection::Connection;
+use rmq_store::Store;
+use rmq_util::clock::TimestampMs;
+use rmq_util::tasks::spawn_blocking;
 
 /// A subscription to all messages in `queue`, which can be [`ALL_QUEUES`].
 fn everything<'a>(

@@ -11,23 +11,19 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 
 use super::pull::LONGEST_WAIT;
-use crate::engine::broker::Broker;
-use crate::engine::broker::operations::policies::limits::account_of;
-use crate::engine::broker::operations::pop::receive::{
-    Message, Receipt, ReceiveOptions, Subscription, receive,
-};
-use crate::engine::broker::parts::pop::cursor::Recipient;
-use crate::engine::broker::parts::waiting::busy::{OVERLOAD, busy};
-use crate::engine::protocol::headers::messages::pop::{
-    ALL_QUEUES, PopMessageHeader, PopMessageReply,
-};
-use crate::engine::protocol::names::{ClientId, RETRY_TOPIC_PREFIX};
-use crate::engine::protocol::request::ext::{FieldSink, Header, Spelling};
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::connection::Connection;
-use crate::engine::remoting::frame::{Frame, Head, Reply};
-use crate::engine::util::generics::spawn;
+use crate::Broker;
+use crate::operations::policies::limits::account_of;
+use crate::operations::pop::receive::{Message, Receipt, ReceiveOptions, Subscription, receive};
+use crate::parts::pop::cursor::Recipient;
+use crate::parts::waiting::busy::{OVERLOAD, busy};
+use rmq_protocol::frame::{Frame, Head, Reply};
+use rmq_protocol::headers::messages::pop::{ALL_QUEUES, PopMessageHeader, PopMessageReply};
+use rmq_protocol::names::{ClientId, RETRY_TOPIC_PREFIX};
+use rmq_protocol::request::ext::{FieldSink, Header, Spelling};
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_remoting::connection::Connection;
+use rmq_util::tasks::spawn;
 
 /// Handles the requests that may wait for messages: POP_MESSAGE (200050), PEEK_MESSAGE (200052) and
 /// NOTIFICATION (200054).

@@ -8,22 +8,22 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::engine::broker::Broker;
-use crate::engine::broker::doors::admin::check_master;
-use crate::engine::broker::doors::failover::settings::confirm;
-use crate::engine::broker::operations::pop::receive_modes;
-use crate::engine::broker::parts::registration::routes::own_route;
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::groups::assignment::{
+use crate::Broker;
+use crate::doors::admin::check_master;
+use crate::doors::failover::settings::confirm;
+use crate::operations::pop::receive_modes;
+use crate::parts::registration::routes::own_route;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::groups::assignment::{
     AssignmentReply, QueueAssignment, ReceiveMode, ReceiveModeBody,
 };
-use crate::engine::protocol::bodies::topic_config::{MAX_QUEUES, PERM_READ};
-use crate::engine::protocol::headers::messages::pop::ALL_QUEUES;
-use crate::engine::protocol::names::{ClientId, GroupName, MessageQueue, QueueId, TopicName};
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::connection::Connection;
-use crate::engine::remoting::frame::{Frame, Reply};
-use crate::engine::util::generics::{SortIndirect, spawn};
+use rmq_protocol::bodies::topic_config::{MAX_QUEUES, PERM_READ};
+use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::headers::messages::pop::ALL_QUEUES;
+use rmq_protocol::names::{ClientId, GroupName, MessageQueue, QueueId, TopicName};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_remoting::connection::Connection;
+use rmq_util::tasks::spawn;
 
 /// QUERY_ASSIGNMENT (400).
 pub fn query(broker: &Arc<Broker>, connection: &Arc<Connection>, request: Frame) {
@@ -87,8 +87,8 @@ impl Asked {
         mut queues: Vec<MessageQueue>,
         mut members: Vec<&ClientId>,
     ) -> Result<Vec<MessageQueue>, Reply> {
-        queues.order();
-        members.order();
+        queues.sort();
+        members.sort();
         members.dedup();
         // After a refusal, a client keeps the queues that it has.
         let absent = || {

@@ -2,15 +2,14 @@
 
 use bytes::Bytes;
 
-use crate::engine::protocol::headers::messages::query::QueryMessageHeader;
-use crate::engine::protocol::message::properties::{property, property_value};
-use crate::engine::protocol::message::record::Record;
-use crate::engine::protocol::names::QueueId;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::frame::Reply;
-use crate::engine::store::{Store, tags_hash};
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::SortIndirect;
+use rmq_protocol::frame::Reply;
+use rmq_protocol::headers::messages::query::QueryMessageHeader;
+use rmq_protocol::message::properties::{property, property_value};
+use rmq_protocol::message::record::Record;
+use rmq_protocol::names::QueueId;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_store::{Store, tags_hash};
+use rmq_util::clock::TimestampMs;
 
 /// Most queue units that one search by tag reads: 200 MB.
 const MAX_SEARCHED: i64 = 10_000_000;
@@ -41,7 +40,7 @@ pub fn with_tag(
             let units = store.units(topic, queue, end, len as usize)?;
             found.extend(units.into_iter().filter(|unit| unit.tags_code == code));
         }
-        found.order_by_key(|unit| std::cmp::Reverse(unit.physical_offset));
+        found.sort_by_key(|unit| std::cmp::Reverse(unit.physical_offset));
         found.truncate(most);
     }
     let has_tag = |bytes: &Bytes| {

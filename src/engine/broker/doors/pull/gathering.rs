@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use super::{Attempt, Thread, serve_on};
-use crate::engine::broker::Broker;
-use crate::engine::broker::parts::waiting::gathering::Arriving;
-use crate::engine::protocol::headers::messages::pull::PullMessageHeader;
-use crate::engine::protocol::message::sys_flag;
-use crate::engine::remoting::connection::Connection;
-use crate::engine::remoting::frame::Frame;
-use crate::engine::store::ReadLimits;
-use crate::engine::util::generics::spawn;
+use crate::Broker;
+use crate::parts::waiting::gathering::Arriving;
+use rmq_protocol::frame::Frame;
+use rmq_protocol::headers::messages::pull::PullMessageHeader;
+use rmq_protocol::message::sys_flag;
+use rmq_remoting::connection::Connection;
+use rmq_store::ReadLimits;
+use rmq_util::tasks::spawn;
 
 /// Returns whether the pull will run again in a moment. If not, the caller serves it now.
 pub fn put_off(

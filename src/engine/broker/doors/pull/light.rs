@@ -7,23 +7,23 @@ use std::sync::Arc;
 use super::{
     Answer, Attempt, Outcome, Thread, code_of, hold, keep_offset, limited, redirect_reply,
 };
-use crate::engine::broker::Broker;
-use crate::engine::broker::config::keys::BrokerConfig;
-use crate::engine::broker::filter::message_filter::MessageFilter;
-use crate::engine::broker::operations::light::read::OpenQueue;
-use crate::engine::broker::operations::policies::limits::{account_of, for_pulling};
-use crate::engine::broker::operations::positions::check_light_pull;
-use crate::engine::broker::operations::read_checks::{NotServed, read_limits};
-use crate::engine::broker::parts::catalog::light_offsets::Reader;
-use crate::engine::broker::stats::counter::Count;
-use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
-use crate::engine::protocol::bodies::topic_config::TopicConfig;
-use crate::engine::protocol::headers::messages::pull::{PullMessageHeader, PullMessageReply};
-use crate::engine::protocol::message::sys_flag;
-use crate::engine::protocol::names::QueueOffset;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::connection::Connection;
-use crate::engine::remoting::frame::{Frame, HeaderForm, Reply};
+use crate::Broker;
+use crate::config::keys::BrokerConfig;
+use crate::filter::message_filter::MessageFilter;
+use crate::operations::light::read::OpenQueue;
+use crate::operations::policies::limits::{account_of, for_pulling};
+use crate::operations::positions::check_light_pull;
+use crate::operations::read_checks::{NotServed, read_limits};
+use crate::parts::catalog::light_offsets::Reader;
+use crate::stats::counter::Count;
+use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use rmq_protocol::bodies::topic_config::TopicConfig;
+use rmq_protocol::frame::{Frame, HeaderForm, Reply};
+use rmq_protocol::headers::messages::pull::{PullMessageHeader, PullMessageReply};
+use rmq_protocol::message::sys_flag;
+use rmq_protocol::names::QueueOffset;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_remoting::connection::Connection;
 
 pub(super) struct LightPull<'p> {
     pub broker: &'p Arc<Broker>,

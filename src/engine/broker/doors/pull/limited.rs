@@ -4,19 +4,19 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::{redirect, wake};
-use crate::engine::broker::Broker;
-use crate::engine::broker::filter::message_filter::MessageFilter;
-use crate::engine::broker::operations::positions::Redirect;
-use crate::engine::broker::parts::limiters::LONGEST_HOLD;
-use crate::engine::broker::parts::waiting::busy::{OVERLOAD, busy};
-use crate::engine::broker::parts::waiting::long_poll::HeldPull;
-use crate::engine::protocol::bodies::policy::RATE_LIMIT;
-use crate::engine::protocol::headers::messages::pull::PullMessageHeader;
-use crate::engine::protocol::message::sys_flag;
-use crate::engine::protocol::names::QueueOffset;
-use crate::engine::remoting::connection::Connection;
-use crate::engine::remoting::frame::{Frame, Reply};
-use crate::engine::util::generics::spawn;
+use crate::Broker;
+use crate::filter::message_filter::MessageFilter;
+use crate::operations::positions::Redirect;
+use crate::parts::limiters::LONGEST_HOLD;
+use crate::parts::waiting::busy::{OVERLOAD, busy};
+use crate::parts::waiting::long_poll::HeldPull;
+use rmq_protocol::bodies::policy::RATE_LIMIT;
+use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::headers::messages::pull::PullMessageHeader;
+use rmq_protocol::message::sys_flag;
+use rmq_protocol::names::QueueOffset;
+use rmq_remoting::connection::Connection;
+use rmq_util::tasks::spawn;
 
 /// Longest wait of a pull that has not asked to wait.
 const PATIENCE: Duration = Duration::from_secs(2);

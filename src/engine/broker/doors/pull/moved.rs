@@ -3,13 +3,13 @@
 //! `rmq broker retire` moves all unread messages of a group, which may be offline, without knowing its
 //! filters. Members that pull subscribe to everything in their retry topic, and would get them all.
 
-use crate::engine::broker::Broker;
-use crate::engine::protocol::bodies::growing::MOVED_UNREAD;
-use crate::engine::protocol::headers::messages::pull::PullMessageHeader;
-use crate::engine::protocol::message::properties::{property, property_values};
-use crate::engine::protocol::message::record::Record;
-use crate::engine::protocol::names::RETRY_TOPIC_PREFIX;
-use crate::engine::store::{ReadResult, ReadStatus};
+use crate::Broker;
+use rmq_protocol::bodies::growing::MOVED_UNREAD;
+use rmq_protocol::headers::messages::pull::PullMessageHeader;
+use rmq_protocol::message::properties::{property, property_values};
+use rmq_protocol::message::record::Record;
+use rmq_protocol::names::RETRY_TOPIC_PREFIX;
+use rmq_store::{ReadResult, ReadStatus};
 
 /// Removes the moved messages from `read` that no member would have got from their own topic.
 pub fn remove_unwanted(broker: &Broker, header: &PullMessageHeader<'_>, read: &mut ReadResult) {

@@ -1,15 +1,13 @@
 //! Stores an event in topic `OFFSET_MOVED_EVENT` for each pull whose offset was out of range
 //! (`broker.md` 5.5, Apache's `PullMessageProcessor.generateOffsetMovedEvent`).
 
-use crate::engine::broker::config::keys::BrokerConfig;
-use crate::engine::broker::parts::appends::Appender;
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::groups::offsets::OffsetMovedEvent;
-use crate::engine::protocol::message::properties::{property, push_property};
-use crate::engine::protocol::name_rules::OFFSET_MOVED_TOPIC;
-use crate::engine::protocol::names::{
-    BrokerName, GroupName, MessageQueue, QueueId, QueueOffset, TopicName,
-};
+use crate::config::keys::BrokerConfig;
+use crate::parts::appends::Appender;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::groups::offsets::OffsetMovedEvent;
+use rmq_protocol::message::properties::{property, push_property};
+use rmq_protocol::name_rules::OFFSET_MOVED_TOPIC;
+use rmq_protocol::names::{BrokerName, GroupName, MessageQueue, QueueId, QueueOffset, TopicName};
 
 /// Submits the event of a pull that requested offset `asked` and was redirected to `new`. Does not
 /// wait until the event is stored.

@@ -3,13 +3,13 @@
 //! Members that pull divide the queues themselves, so a message that the owner of its queue rejects
 //! reaches no member.
 
-use crate::engine::broker::Broker;
-use crate::engine::broker::filter::message_filter::MessageFilter;
-use crate::engine::broker::parts::online::consumers::PullerFilters;
-use crate::engine::protocol::headers::messages::pull::PullMessageHeader;
-use crate::engine::protocol::message::record::Record;
-use crate::engine::protocol::message::sys_flag;
-use crate::engine::store::{ReadResult, ReadStatus};
+use crate::Broker;
+use crate::filter::message_filter::MessageFilter;
+use crate::parts::online::consumers::PullerFilters;
+use rmq_protocol::headers::messages::pull::PullMessageHeader;
+use rmq_protocol::message::record::Record;
+use rmq_protocol::message::sys_flag;
+use rmq_store::{ReadResult, ReadStatus};
 
 /// The filters for one pull.
 pub struct Filters {

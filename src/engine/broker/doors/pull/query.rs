@@ -7,35 +7,35 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 
 use super::by_time::with_tag;
-use crate::engine::broker::Broker;
-use crate::engine::broker::acl::Actions;
-use crate::engine::broker::operations::blocking::run_blocking;
-use crate::engine::broker::operations::caller::Caller;
-use crate::engine::broker::operations::light::read::OpenQueue;
-use crate::engine::broker::operations::positions::note_lookup;
-use crate::engine::broker::parts::appends::hidden_messages::is_withdrawn;
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::consume_queue::{ConsumeQueueBody, ConsumeQueueData};
-use crate::engine::protocol::bodies::policy::PURGED;
-use crate::engine::protocol::bodies::policy::PURGED_TO;
-use crate::engine::protocol::headers::messages::query::{
+use crate::Broker;
+use crate::acl::Actions;
+use crate::operations::blocking::run_blocking;
+use crate::operations::caller::Caller;
+use crate::operations::light::read::OpenQueue;
+use crate::operations::positions::note_lookup;
+use crate::parts::appends::hidden_messages::is_withdrawn;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::consume_queue::{ConsumeQueueBody, ConsumeQueueData};
+use rmq_protocol::bodies::policy::PURGED;
+use rmq_protocol::bodies::policy::PURGED_TO;
+use rmq_protocol::frame::{Frame, MAX_FRAME_LEN, Reply};
+use rmq_protocol::headers::messages::query::{
     QueryConsumeQueueHeader, QueryMessageHeader, QueryMessageReply, ViewMessageHeader,
 };
-use crate::engine::protocol::headers::offsets::{
+use rmq_protocol::headers::offsets::{
     EarliestStoreTimeReply, OffsetReply, SearchOffsetHeader, TopicQueueHeader,
 };
-use crate::engine::protocol::headers::own::HAS_MORE;
-use crate::engine::protocol::light::is_light_queue;
-use crate::engine::protocol::message::record::Record;
-use crate::engine::protocol::name_rules::hides_messages;
-use crate::engine::protocol::names::QueueOffset;
-use crate::engine::protocol::request::ext::Header;
-use crate::engine::protocol::request::responses::{NO_REMARK, ResponseCode};
-use crate::engine::protocol::version::VERSION_5;
-use crate::engine::remoting::connection::Connection;
-use crate::engine::remoting::frame::{Frame, MAX_FRAME_LEN, Reply};
-use crate::engine::store::{Store, StoreErrorKind, Unit};
-use crate::engine::util::clock::TimestampMs;
+use rmq_protocol::headers::own::HAS_MORE;
+use rmq_protocol::light::is_light_queue;
+use rmq_protocol::message::record::Record;
+use rmq_protocol::name_rules::hides_messages;
+use rmq_protocol::names::QueueOffset;
+use rmq_protocol::request::ext::Header;
+use rmq_protocol::request::responses::{NO_REMARK, ResponseCode};
+use rmq_protocol::version::VERSION_5;
+use rmq_remoting::connection::Connection;
+use rmq_store::{Store, StoreErrorKind, Unit};
+use rmq_util::clock::TimestampMs;
 
 /// Maximum time that an answer waits for dispatch, which usually takes a few milliseconds.
 const DISPATCH_PATIENCE: Duration = Duration::from_millis(100);

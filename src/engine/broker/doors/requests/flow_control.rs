@@ -11,10 +11,10 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::watch;
 
-use crate::engine::broker::Broker;
-use crate::engine::broker::config::keys::BrokerConfig;
-use crate::engine::broker::parts::waiting::lanes::{BlockingLanes, Class};
-use crate::engine::store::{FlowRules, Store};
+use crate::Broker;
+use crate::config::keys::BrokerConfig;
+use crate::parts::waiting::lanes::{BlockingLanes, Class};
+use rmq_store::{FlowRules, Store};
 
 /// Shortest pause between two checks. Apache checks every 10 ms.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(10);

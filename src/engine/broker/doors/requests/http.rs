@@ -5,12 +5,12 @@ use std::sync::Arc;
 use hyper::body::Incoming;
 use hyper::{Method, Request};
 
-use crate::engine::broker::Broker;
-use crate::engine::broker::doors::grpc;
-use crate::engine::broker::doors::grpc::Sessions;
-use crate::engine::remoting::http::{Answering, HttpService, boxed};
-use crate::engine::util::addresses::Ends;
-use crate::engine::util::monitor::Monitor;
+use crate::Broker;
+use crate::doors::grpc;
+use crate::doors::grpc::Sessions;
+use rmq_remoting::http::{Answering, HttpService, boxed};
+use rmq_util::addresses::Ends;
+use rmq_util::monitor::Monitor;
 
 /// What the broker serves over HTTP.
 pub struct BrokerHttp {

@@ -2,11 +2,11 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 
-use crate::engine::broker::acl::Acl;
-use crate::engine::protocol::request::signature::ACCESS_KEY;
-use crate::engine::remoting::connection::Connection;
-use crate::engine::remoting::frame::{Frame, Reply};
-use crate::engine::remoting::passing::upstream::{BEGIN_PROXY, PROXIED_CLIENT};
+use crate::acl::Acl;
+use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::request::signature::ACCESS_KEY;
+use rmq_remoting::connection::Connection;
+use rmq_remoting::passing::upstream::{BEGIN_PROXY, PROXIED_CLIENT};
 
 /// Handles `request` if it is [`BEGIN_PROXY`], and returns whether it is.
 ///

@@ -9,33 +9,29 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::proxied;
-use crate::engine::broker::Broker;
-use crate::engine::broker::doors::clients::{order_lock, relay};
-use crate::engine::broker::doors::failover::master::{BEGIN_RELAY, END_RELAY, MOVE_RELAY};
-use crate::engine::broker::doors::failover::{
-    master, pair, preference, requests as members, wake_consumers,
-};
-use crate::engine::broker::doors::offsets::reset_offsets;
-use crate::engine::broker::doors::peers::repair;
-use crate::engine::broker::doors::pull::query;
-use crate::engine::broker::doors::send::{SendGroup, reply_message, send_back};
-use crate::engine::broker::doors::timers::{delay, recall};
-use crate::engine::broker::doors::{
-    admin, clients, offsets, pop, pull, send, timers, transactions,
-};
-use crate::engine::broker::operations::blocking::run_blocking;
-use crate::engine::broker::operations::caller::Refusal;
-use crate::engine::broker::operations::presence;
-use crate::engine::broker::parts::audit::{Audit, is_change};
-use crate::engine::broker::parts::failover::GroupPlace;
-use crate::engine::broker::parts::failover::fitness::ASK_FIT;
-use crate::engine::broker::stats::requests::{Exchange, RequestTimes};
-use crate::engine::protocol::request::kinds::{Execution, RequestKind, for_each_kind};
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::protocol::request::signature::ACCESS_KEY;
-use crate::engine::remoting::connection::{AnswerLog, Connection, Router};
-use crate::engine::remoting::frame::{Frame, Reply};
-use crate::engine::remoting::http::HttpService;
+use crate::Broker;
+use crate::doors::clients::{order_lock, relay};
+use crate::doors::failover::master::{BEGIN_RELAY, END_RELAY, MOVE_RELAY};
+use crate::doors::failover::{master, pair, preference, requests as members, wake_consumers};
+use crate::doors::offsets::reset_offsets;
+use crate::doors::peers::repair;
+use crate::doors::pull::query;
+use crate::doors::send::{SendGroup, reply_message, send_back};
+use crate::doors::timers::{delay, recall};
+use crate::doors::{admin, clients, offsets, pop, pull, send, timers, transactions};
+use crate::operations::blocking::run_blocking;
+use crate::operations::caller::Refusal;
+use crate::operations::presence;
+use crate::parts::audit::{Audit, is_change};
+use crate::parts::failover::GroupPlace;
+use crate::parts::failover::fitness::ASK_FIT;
+use crate::stats::requests::{Exchange, RequestTimes};
+use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::request::kinds::{Execution, RequestKind, for_each_kind};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::signature::ACCESS_KEY;
+use rmq_remoting::connection::{AnswerLog, Connection, Router};
+use rmq_remoting::http::HttpService;
 
 /// The port on which a connection was accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -10,27 +10,25 @@ use std::time::{Duration, Instant};
 
 use smallvec::SmallVec;
 
-use crate::engine::broker::Broker;
-use crate::engine::broker::config::keys::BrokerConfig;
-use crate::engine::broker::operations::blocking::run_blocking_group;
-use crate::engine::broker::operations::policies::limits::account_of;
-use crate::engine::broker::operations::send::checks::{
-    NotAccepted, Outgoing, create_topics, prepare,
-};
-use crate::engine::broker::operations::send::results::{Answer, Producer, Stored, When};
-use crate::engine::broker::operations::send::{Pace, Sends, Terms};
-use crate::engine::broker::parts::limiters::{LONGEST_HOLD, REFUSAL_PAUSE};
-use crate::engine::broker::parts::waiting::busy::busy;
-use crate::engine::broker::stats::requests::Exchange;
-use crate::engine::protocol::headers::messages::send::SendMessageHeader;
-use crate::engine::protocol::message::properties::{property, property_value};
-use crate::engine::protocol::message::record::OffsetMessageIds;
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::protocol::version::{Language, VERSION_5};
-use crate::engine::remoting::connection::Connection;
-use crate::engine::remoting::frame::{FLAG_RESPONSE, Frame, Head, HeaderForm, Reply};
-use crate::engine::util::generics::boxed;
+use crate::Broker;
+use crate::config::keys::BrokerConfig;
+use crate::operations::blocking::run_blocking_group;
+use crate::operations::policies::limits::account_of;
+use crate::operations::send::checks::{NotAccepted, Outgoing, create_topics, prepare};
+use crate::operations::send::results::{Answer, Producer, Stored, When};
+use crate::operations::send::{Pace, Sends, Terms};
+use crate::parts::limiters::{LONGEST_HOLD, REFUSAL_PAUSE};
+use crate::parts::waiting::busy::busy;
+use crate::stats::requests::Exchange;
+use rmq_protocol::frame::{FLAG_RESPONSE, Frame, Head, HeaderForm, Reply};
+use rmq_protocol::headers::messages::send::SendMessageHeader;
+use rmq_protocol::message::properties::{property, property_value};
+use rmq_protocol::message::record::OffsetMessageIds;
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::version::{Language, VERSION_5};
+use rmq_remoting::connection::Connection;
+use rmq_util::tasks::boxed;
 
 /// Approximate bytes of memory for an answer that waits for a rate limit.
 const HELD_ANSWER_LEN: usize = 1024;

@@ -7,17 +7,17 @@ use std::time::Duration;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 
 use super::outgoing;
-use crate::engine::broker::operations::policies::limits::account_of;
-use crate::engine::broker::operations::send::results::{Answer, Producer, When};
-use crate::engine::broker::operations::send::{Pace, Sends, Terms};
-use crate::engine::broker::parts::limiters::{Exceeded, LONGEST_HOLD};
-use crate::engine::broker::parts::waiting::oneway::BacklogKey;
-use crate::engine::broker::stats::requests::Exchange;
-use crate::engine::broker::{Broker, Phase};
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::remoting::connection::Connection;
-use crate::engine::remoting::frame::Frame;
-use crate::engine::util::generics::boxed;
+use crate::operations::policies::limits::account_of;
+use crate::operations::send::results::{Answer, Producer, When};
+use crate::operations::send::{Pace, Sends, Terms};
+use crate::parts::limiters::{Exceeded, LONGEST_HOLD};
+use crate::parts::waiting::oneway::BacklogKey;
+use crate::stats::requests::Exchange;
+use crate::{Broker, Phase};
+use rmq_protocol::frame::Frame;
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_remoting::connection::Connection;
+use rmq_util::tasks::boxed;
 
 /// Most sends that are stored together.
 const PORTION: usize = 256;

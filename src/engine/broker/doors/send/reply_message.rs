@@ -7,25 +7,25 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::outgoing;
-use crate::engine::broker::Broker;
-use crate::engine::broker::operations::blocking::run_blocking;
-use crate::engine::broker::operations::send::checks::{
+use crate::Broker;
+use crate::operations::blocking::run_blocking;
+use crate::operations::send::checks::{
     Accepted, NotAccepted, accept, common_fields, create_topics, prepare,
 };
-use crate::engine::broker::parts::appends::{Appender, NotPut};
-use crate::engine::broker::parts::online::producers::Producers;
-use crate::engine::broker::parts::waiting::busy::{OVERLOAD, busy};
-use crate::engine::protocol::headers::messages::reply_message::ReplyMessageHeader;
-use crate::engine::protocol::message::properties::{property, property_value, with_properties};
-use crate::engine::protocol::message::record::{Record, body_crc, offset_message_id};
-use crate::engine::protocol::names::{GroupName, PhysicalOffset, QueueOffset, TopicName};
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::connection::Connection;
-use crate::engine::remoting::frame::{Frame, Reply, Request};
-use crate::engine::store::Appended;
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::spawn;
+use crate::parts::appends::{Appender, NotPut};
+use crate::parts::online::producers::Producers;
+use crate::parts::waiting::busy::{OVERLOAD, busy};
+use rmq_protocol::frame::{Frame, Reply, Request};
+use rmq_protocol::headers::messages::reply_message::ReplyMessageHeader;
+use rmq_protocol::message::properties::{property, property_value, with_properties};
+use rmq_protocol::message::record::{Record, body_crc, offset_message_id};
+use rmq_protocol::names::{GroupName, PhysicalOffset, QueueOffset, TopicName};
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_remoting::connection::Connection;
+use rmq_store::Appended;
+use rmq_util::clock::TimestampMs;
+use rmq_util::tasks::spawn;
 
 /// Timeout for the waiting client to accept the reply.
 const PUSH_PATIENCE: Duration = Duration::from_secs(10);

@@ -6,27 +6,25 @@ use std::sync::Arc;
 
 use rand::RngExt;
 
-use crate::engine::broker::Broker;
-use crate::engine::broker::acl::Actions;
-use crate::engine::broker::operations::blocking::run_blocking;
-use crate::engine::broker::operations::caller::Caller;
-use crate::engine::broker::operations::retry::{is_withdrawn, put_again};
-use crate::engine::broker::operations::send::checks::{
-    DEAD_LETTER_QUEUE, group_not_exist, most_retries,
-};
-use crate::engine::broker::parts::appends::{NotPut, Outcome};
-use crate::engine::broker::parts::catalog::SYS_FLAG_UNIT_SUB;
-use crate::engine::broker::parts::registration::announcer::Announcer;
-use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
-use crate::engine::protocol::bodies::topic_config::{PERM_WRITE, TopicConfig};
-use crate::engine::protocol::headers::messages::send_back::SendMessageBackHeader;
-use crate::engine::protocol::message::properties::{property, property_value};
-use crate::engine::protocol::message::record::Record;
-use crate::engine::protocol::names::{GroupName, QueueId, TopicName, retry_topic};
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::connection::Connection;
-use crate::engine::remoting::frame::{Frame, Reply};
-use crate::engine::util::generics::spawn;
+use crate::Broker;
+use crate::acl::Actions;
+use crate::operations::blocking::run_blocking;
+use crate::operations::caller::Caller;
+use crate::operations::retry::{is_withdrawn, put_again};
+use crate::operations::send::checks::{DEAD_LETTER_QUEUE, group_not_exist, most_retries};
+use crate::parts::appends::{NotPut, Outcome};
+use crate::parts::catalog::SYS_FLAG_UNIT_SUB;
+use crate::parts::registration::announcer::Announcer;
+use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use rmq_protocol::bodies::topic_config::{PERM_WRITE, TopicConfig};
+use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::headers::messages::send_back::SendMessageBackHeader;
+use rmq_protocol::message::properties::{property, property_value};
+use rmq_protocol::message::record::Record;
+use rmq_protocol::names::{GroupName, QueueId, TopicName, retry_topic};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_remoting::connection::Connection;
+use rmq_util::tasks::spawn;
 
 /// Delay level of the first retry, by default 10 s. Each further retry uses the next level.
 const FIRST_RETRY_LEVEL: i32 = 3;

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::engine::broker::Broker;
-use crate::engine::broker::operations::timers::apache;
-use crate::engine::protocol::bodies::Body;
-use crate::engine::remoting::connection::Connection;
-use crate::engine::remoting::frame::{Frame, Reply};
-use crate::engine::util::generics::spawn_blocking;
+use crate::Broker;
+use crate::operations::timers::apache;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::frame::{Frame, Reply};
+use rmq_remoting::connection::Connection;
+use rmq_util::tasks::spawn_blocking;
 
 /// Pause between two checks whether the log is flushed far enough to save the progress.
 const FLUSH_LOOK: Duration = Duration::from_millis(200);

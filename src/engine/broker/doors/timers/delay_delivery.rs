@@ -12,20 +12,20 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::watch;
 
-use crate::engine::broker::Broker;
-use crate::engine::broker::operations::timers::apache;
-use crate::engine::broker::parts::appends::copies::{add_as_timer, add_copy, store_each};
-use crate::engine::broker::parts::appends::hidden_messages::is_withdrawn;
-use crate::engine::broker::parts::appends::{Appender, Puts};
-use crate::engine::broker::parts::timers::levels::{Delay, queue_of};
-use crate::engine::broker::parts::timers::state::{NotDelivered, SAVE_PERIOD};
-use crate::engine::protocol::delay_level::{is_possible_delay, stored_delay_ms};
-use crate::engine::protocol::message::record::Record;
-use crate::engine::protocol::name_rules::SCHEDULE_TOPIC;
-use crate::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset};
-use crate::engine::store::{Store, StoreError, Unit};
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::spawn_blocking;
+use crate::Broker;
+use crate::operations::timers::apache;
+use crate::parts::appends::copies::{add_as_timer, add_copy, store_each};
+use crate::parts::appends::hidden_messages::is_withdrawn;
+use crate::parts::appends::{Appender, Puts};
+use crate::parts::timers::levels::{Delay, queue_of};
+use crate::parts::timers::state::{NotDelivered, SAVE_PERIOD};
+use rmq_protocol::delay_level::{is_possible_delay, stored_delay_ms};
+use rmq_protocol::message::record::Record;
+use rmq_protocol::name_rules::SCHEDULE_TOPIC;
+use rmq_protocol::names::{PhysicalOffset, QueueId, QueueOffset};
+use rmq_store::{Store, StoreError, Unit};
+use rmq_util::clock::TimestampMs;
+use rmq_util::tasks::spawn_blocking;
 
 /// Most messages of a level that are delivered together.
 const BATCH: usize = 256;

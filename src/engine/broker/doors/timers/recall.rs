@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use crate::engine::broker::Broker;
-use crate::engine::broker::operations::timers::recall::recall;
-use crate::engine::protocol::headers::messages::recall::{RecallMessageHeader, RecallMessageReply};
-use crate::engine::remoting::connection::Connection;
-use crate::engine::remoting::frame::{Frame, Reply};
+use crate::Broker;
+use crate::operations::timers::recall::recall;
+use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::headers::messages::recall::{RecallMessageHeader, RecallMessageReply};
+use rmq_remoting::connection::Connection;
 
 /// RECALL_MESSAGE (370).
 pub fn serve(broker: &Arc<Broker>, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {

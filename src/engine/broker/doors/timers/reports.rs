@@ -4,14 +4,13 @@ use std::sync::Arc;
 
 use bytes::BufMut;
 
-use crate::engine::broker::Broker;
-use crate::engine::broker::doors::admin::census;
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::data_version::DataVersion;
-use crate::engine::protocol::bodies::five::timers::{TimerCount, TimerMetrics};
-use crate::engine::remoting::connection::Connection;
-use crate::engine::remoting::frame::{Frame, Reply};
-use crate::engine::util::generics::CollectSorted;
+use crate::Broker;
+use crate::doors::admin::census;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::data_version::DataVersion;
+use rmq_protocol::bodies::five::timers::{TimerCount, TimerMetrics};
+use rmq_protocol::frame::{Frame, Reply};
+use rmq_remoting::connection::Connection;
 
 /// GET_TIMER_CHECK_POINT (60): up to which time and offset the timer messages are delivered. A slave of
 /// Apache continues there when it becomes a master.
@@ -35,7 +34,7 @@ pub(crate) fn counts(broker: &Broker, _: &Arc<Connection>, _: &Frame) -> Reply {
         |count| TimerCount { count: i64::try_from(count).unwrap_or(i64::MAX), time_stamp: now };
     let metrics = TimerMetrics {
         data_version: DataVersion { counter: 0, timestamp: now },
-        timing_count: counts.map(|(topic, waiting)| (topic, count(waiting))).collect_sorted(),
+        timing_count: counts.map(|(topic, waiting)| (topic, count(waiting))).collect(),
     };
     Reply::with_body(metrics.encode())
 }

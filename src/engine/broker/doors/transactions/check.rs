@@ -19,34 +19,32 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::watch;
 
-use crate::engine::broker::Broker;
-use crate::engine::broker::acl::{Acl, Actions, Asker};
-use crate::engine::broker::operations::transactions::half_messages;
-use crate::engine::broker::operations::transactions::half_messages::{
+use crate::Broker;
+use crate::acl::{Acl, Actions, Asker};
+use crate::operations::transactions::half_messages;
+use crate::operations::transactions::half_messages::{
     HALF_QUEUE, check_progress, finished_by, real_place,
 };
-use crate::engine::broker::parts::appends::NotPut;
-use crate::engine::broker::parts::appends::hidden_messages::is_withdrawn;
-use crate::engine::broker::parts::catalog::system_topics::PERM_READ_WRITE;
-use crate::engine::broker::parts::online::members::Member;
-use crate::engine::broker::parts::online::producers::Producers;
-use crate::engine::broker::parts::timers::state::NotDelivered;
-use crate::engine::broker::parts::transactions::{Half, Ledger, Standing};
-use crate::engine::protocol::headers::messages::transaction::{
+use crate::parts::appends::NotPut;
+use crate::parts::appends::hidden_messages::is_withdrawn;
+use crate::parts::catalog::system_topics::PERM_READ_WRITE;
+use crate::parts::online::members::Member;
+use crate::parts::online::producers::Producers;
+use crate::parts::timers::state::NotDelivered;
+use crate::parts::transactions::{Half, Ledger, Standing};
+use rmq_protocol::frame::{Frame, Reply, Request};
+use rmq_protocol::headers::messages::transaction::{
     CheckTransactionStateHeader, ResumeCheckHalfMessageHeader,
 };
-use crate::engine::protocol::message::properties::{property, property_value, with_properties};
-use crate::engine::protocol::message::record::{
-    Record, offset_message_id, parse_offset_message_id,
-};
-use crate::engine::protocol::name_rules::{CHECK_MAX_TIME_TOPIC, HALF_TOPIC, OP_HALF_TOPIC};
-use crate::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset};
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::connection::Connection;
-use crate::engine::remoting::frame::{Frame, Reply, Request};
-use crate::engine::store::{ReadLimits, ReadStatus, Store, StoreError};
-use crate::engine::util::generics::spawn_blocking;
+use rmq_protocol::message::properties::{property, property_value, with_properties};
+use rmq_protocol::message::record::{Record, offset_message_id, parse_offset_message_id};
+use rmq_protocol::name_rules::{CHECK_MAX_TIME_TOPIC, HALF_TOPIC, OP_HALF_TOPIC};
+use rmq_protocol::names::{PhysicalOffset, QueueId, QueueOffset};
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_remoting::connection::Connection;
+use rmq_store::{ReadLimits, ReadStatus, Store, StoreError};
+use rmq_util::tasks::spawn_blocking;
 
 /// The group whose offsets are the progress of the checks.
 pub const CHECK_GROUP: &str = half_messages::CHECK_GROUP;

@@ -5,17 +5,17 @@ pub mod check;
 
 use std::sync::Arc;
 
-use crate::engine::broker::Broker;
-use crate::engine::broker::operations::blocking::run_blocking;
-use crate::engine::broker::operations::caller::{Caller, Refusal};
-use crate::engine::broker::operations::transactions::{Submitted, decide, decide_at_once};
-use crate::engine::broker::parts::transactions::Decision;
-use crate::engine::protocol::headers::messages::transaction::EndTransactionHeader;
-use crate::engine::protocol::message::sys_flag;
-use crate::engine::protocol::request::responses::{NO_REMARK, ResponseCode};
-use crate::engine::remoting::connection::Connection;
-use crate::engine::remoting::frame::{Frame, Reply};
-use crate::engine::util::generics::spawn;
+use crate::Broker;
+use crate::operations::blocking::run_blocking;
+use crate::operations::caller::{Caller, Refusal};
+use crate::operations::transactions::{Submitted, decide, decide_at_once};
+use crate::parts::transactions::Decision;
+use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::headers::messages::transaction::EndTransactionHeader;
+use rmq_protocol::message::sys_flag;
+use rmq_protocol::request::responses::{NO_REMARK, ResponseCode};
+use rmq_remoting::connection::Connection;
+use rmq_util::tasks::spawn;
 
 /// END_TRANSACTION (37). If the producer has not decided yet, there is no answer.
 pub fn end(broker: &Arc<Broker>, connection: &Arc<Connection>, request: Frame) {

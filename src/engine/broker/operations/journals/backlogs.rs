@@ -8,14 +8,14 @@ use std::time::Duration;
 
 use super::notes::{MissingNote, NoteQueue};
 use super::{Journal, losses};
-use crate::engine::broker::Broker;
-use crate::engine::broker::operations::lite::follow::{commit, end_if_outdated, pass_taken};
-use crate::engine::broker::parts::appends::NotPut;
-use crate::engine::broker::parts::lite::journal::{Note, Replay, Replayed, Update, Written};
-use crate::engine::broker::parts::lite::{Reading, Unsaved};
-use crate::engine::protocol::light::Digest;
-use crate::engine::protocol::names::{GroupName, PhysicalOffset, QueueOffset};
-use crate::engine::store::Store;
+use crate::Broker;
+use crate::operations::lite::follow::{commit, end_if_outdated, pass_taken};
+use crate::parts::appends::NotPut;
+use crate::parts::lite::journal::{Note, Replay, Replayed, Update, Written};
+use crate::parts::lite::{Reading, Unsaved};
+use rmq_protocol::light::Digest;
+use rmq_protocol::names::{GroupName, PhysicalOffset, QueueOffset};
+use rmq_store::Store;
 
 const QUEUE: NoteQueue = NoteQueue::Backlogs;
 /// Size in bytes at which a note ends.

@@ -9,14 +9,12 @@ use std::time::Duration;
 
 use super::notes::{MissingNote, NoteQueue};
 use super::{Journal, losses};
-use crate::engine::broker::Broker;
-use crate::engine::broker::parts::appends::{Appender, NotPut};
-use crate::engine::broker::parts::pop::Progress;
-use crate::engine::broker::parts::pop::journal::{
-    CursorKey, Note, Replay, Replayed, Update, Written,
-};
-use crate::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset, pop_retry_topics};
-use crate::engine::store::{Store, StoreError};
+use crate::Broker;
+use crate::parts::appends::{Appender, NotPut};
+use crate::parts::pop::Progress;
+use crate::parts::pop::journal::{CursorKey, Note, Replay, Replayed, Update, Written};
+use rmq_protocol::names::{PhysicalOffset, QueueId, QueueOffset, pop_retry_topics};
+use rmq_store::{Store, StoreError};
 
 const QUEUE: NoteQueue = NoteQueue::Cursors;
 /// Size in bytes at which a note ends.

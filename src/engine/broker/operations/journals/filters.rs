@@ -7,15 +7,14 @@ use serde::{Deserialize, Serialize};
 
 use super::Journal;
 use super::notes::{MissingNote, NoteQueue};
-use crate::engine::broker::Broker;
-use crate::engine::broker::filter::message_filter::{FilterText, MessageFilter};
-use crate::engine::broker::operations::pop::roster::roster;
-use crate::engine::broker::parts::journals::FilterNotes;
-use crate::engine::broker::parts::pop::member_filters::Roster;
-use crate::engine::protocol::bodies::groups::heartbeat::{EXPRESSION_TAG, SUBSCRIBE_ALL};
-use crate::engine::protocol::names::{GroupName, PhysicalOffset, RETRY_TOPIC_PREFIX, TopicName};
-use crate::engine::store::Store;
-use crate::engine::util::generics::SortIndirect;
+use crate::Broker;
+use crate::filter::message_filter::{FilterText, MessageFilter};
+use crate::operations::pop::roster::roster;
+use crate::parts::journals::FilterNotes;
+use crate::parts::pop::member_filters::Roster;
+use rmq_protocol::bodies::groups::heartbeat::{EXPRESSION_TAG, SUBSCRIBE_ALL};
+use rmq_protocol::names::{GroupName, PhysicalOffset, RETRY_TOPIC_PREFIX, TopicName};
+use rmq_store::Store;
 
 const QUEUE: NoteQueue = NoteQueue::Filters;
 /// Most bytes of a note.
@@ -132,7 +131,7 @@ fn current_entries(broker: &Broker) -> Vec<Entry> {
             entries.push(Entry { topic, group, filters: saved_filters(&roster) });
         }
     }
-    entries.order_by(|a, b| (&a.topic, &a.group).cmp(&(&b.topic, &b.group)));
+    entries.sort_by(|a, b| (&a.topic, &a.group).cmp(&(&b.topic, &b.group)));
     entries
 }
 

@@ -6,14 +6,13 @@
 
 use super::Journal;
 use super::notes::{MissingNote, NoteQueue};
-use crate::engine::broker::Broker;
-use crate::engine::broker::parts::appends::NotPut;
-use crate::engine::broker::parts::catalog::losses::VersionedLosses;
-use crate::engine::broker::parts::journals::UnreadLosses;
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::names::{PhysicalOffset, QueueOffset};
-use crate::engine::store::Store;
-use crate::engine::util::generics::CollectSorted;
+use crate::Broker;
+use crate::parts::appends::NotPut;
+use crate::parts::catalog::losses::VersionedLosses;
+use crate::parts::journals::UnreadLosses;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::names::{PhysicalOffset, QueueOffset};
+use rmq_store::Store;
 
 const QUEUE: NoteQueue = NoteQueue::Losses;
 /// Size in bytes at which a note ends.
@@ -103,7 +102,7 @@ fn replay(broker: &Broker) -> Result<(), MissingNote> {
             Err(MissingNote::Lost) => result = Err(MissingNote::Lost),
             Err(MissingNote::Unreadable(error)) => {
                 let later = notes.iter().flat_map(|note| &note.losses);
-                let replaced = later.map(|(queue, _)| queue.clone()).collect_sorted();
+                let replaced = later.map(|(queue, _)| queue.clone()).collect();
                 let mut unread = broker.journals.unread_losses.lock();
                 unread.retain(|earlier| earlier.offset != offset);
                 unread.push(UnreadLosses { offset, known_version, replaced });

@@ -6,14 +6,14 @@ use std::sync::Arc;
 
 use super::Journal;
 use super::notes::{MissingNote, NoteQueue};
-use crate::engine::broker::Broker;
-use crate::engine::broker::parts::appends::NotPut;
-use crate::engine::broker::parts::journals::MarkNotes;
-use crate::engine::broker::parts::marks::{MarkList, NotedMark};
-use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
-use crate::engine::protocol::bodies::policy::{CONSUMED_TOPICS, KEEP_UNREAD};
-use crate::engine::protocol::message::record::RecordLimit;
-use crate::engine::protocol::names::{PhysicalOffset, QueueOffset, RETRY_TOPIC_PREFIX};
+use crate::Broker;
+use crate::parts::appends::NotPut;
+use crate::parts::journals::MarkNotes;
+use crate::parts::marks::{MarkList, NotedMark};
+use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use rmq_protocol::bodies::policy::{CONSUMED_TOPICS, KEEP_UNREAD};
+use rmq_protocol::message::record::RecordLimit;
+use rmq_protocol::names::{PhysicalOffset, QueueOffset, RETRY_TOPIC_PREFIX};
 
 const QUEUE: NoteQueue = NoteQueue::Marks;
 

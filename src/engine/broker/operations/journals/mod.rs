@@ -21,9 +21,9 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 use self::notes::MissingNote;
-use crate::engine::broker::Broker;
-use crate::engine::protocol::names::PhysicalOffset;
-use crate::engine::util::generics::spawn_blocking;
+use crate::Broker;
+use rmq_protocol::names::PhysicalOffset;
+use rmq_util::tasks::spawn_blocking;
 
 /// Pause between two saves.
 const PERIOD: Duration = Duration::from_secs(1);

@@ -3,11 +3,11 @@
 
 use std::ops::Range;
 
-use crate::engine::broker::parts::appends::{Appender, NotPut};
-use crate::engine::protocol::message::record::Record;
-use crate::engine::protocol::name_rules::POP_PROGRESS_TOPIC as TOPIC;
-use crate::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset};
-use crate::engine::store::{Store, StoreError};
+use crate::parts::appends::{Appender, NotPut};
+use rmq_protocol::message::record::Record;
+use rmq_protocol::name_rules::POP_PROGRESS_TOPIC as TOPIC;
+use rmq_protocol::names::{PhysicalOffset, QueueId, QueueOffset};
+use rmq_store::{Store, StoreError};
 
 /// The value is the id of the queue.
 #[derive(Clone, Copy, Debug)]

@@ -9,12 +9,12 @@ use serde::{Deserialize, Serialize};
 
 use super::Journal;
 use super::notes::{MissingNote, NoteQueue};
-use crate::engine::broker::Broker;
-use crate::engine::broker::parts::appends::NotPut;
-use crate::engine::broker::parts::journals::SubscriptionNotes;
-use crate::engine::broker::parts::lite::members::{Members, NameSet, SubscriptionChange};
-use crate::engine::protocol::light::LightName;
-use crate::engine::protocol::names::{ClientId, GroupName, PhysicalOffset, QueueOffset};
+use crate::Broker;
+use crate::parts::appends::NotPut;
+use crate::parts::journals::SubscriptionNotes;
+use crate::parts::lite::members::{Members, NameSet, SubscriptionChange};
+use rmq_protocol::light::LightName;
+use rmq_protocol::names::{ClientId, GroupName, PhysicalOffset, QueueOffset};
 
 const QUEUE: NoteQueue = NoteQueue::Subscriptions;
 /// Size in bytes at which a note ends.

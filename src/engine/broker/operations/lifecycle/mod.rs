@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use super::pop::apache_deliveries;
 use super::{light, lite, positions};
-use crate::engine::broker::Broker;
-use crate::engine::broker::operations::journals;
-use crate::engine::broker::operations::policies::purge;
-use crate::engine::broker::parts::catalog::losses::GroupQueue;
-use crate::engine::protocol::names::{GroupName, QueueOffset, TopicName};
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::frame::Reply;
+use crate::Broker;
+use crate::operations::journals;
+use crate::operations::policies::purge;
+use crate::parts::catalog::losses::GroupQueue;
+use rmq_protocol::frame::Reply;
+use rmq_protocol::names::{GroupName, QueueOffset, TopicName};
+use rmq_protocol::request::responses::ResponseCode;
 
 /// Longest wait until the whole log is in the consume queues.
 const DISPATCH: Duration = Duration::from_secs(3);
@@ -122,7 +122,7 @@ pub fn confirm_progress(
 /// Stops delivering, and appends the progress of cursors and timers, so that the next leader repeats
 /// nothing. If this broker stays the master, setting [`Pops::is_ready`] ends the pause.
 ///
-/// [`Pops::is_ready`]: crate::engine::broker::parts::pop::Pops::is_ready
+/// [`Pops::is_ready`]: crate::parts::pop::Pops::is_ready
 pub fn pause_for_next_leader(broker: &Broker) {
     broker.pops.is_ready.send_replace(false);
     for progress in broker.pops.all() {

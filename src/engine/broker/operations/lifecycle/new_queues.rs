@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use tokio::time::{Instant, timeout_at};
 
-use crate::engine::broker::Broker;
-use crate::engine::broker::operations::progress::is_of_users;
-use crate::engine::protocol::bodies::growing::Readers;
-use crate::engine::protocol::bodies::route::BrokerData;
-use crate::engine::protocol::names::{GroupName, QueueId, TopicName, is_group_topic};
-use crate::engine::util::generics::spawn_and_wait;
+use crate::Broker;
+use crate::operations::progress::is_of_users;
+use rmq_protocol::bodies::growing::Readers;
+use rmq_protocol::bodies::route::BrokerData;
+use rmq_protocol::names::{GroupName, QueueId, TopicName, is_group_topic};
+use rmq_util::tasks::spawn_and_wait;
 
 /// Longest time for asking other brokers, for which the operator waits.
 const PATIENCE: Duration = Duration::from_secs(1);

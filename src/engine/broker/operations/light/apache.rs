@@ -10,22 +10,21 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
-use crate::engine::broker::Broker;
-use crate::engine::broker::config::start_error::StartError;
-use crate::engine::broker::parts::catalog::light_offsets::{LightTable, Reader};
-use crate::engine::broker::parts::catalog::offset_table::MarkedTable;
-use crate::engine::broker::parts::catalog::offsets::key_of;
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::groups::offsets::ConsumerOffsetTable;
-use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupTable;
-use crate::engine::protocol::bodies::json::fastjson::Form;
-use crate::engine::protocol::light::{Place, is_light_queue};
-use crate::engine::protocol::message::record::Record;
-use crate::engine::protocol::names::{GroupName, QueueId, QueueOffset};
-use crate::engine::store::StoreError;
-use crate::engine::store::inspect::{HandOverReport, Inspector, OnProgress, Readers};
-use crate::engine::util::generics::CollectSorted;
-use crate::engine::util::text_file;
+use crate::Broker;
+use crate::config::start_error::StartError;
+use crate::parts::catalog::light_offsets::{LightTable, Reader};
+use crate::parts::catalog::offset_table::MarkedTable;
+use crate::parts::catalog::offsets::key_of;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::groups::offsets::ConsumerOffsetTable;
+use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupTable;
+use rmq_protocol::bodies::json::fastjson::Form;
+use rmq_protocol::light::{Place, is_light_queue};
+use rmq_protocol::message::record::Record;
+use rmq_protocol::names::{GroupName, QueueId, QueueOffset};
+use rmq_store::StoreError;
+use rmq_store::inspect::{HandOverReport, Inspector, OnProgress, Readers};
+use rmq_util::text_file;
 
 const OFFSETS_FILE: &str = "config/lmqConsumerOffset.json";
 /// A stop writes the folders of a store from Apache up to these sizes, which takes about two seconds.
@@ -53,7 +52,7 @@ impl OffsetsFile {
             if is_light_queue(Reader::of_key(&key).group) {
                 file.lmq_offset_table.insert(key, offset);
             } else {
-                file.offset_table.insert(key, [(QueueId(0), offset)].collect_sorted());
+                file.offset_table.insert(key, [(QueueId(0), offset)].into_iter().collect());
             }
         }
         file

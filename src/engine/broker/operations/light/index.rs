@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::engine::broker::Broker;
-use crate::engine::broker::parts::waiting::long_poll::Wakeups;
-use crate::engine::protocol::bodies::topic_config::TopicConfig;
-use crate::engine::protocol::names::PhysicalOffset;
-use crate::engine::store::Store;
+use crate::Broker;
+use crate::parts::waiting::long_poll::Wakeups;
+use rmq_protocol::bodies::topic_config::TopicConfig;
+use rmq_protocol::names::PhysicalOffset;
+use rmq_store::Store;
 
 /// Longest wait for the index. Afterwards, sends to light queues are refused until it has caught up.
 const CATCH_UP: Duration = Duration::from_secs(3);

@@ -4,10 +4,10 @@
 //! been away would skip messages. Only an operator ends it.
 
 use super::read::{OpenQueue, light_name};
-use crate::engine::broker::Broker;
-use crate::engine::protocol::bodies::five::lite::PlainQueues;
-use crate::engine::protocol::light::{LightName, NO_PARENT, is_light_queue, lite_parent};
-use crate::engine::store::StoreError;
+use crate::Broker;
+use rmq_protocol::bodies::five::lite::PlainQueues;
+use rmq_protocol::light::{LightName, NO_PARENT, is_light_queue, lite_parent};
+use rmq_store::StoreError;
 
 /// Queues that are read with one hold of the lock.
 const PAGE: usize = 4096;

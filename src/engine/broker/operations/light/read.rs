@@ -3,19 +3,18 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use crate::engine::broker::Broker;
-use crate::engine::broker::filter::message_filter::MessageFilter;
-use crate::engine::broker::operations::lite::find;
-use crate::engine::broker::parts::catalog::system_topics::plain_topic;
-use crate::engine::protocol::bodies::topic_config::{PERM_READ, TopicConfig};
-use crate::engine::protocol::light::{self, LIGHT_QUEUE_PREFIX, LightName};
-use crate::engine::protocol::names::{PhysicalOffset, QueueOffset};
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::frame::Reply;
-use crate::engine::store::{
-    Head, LightMessage, LightQueue, ReadLimits, ReadResult, ReadStatus, StoreError,
-};
-use crate::engine::util::clock::TimestampMs;
+use crate::Broker;
+use crate::filter::message_filter::MessageFilter;
+use crate::operations::lite::find;
+use crate::parts::catalog::system_topics::plain_topic;
+use rmq_protocol::bodies::topic_config::{PERM_READ, TopicConfig};
+use rmq_protocol::frame::Reply;
+use rmq_protocol::light::{self, LightName};
+use rmq_protocol::name_rules::LIGHT_QUEUE_PREFIX;
+use rmq_protocol::names::{PhysicalOffset, QueueOffset};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_store::{Head, LightMessage, LightQueue, ReadLimits, ReadResult, ReadStatus, StoreError};
+use rmq_util::clock::TimestampMs;
 
 /// Longest wait until the index has the dispatched messages.
 const INDEXING: Duration = Duration::from_secs(1);

@@ -6,9 +6,9 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::{index, plain};
-use crate::engine::broker::Broker;
-use crate::engine::broker::operations::lite::expiry;
-use crate::engine::util::generics::spawn_blocking;
+use crate::Broker;
+use crate::operations::lite::expiry;
+use rmq_util::tasks::spawn_blocking;
 
 /// Pause between two looks for parent topics that a broker has got from its master.
 const TOPICS_PERIOD: Duration = Duration::from_secs(2);

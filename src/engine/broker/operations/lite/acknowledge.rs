@@ -2,16 +2,16 @@
 
 use std::sync::Arc;
 
-use crate::engine::broker::Broker;
-use crate::engine::broker::operations::pop::acknowledge::NotAcknowledged;
-use crate::engine::broker::operations::pop::receive::LONGEST_INVISIBLE_MS;
-use crate::engine::broker::parts::lite::Reading;
-use crate::engine::broker::parts::lite::backlog::{Backlog, in_cursor};
-use crate::engine::broker::parts::pop::cursor::{Delivery, Recipient, Stale};
-use crate::engine::protocol::bodies::survey::LossCause;
-use crate::engine::protocol::light::Digest;
-use crate::engine::protocol::message::receipt_handle::ReceiptHandle;
-use crate::engine::protocol::names::ClientId;
+use crate::Broker;
+use crate::operations::pop::acknowledge::NotAcknowledged;
+use crate::operations::pop::receive::LONGEST_INVISIBLE_MS;
+use crate::parts::lite::Reading;
+use crate::parts::lite::backlog::{Backlog, in_cursor};
+use crate::parts::pop::cursor::{Delivery, Recipient, Stale};
+use rmq_protocol::bodies::survey::LossCause;
+use rmq_protocol::light::Digest;
+use rmq_protocol::message::receipt_handle::ReceiptHandle;
+use rmq_protocol::names::ClientId;
 
 /// Whether a delivery whose message becomes visible again counts as an attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -6,17 +6,15 @@
 use std::sync::Arc;
 
 use super::follow::reading_of;
-use crate::engine::broker::Broker;
-use crate::engine::broker::operations::journals::backlogs;
-use crate::engine::broker::operations::policies::keeping::{
-    keepers_of, kept_topics, marks_are_lost, oldest_kept,
-};
-use crate::engine::broker::parts::lite::Reading;
-use crate::engine::protocol::bodies::survey::LossCause;
-use crate::engine::protocol::light::{Digest, LightName};
-use crate::engine::protocol::names::{GroupName, PhysicalOffset, TopicName};
-use crate::engine::store::Head;
-use crate::engine::util::clock::TimestampMs;
+use crate::Broker;
+use crate::operations::journals::backlogs;
+use crate::operations::policies::keeping::{keepers_of, kept_topics, marks_are_lost, oldest_kept};
+use crate::parts::lite::Reading;
+use rmq_protocol::bodies::survey::LossCause;
+use rmq_protocol::light::{Digest, LightName};
+use rmq_protocol::names::{GroupName, PhysicalOffset, TopicName};
+use rmq_store::Head;
+use rmq_util::clock::TimestampMs;
 
 /// Names that are looked at between two saves.
 const PAGE: usize = 16_384;

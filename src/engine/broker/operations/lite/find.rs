@@ -2,16 +2,16 @@
 
 use bytes::Bytes;
 
-use crate::engine::broker::Broker;
-use crate::engine::broker::parts::lite::Reading;
-use crate::engine::broker::parts::lite::backlog::Name;
-use crate::engine::protocol::bodies::policy::retention_of;
-use crate::engine::protocol::bodies::survey::LossCause;
-use crate::engine::protocol::light::{Digest, LightName, is_for_other_group};
-use crate::engine::protocol::message::record::Record;
-use crate::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset};
-use crate::engine::store::{LightMessage, LightQueue, StoreError};
-use crate::engine::util::clock::TimestampMs;
+use crate::Broker;
+use crate::parts::lite::Reading;
+use crate::parts::lite::backlog::Name;
+use rmq_protocol::bodies::policy::retention_of;
+use rmq_protocol::bodies::survey::LossCause;
+use rmq_protocol::light::{Digest, LightName, is_for_other_group};
+use rmq_protocol::message::record::Record;
+use rmq_protocol::names::{PhysicalOffset, QueueId, QueueOffset};
+use rmq_store::{LightMessage, LightQueue, StoreError};
+use rmq_util::clock::TimestampMs;
 
 /// Units that are read at once while messages are passed.
 const SERIES: usize = 32;

@@ -7,15 +7,14 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use super::find::pass_deleted;
-use crate::engine::broker::Broker;
-use crate::engine::broker::parts::catalog::light_offsets::Reader;
-use crate::engine::broker::parts::lite::Reading;
-use crate::engine::broker::parts::lite::backlog::{Backlog, QueueProgress};
-use crate::engine::protocol::light::{self, Digest};
-use crate::engine::protocol::message::record::Record;
-use crate::engine::protocol::names::{GroupName, PhysicalOffset, QueueId, QueueOffset, TopicName};
-use crate::engine::store::{StoreError, Unit};
-use crate::engine::util::generics::CollectSorted;
+use crate::Broker;
+use crate::parts::catalog::light_offsets::Reader;
+use crate::parts::lite::Reading;
+use crate::parts::lite::backlog::{Backlog, QueueProgress};
+use rmq_protocol::light::{self, Digest};
+use rmq_protocol::message::record::Record;
+use rmq_protocol::names::{GroupName, PhysicalOffset, QueueId, QueueOffset, TopicName};
+use rmq_store::{StoreError, Unit};
 
 /// Most messages of one queue that one step looks at.
 const STEP: usize = 1024;
@@ -196,7 +195,7 @@ pub fn pass_taken(broker: &Broker, reading: &Reading) -> Result<(), StoreError> 
     let (store, parent) = (&broker.store, &reading.parent);
     let ids = Vec::from_iter(reading.backlog().queues.keys().copied());
     let starts: BTreeMap<_, _> =
-        ids.into_iter().map(|id| (id, store.min_offset(parent, id))).collect_sorted();
+        ids.into_iter().map(|id| (id, store.min_offset(parent, id))).collect();
     if starts == reading.backlog().checked_starts {
         return Ok(());
     }

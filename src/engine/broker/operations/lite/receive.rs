@@ -12,27 +12,27 @@ use tokio::sync::Notify;
 use super::acknowledge::LiteDeliveries;
 use super::find::{Found, Room, Stored, find_and_pass};
 use super::follow::reading_of;
-use crate::engine::broker::Broker;
-use crate::engine::broker::operations::policies::limits;
-use crate::engine::broker::operations::pop::receive::{
+use crate::Broker;
+use crate::operations::policies::limits;
+use crate::operations::pop::receive::{
     BURIAL_MS, LONGEST_INVISIBLE_MS, MAX_MESSAGES, Message, ReceiveOptions, Subscription, admit,
     not_serving,
 };
-use crate::engine::broker::operations::read_checks::read_limits;
-use crate::engine::broker::operations::retry::bury;
-use crate::engine::broker::parts::lite::Reading;
-use crate::engine::broker::parts::lite::backlog::{Batch, Name, in_cursor};
-use crate::engine::broker::parts::lite::members::{Client, Member};
-use crate::engine::broker::parts::pop::cursor::{Delivery, LONGEST_ATTEMPT, Recipient};
-use crate::engine::broker::stats::counter::Count;
-use crate::engine::protocol::bodies::five::lite_settings::Sharing;
-use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
-use crate::engine::protocol::light::Digest;
-use crate::engine::protocol::names::{PhysicalOffset, TopicName};
-use crate::engine::remoting::frame::Reply;
-use crate::engine::store::StoreError;
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::spawn_blocking;
+use crate::operations::read_checks::read_limits;
+use crate::operations::retry::bury;
+use crate::parts::lite::Reading;
+use crate::parts::lite::backlog::{Batch, Name, in_cursor};
+use crate::parts::lite::members::{Client, Member};
+use crate::parts::pop::cursor::{Delivery, LONGEST_ATTEMPT, Recipient};
+use crate::stats::counter::Count;
+use rmq_protocol::bodies::five::lite_settings::Sharing;
+use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use rmq_protocol::frame::Reply;
+use rmq_protocol::light::Digest;
+use rmq_protocol::names::{PhysicalOffset, TopicName};
+use rmq_store::StoreError;
+use rmq_util::clock::TimestampMs;
+use rmq_util::tasks::spawn_blocking;
 
 /// Pause after which a waiting consumer repeats a failed read.
 const RETRY: Duration = Duration::from_millis(500);

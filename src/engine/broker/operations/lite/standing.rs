@@ -3,13 +3,13 @@
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-use crate::engine::broker::Broker;
-use crate::engine::broker::parts::catalog::losses::GroupQueue;
-use crate::engine::broker::parts::lite::backlog::Doomed;
-use crate::engine::protocol::bodies::survey::LossCause;
-use crate::engine::protocol::light;
-use crate::engine::protocol::message::record::Record;
-use crate::engine::protocol::names::QueueOffset;
+use crate::Broker;
+use crate::parts::catalog::losses::GroupQueue;
+use crate::parts::lite::backlog::Doomed;
+use rmq_protocol::bodies::survey::LossCause;
+use rmq_protocol::light;
+use rmq_protocol::message::record::Record;
+use rmq_protocol::names::QueueOffset;
 
 /// Longest time from the entry of messages in the ledger to their deletion.
 const DELETION: Duration = Duration::from_secs(5);

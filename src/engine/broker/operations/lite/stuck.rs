@@ -1,22 +1,21 @@
 //! Reports the messages that hold up lite topics, and moves them to the dead letters. The functions block.
 
 use super::find::{Room, find, read};
-use crate::engine::broker::Broker;
-use crate::engine::broker::operations::lifecycle::confirm_progress;
-use crate::engine::broker::operations::pop::receive::not_serving;
-use crate::engine::broker::operations::retry::bury;
-use crate::engine::broker::parts::lite::Reading;
-use crate::engine::broker::parts::lite::backlog::{HeldFront, Name};
-use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
-use crate::engine::protocol::bodies::survey::{HeldLiteTopic, LossCause, StallCause};
-use crate::engine::protocol::light::lite_place;
-use crate::engine::protocol::message::properties::{property, property_value};
-use crate::engine::protocol::message::record::Record;
-use crate::engine::protocol::names::ClientId;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::frame::Reply;
-use crate::engine::store::StoreError;
-use crate::engine::util::generics::SortIndirect;
+use crate::Broker;
+use crate::operations::lifecycle::confirm_progress;
+use crate::operations::pop::receive::not_serving;
+use crate::operations::retry::bury;
+use crate::parts::lite::Reading;
+use crate::parts::lite::backlog::{HeldFront, Name};
+use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use rmq_protocol::bodies::survey::{HeldLiteTopic, LossCause, StallCause};
+use rmq_protocol::frame::Reply;
+use rmq_protocol::light::lite_place;
+use rmq_protocol::message::properties::{property, property_value};
+use rmq_protocol::message::record::Record;
+use rmq_protocol::names::ClientId;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_store::StoreError;
 
 /// Most lite topics of a group in a survey.
 const MOST_REPORTED: usize = 100;
@@ -34,7 +33,7 @@ pub fn held_lite_topics(
     }
     // A message that only waits for its retry is no obstacle unless others wait behind it.
     fronts.retain(|front| front.owner.is_some() || (front.deliveries > 0 && front.name.count > 1));
-    fronts.order_by_key(|front| front.since);
+    fronts.sort_by_key(|front| front.since);
     let mut held = Vec::new();
     for HeldFront { name, since, deliveries, owner } in fronts.into_iter().take(MOST_REPORTED) {
         // The ledger reports a message that is gone.

@@ -5,23 +5,22 @@ use std::time::{Duration, Instant};
 
 use super::find::{Room, find, first_stored_since, read};
 use super::follow::{read_on, reading_of};
-use crate::engine::broker::Broker;
-use crate::engine::broker::operations::journals::{backlogs, subscriptions};
-use crate::engine::broker::operations::pop::receive::not_serving;
-use crate::engine::broker::parts::lite::Reading;
-use crate::engine::broker::parts::lite::backlog::Name;
-use crate::engine::broker::parts::lite::members::{Client, Group, NameSet};
-use crate::engine::broker::parts::waiting::busy::busy;
-use crate::engine::protocol::bodies::five::lite_settings::{Rewind, Sharing};
-use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
-use crate::engine::protocol::bodies::survey::LossCause;
-use crate::engine::protocol::light::{Digest, LightName};
-use crate::engine::protocol::names::{ClientId, QueueOffset, TopicName};
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::frame::Reply;
-use crate::engine::store::{LightQueue, RefusedReason, StoreError};
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::CollectSorted;
+use crate::Broker;
+use crate::operations::journals::{backlogs, subscriptions};
+use crate::operations::pop::receive::not_serving;
+use crate::parts::lite::Reading;
+use crate::parts::lite::backlog::Name;
+use crate::parts::lite::members::{Client, Group, NameSet};
+use crate::parts::waiting::busy::busy;
+use rmq_protocol::bodies::five::lite_settings::{Rewind, Sharing};
+use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use rmq_protocol::bodies::survey::LossCause;
+use rmq_protocol::frame::Reply;
+use rmq_protocol::light::{Digest, LightName};
+use rmq_protocol::names::{ClientId, QueueOffset, TopicName};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_store::{LightQueue, RefusedReason, StoreError};
+use rmq_util::clock::TimestampMs;
 
 /// Longest time for which a move waits until the group has looked at all messages of the parent.
 const CATCH_UP: Duration = Duration::from_secs(2);
@@ -71,7 +70,7 @@ impl Subscriber<'_> {
         }
         let digest = |name: &String| LightName::lite(self.parent, name).digest;
         let names: NameSet =
-            names.iter().map(|name| (digest(name), name.as_str().into())).collect_sorted();
+            names.iter().map(|name| (digest(name), name.as_str().into())).collect();
         match (change, self.group.lite_sharing()) {
             (Change::Leave, _) => self.with_members(|members, own| members.leave(own)),
             (Change::Add(_), Sharing::Wildcard) => {

@@ -8,8 +8,8 @@ use tokio::time::Instant;
 
 use super::acknowledge::LiteDeliveries;
 use super::follow::{read_on, reading_of};
-use crate::engine::broker::Broker;
-use crate::engine::util::generics::spawn_blocking;
+use crate::Broker;
+use rmq_util::tasks::spawn_blocking;
 
 /// Pause between two looks at the invisible times.
 const TICK: Duration = Duration::from_millis(100);

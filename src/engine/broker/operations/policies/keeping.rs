@@ -5,18 +5,15 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use crate::engine::broker::Broker;
-use crate::engine::broker::operations::progress::lag::Lag;
-use crate::engine::broker::operations::progress::{is_of_users, waiting_offsets};
-use crate::engine::broker::parts::catalog::losses::GroupQueue;
-use crate::engine::protocol::bodies::policy::{Hold, KEEP_UNREAD, kept_by_name};
-use crate::engine::protocol::bodies::survey::LossCause;
-use crate::engine::protocol::message::record::Record;
-use crate::engine::protocol::names::{
-    GroupName, PhysicalOffset, QueueOffset, TopicName, retry_topic,
-};
-use crate::engine::store::Store;
-use crate::engine::util::generics::CollectSorted;
+use crate::Broker;
+use crate::operations::progress::lag::Lag;
+use crate::operations::progress::{is_of_users, waiting_offsets};
+use crate::parts::catalog::losses::GroupQueue;
+use rmq_protocol::bodies::policy::{Hold, KEEP_UNREAD, kept_by_name};
+use rmq_protocol::bodies::survey::LossCause;
+use rmq_protocol::message::record::Record;
+use rmq_protocol::names::{GroupName, PhysicalOffset, QueueOffset, TopicName, retry_topic};
+use rmq_store::Store;
 
 /// All pairs of a topic and a marked group whose unread messages in that topic are kept.
 pub type Kept = BTreeSet<(TopicName, GroupName)>;
@@ -58,7 +55,7 @@ pub fn keepers_of<'k>(kept: &'k Kept, topic: &'k str) -> impl Iterator<Item = &'
 /// The groups that expect the messages of `topic`.
 pub fn readers_of(broker: &Broker, kept: &Kept, topic: &str) -> BTreeSet<GroupName> {
     let all = broker.offsets.groups_of(topic).into_iter().chain(keepers_of(kept, topic).cloned());
-    all.filter(|group| is_of_users(&broker.groups, group)).collect_sorted()
+    all.filter(|group| is_of_users(&broker.groups, group)).collect()
 }
 
 /// The offsets of a queue that the mark of a group keeps. It does not keep stranded messages that an

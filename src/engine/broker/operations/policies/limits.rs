@@ -3,16 +3,16 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use crate::engine::broker::Broker;
-use crate::engine::broker::parts::limiters::Meter;
-use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
-use crate::engine::protocol::bodies::policy::{
+use crate::Broker;
+use crate::parts::limiters::Meter;
+use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use rmq_protocol::bodies::policy::{
     ACCOUNT_LIMITS, Attributes, Limit, Owner, OwnerKind, Rate, is_policy, policies_in,
 };
-use crate::engine::protocol::bodies::topic_config::TopicConfig;
-use crate::engine::protocol::names::RETRY_TOPIC_PREFIX;
-use crate::engine::protocol::request::signature::ACCESS_KEY;
-use crate::engine::remoting::frame::Frame;
+use rmq_protocol::bodies::topic_config::TopicConfig;
+use rmq_protocol::frame::Frame;
+use rmq_protocol::names::RETRY_TOPIC_PREFIX;
+use rmq_protocol::request::signature::ACCESS_KEY;
 
 /// The account that has signed `request`, if any account has a limit.
 pub fn account_of<'f>(broker: &Broker, request: &'f Frame) -> Option<Cow<'f, str>> {

@@ -3,17 +3,15 @@
 use std::sync::Arc;
 
 use super::receive::{LONGEST_INVISIBLE_MS, not_serving};
-use crate::engine::broker::Broker;
-use crate::engine::broker::config::live::LiveConfig;
-use crate::engine::broker::parts::catalog::offsets::Offsets;
-use crate::engine::broker::parts::pop::cursor::{Cursor, Delivery, Stale};
-use crate::engine::broker::parts::pop::{Pops, Progress};
-use crate::engine::protocol::message::receipt_handle::ReceiptHandle;
-use crate::engine::protocol::names::{
-    QueueId, pop_retry_topics, retry_topic, topic_of_pop_retries,
-};
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::frame::Reply;
+use crate::Broker;
+use crate::config::live::LiveConfig;
+use crate::parts::catalog::offsets::Offsets;
+use crate::parts::pop::cursor::{Cursor, Delivery, Stale};
+use crate::parts::pop::{Pops, Progress};
+use rmq_protocol::frame::Reply;
+use rmq_protocol::message::receipt_handle::ReceiptHandle;
+use rmq_protocol::names::{QueueId, pop_retry_topics, retry_topic, topic_of_pop_retries};
+use rmq_protocol::request::responses::ResponseCode;
 
 /// Why a receipt handle had no effect.
 pub enum NotAcknowledged {
@@ -54,11 +52,7 @@ fn retries_of(handle: &ReceiptHandle) -> Option<i32> {
 }
 
 impl Broker {
-    pub(in crate::engine::broker) fn deliveries<'a>(
-        &'a self,
-        topic: &'a str,
-        group: &'a str,
-    ) -> Deliveries<'a> {
+    pub(crate) fn deliveries<'a>(&'a self, topic: &'a str, group: &'a str) -> Deliveries<'a> {
         let Self { pops, offsets, live_config: config, .. } = self;
         Deliveries { pops, offsets, config, topic, group }
     }

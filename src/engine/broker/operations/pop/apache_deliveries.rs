@@ -8,17 +8,17 @@ use std::cell::Cell;
 use bytes::Bytes;
 
 use super::receive_modes;
-use crate::engine::broker::Broker;
-use crate::engine::broker::parts::appends::hidden_messages::{real_topic, units_from};
-use crate::engine::broker::parts::pop::cursor::Cursor;
-use crate::engine::broker::parts::pop::journal::CursorKey;
-use crate::engine::broker::parts::timers::records::entry_of_record;
-use crate::engine::broker::parts::timers::state::{QUEUE, load_delivered};
-use crate::engine::protocol::bodies::five::pop_notes::{Deliveries, Ledger, REVIVE_GROUP};
-use crate::engine::protocol::message::record::Record;
-use crate::engine::protocol::name_rules::{REVIVE_TOPIC_PREFIX, TIMER_TOPIC};
-use crate::engine::protocol::names::{QueueId, QueueOffset};
-use crate::engine::store::Store;
+use crate::Broker;
+use crate::parts::appends::hidden_messages::{real_topic, units_from};
+use crate::parts::pop::cursor::Cursor;
+use crate::parts::pop::journal::CursorKey;
+use crate::parts::timers::records::entry_of_record;
+use crate::parts::timers::state::{QUEUE, load_delivered};
+use rmq_protocol::bodies::five::pop_notes::{Deliveries, Ledger, REVIVE_GROUP};
+use rmq_protocol::message::record::Record;
+use rmq_protocol::name_rules::{REVIVE_TOPIC_PREFIX, TIMER_TOPIC};
+use rmq_protocol::names::{QueueId, QueueOffset};
+use rmq_store::Store;
 
 /// Takes over the open deliveries and the receive modes, if Apache 5 was the last master. Call it
 /// after the cursors are loaded.

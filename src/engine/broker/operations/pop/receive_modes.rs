@@ -4,12 +4,12 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use crate::engine::broker::config::keys::BrokerConfig;
-use crate::engine::broker::parts::catalog::groups::Groups;
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::groups::assignment::{ReceiveMode, ReceiveModes};
-use crate::engine::protocol::bodies::json::fastjson::Form;
-use crate::engine::util::text_file;
+use crate::config::keys::BrokerConfig;
+use crate::parts::catalog::groups::Groups;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::groups::assignment::{ReceiveMode, ReceiveModes};
+use rmq_protocol::bodies::json::fastjson::Form;
+use rmq_util::text_file;
 
 fn path(config: &BrokerConfig) -> PathBuf {
     config.config_file("messageRequestMode.json")

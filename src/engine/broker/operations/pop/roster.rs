@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use crate::engine::broker::Broker;
-use crate::engine::broker::filter::message_filter::MessageFilter;
-use crate::engine::broker::parts::pop::Progress;
-use crate::engine::broker::parts::pop::member_filters::Roster;
+use crate::Broker;
+use crate::filter::message_filter::MessageFilter;
+use crate::parts::pop::Progress;
+use crate::parts::pop::member_filters::Roster;
 
 /// The filters of the online members of a group in a topic, if they differ.
 pub fn roster(broker: &Broker, progress: &Progress) -> Option<Arc<Roster>> {

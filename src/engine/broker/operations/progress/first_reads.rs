@@ -1,9 +1,8 @@
 //! Finds out whether a consumer group has begun to read the queues that a joining broker has added.
 
-use crate::engine::broker::Broker;
-use crate::engine::protocol::bodies::growing::FirstReads;
-use crate::engine::protocol::names::QueueId;
-use crate::engine::util::generics::CollectSorted;
+use crate::Broker;
+use rmq_protocol::bodies::growing::FirstReads;
+use rmq_protocol::names::QueueId;
 
 pub fn first_reads(broker: &Broker, group: &str, topic: &str) -> FirstReads {
     let queues = broker.topics.get(topic).map_or(0, |settings| settings.read_queue_nums);
@@ -17,7 +16,7 @@ pub fn first_reads(broker: &Broker, group: &str, topic: &str) -> FirstReads {
     }
     FirstReads {
         covers_all_queues: are_all_pulled || shares_all_queues(broker, group, topic),
-        members_in_all_queues: members.into_iter().map(|member| member.client_id).collect_sorted(),
+        members_in_all_queues: members.into_iter().map(|member| member.client_id).collect(),
     }
 }
 

@@ -6,15 +6,15 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use super::waiting_offsets;
-use crate::engine::broker::Broker;
-use crate::engine::broker::operations::light::read::{OpenQueue, await_index, settings};
-use crate::engine::broker::operations::lite::find::store_time;
-use crate::engine::broker::operations::lite::standing::Standing;
-use crate::engine::broker::parts::catalog::light_offsets::Reader;
-use crate::engine::broker::parts::catalog::losses::GroupQueue;
-use crate::engine::protocol::light::{is_light_queue, lite_parent};
-use crate::engine::protocol::names::{GroupName, QueueOffset, TopicName};
-use crate::engine::store::{LightMessage, StoreError};
+use crate::Broker;
+use crate::operations::light::read::{OpenQueue, await_index, settings};
+use crate::operations::lite::find::store_time;
+use crate::operations::lite::standing::Standing;
+use crate::parts::catalog::light_offsets::Reader;
+use crate::parts::catalog::losses::GroupQueue;
+use rmq_protocol::light::{is_light_queue, lite_parent};
+use rmq_protocol::names::{GroupName, QueueOffset, TopicName};
+use rmq_store::{LightMessage, StoreError};
 
 /// Most light queues of a group that are listed by name. There can be one for each device.
 const LISTED_LIGHT_QUEUES: usize = 1000;

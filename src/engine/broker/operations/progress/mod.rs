@@ -7,20 +7,19 @@ pub mod observer;
 use std::time::Instant;
 
 use self::observer::Observer;
-use crate::engine::broker::Broker;
-use crate::engine::broker::filter::message_filter::MessageFilter;
-use crate::engine::broker::operations::read_checks::read_limits;
-use crate::engine::broker::parts::catalog::groups::Groups;
-use crate::engine::broker::parts::catalog::losses::GroupQueue;
-use crate::engine::broker::parts::catalog::offsets::Offsets;
-use crate::engine::broker::parts::online::consumers::Interest;
-use crate::engine::protocol::bodies::groups::heartbeat::ConsumeFromWhere;
-use crate::engine::protocol::bodies::policy::kept_by_name;
-use crate::engine::protocol::message::record::Record;
-use crate::engine::protocol::name_rules::{BUILT_IN_GROUPS, is_system_group};
-use crate::engine::protocol::names::{GroupName, QueueId, QueueOffset, TopicName};
-use crate::engine::store::Store;
-use crate::engine::util::generics::SortIndirect;
+use crate::Broker;
+use crate::filter::message_filter::MessageFilter;
+use crate::operations::read_checks::read_limits;
+use crate::parts::catalog::groups::Groups;
+use crate::parts::catalog::losses::GroupQueue;
+use crate::parts::catalog::offsets::Offsets;
+use crate::parts::online::consumers::Interest;
+use rmq_protocol::bodies::groups::heartbeat::ConsumeFromWhere;
+use rmq_protocol::bodies::policy::kept_by_name;
+use rmq_protocol::message::record::Record;
+use rmq_protocol::name_rules::{BUILT_IN_GROUPS, is_system_group};
+use rmq_protocol::names::{GroupName, QueueId, QueueOffset, TopicName};
+use rmq_store::Store;
 
 /// The offset from which on a group has not finished a queue. It can be below the first one of the queue.
 pub fn oldest_unfinished(
@@ -87,7 +86,7 @@ pub fn consumed_topics(broker: &Broker) -> Vec<(TopicName, GroupName)> {
         pairs.extend(topics.map(|topic| (topic.clone(), group.clone())));
     }
     pairs.extend(lite_bindings(&broker.groups));
-    pairs.order();
+    pairs.sort();
     pairs.dedup();
     pairs
 }

@@ -8,17 +8,15 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::waiting_offsets;
-use crate::engine::broker::Broker;
-use crate::engine::broker::operations::lite::standing::Standing;
-use crate::engine::broker::parts::pop::Progress;
-use crate::engine::broker::parts::pop::cursor::Cursor;
-use crate::engine::broker::stats::paces::{Front, QueueMark, Stage};
-use crate::engine::protocol::bodies::groups::heartbeat::ConsumeType;
-use crate::engine::protocol::bodies::survey::StallCause;
-use crate::engine::protocol::bodies::topic_config::PERM_READ;
-use crate::engine::protocol::names::{
-    ClientId, GroupName, MessageQueue, QueueId, QueueOffset, TopicName,
-};
+use crate::Broker;
+use crate::operations::lite::standing::Standing;
+use crate::parts::pop::Progress;
+use crate::parts::pop::cursor::Cursor;
+use crate::stats::paces::{Front, QueueMark, Stage};
+use rmq_protocol::bodies::groups::heartbeat::ConsumeType;
+use rmq_protocol::bodies::survey::StallCause;
+use rmq_protocol::bodies::topic_config::PERM_READ;
+use rmq_protocol::names::{ClientId, GroupName, MessageQueue, QueueId, QueueOffset, TopicName};
 
 /// A queue that was not pulled for this time is not being pulled. Clients let a pull wait for up to 30 s.
 const PULL_PAUSE: Duration = Duration::from_secs(35);

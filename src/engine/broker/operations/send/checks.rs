@@ -5,23 +5,23 @@ use std::sync::Arc;
 
 use rand::RngExt;
 
-use crate::engine::broker::config::keys::BrokerConfig;
-use crate::engine::broker::parts::catalog::Topics;
-use crate::engine::broker::parts::catalog::groups::Groups;
-use crate::engine::broker::parts::registration::announcer::Announcer;
-use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
-use crate::engine::protocol::bodies::topic_config::{PERM_WRITE, TopicConfig, TopicFilterType};
-use crate::engine::protocol::headers::messages::send::SendMessageHeader;
-use crate::engine::protocol::message::properties::{property, property_values, with_properties};
-use crate::engine::protocol::message::record::MAX_PROPERTIES_LEN;
-use crate::engine::protocol::message::sys_flag;
-use crate::engine::protocol::name_rules::{NameError, check_open_to_send, check_topic};
-use crate::engine::protocol::names::{QueueId, RETRY_TOPIC_PREFIX, TopicName, dead_letter_topic};
-use crate::engine::protocol::request::ext::FieldList;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::protocol::version::VERSION_5;
-use crate::engine::remoting::frame::Reply;
-use crate::engine::util::clock::TimestampMs;
+use crate::config::keys::BrokerConfig;
+use crate::parts::catalog::Topics;
+use crate::parts::catalog::groups::Groups;
+use crate::parts::registration::announcer::Announcer;
+use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use rmq_protocol::bodies::topic_config::{PERM_WRITE, TopicConfig, TopicFilterType};
+use rmq_protocol::frame::Reply;
+use rmq_protocol::headers::messages::send::SendMessageHeader;
+use rmq_protocol::message::properties::{property, property_values, with_properties};
+use rmq_protocol::message::record::MAX_PROPERTIES_LEN;
+use rmq_protocol::message::sys_flag;
+use rmq_protocol::name_rules::{NameError, check_open_to_send, check_topic};
+use rmq_protocol::names::{QueueId, RETRY_TOPIC_PREFIX, TopicName, dead_letter_topic};
+use rmq_protocol::request::ext::FieldList;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::version::VERSION_5;
+use rmq_util::clock::TimestampMs;
 
 /// Some remarks end with this text, as in Apache's broker.
 const FAQ: &str = "\nSee http://rocketmq.apache.org/docs/faq/ for further details.";

@@ -1,16 +1,14 @@
 //! Decides whether a message goes to a lite topic or to plain light queues, and gives it the properties for that.
 
-use crate::engine::broker::Broker;
-use crate::engine::broker::parts::waiting::busy::busy;
-use crate::engine::protocol::bodies::topic_config::TopicConfig;
-use crate::engine::protocol::light::{
-    self, LightName, check_lite_name, has_light_queues, lite_queue,
-};
-use crate::engine::protocol::message::properties::{property, property_value};
-use crate::engine::protocol::message::sys_flag;
-use crate::engine::protocol::names::{DEAD_LETTER_TOPIC_PREFIX, RETRY_TOPIC_PREFIX};
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::frame::Reply;
+use crate::Broker;
+use crate::parts::waiting::busy::busy;
+use rmq_protocol::bodies::topic_config::TopicConfig;
+use rmq_protocol::frame::Reply;
+use rmq_protocol::light::{self, LightName, check_lite_name, has_light_queues, lite_queue};
+use rmq_protocol::message::properties::{property, property_value};
+use rmq_protocol::message::sys_flag;
+use rmq_protocol::names::{DEAD_LETTER_TOPIC_PREFIX, RETRY_TOPIC_PREFIX};
+use rmq_protocol::request::responses::ResponseCode;
 
 const CATCHING_UP: &str = "the index of the light queues is catching up with the commit log";
 

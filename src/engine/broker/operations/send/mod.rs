@@ -16,37 +16,37 @@ use self::checks::{Accepted, NotAccepted, Outgoing, accept, common_fields, messa
 use self::results::{Producer, Results, Waiting};
 use super::retry::may_use_reserve;
 use super::transactions::half_messages;
-use crate::engine::broker::Broker;
-use crate::engine::broker::config::keys::BrokerConfig;
-use crate::engine::broker::operations::policies::limits;
-use crate::engine::broker::parts::appends::hidden_messages::{Detour, transaction_field};
-use crate::engine::broker::parts::limiters::{Exceeded, LONGEST_HOLD};
-use crate::engine::broker::parts::timers;
-use crate::engine::broker::parts::waiting::busy::busy_for;
-use crate::engine::broker::parts::waiting::lanes::Class;
-use crate::engine::protocol::light::has_light_queues;
-use crate::engine::protocol::message::batch::decode_batch;
-use crate::engine::protocol::message::properties::{
+use crate::Broker;
+use crate::config::keys::BrokerConfig;
+use crate::operations::policies::limits;
+use crate::parts::appends::hidden_messages::{Detour, transaction_field};
+use crate::parts::limiters::{Exceeded, LONGEST_HOLD};
+use crate::parts::timers;
+use crate::parts::waiting::busy::busy_for;
+use crate::parts::waiting::lanes::Class;
+use rmq_protocol::frame::Reply;
+use rmq_protocol::light::has_light_queues;
+use rmq_protocol::message::batch::decode_batch;
+use rmq_protocol::message::properties::{
     PROPERTY_SEPARATOR, properties, property, property_value, property_values, push_property,
     with_properties,
 };
-use crate::engine::protocol::message::recall_handle::RecallHandle;
-use crate::engine::protocol::message::record::Record;
-use crate::engine::protocol::message::{record, sys_flag};
-use crate::engine::protocol::name_rules::{HALF_TOPIC, TIMER_TOPIC};
-use crate::engine::protocol::names::{
+use rmq_protocol::message::recall_handle::RecallHandle;
+use rmq_protocol::message::record::Record;
+use rmq_protocol::message::{record, sys_flag};
+use rmq_protocol::name_rules::{HALF_TOPIC, TIMER_TOPIC};
+use rmq_protocol::names::{
     DEAD_LETTER_TOPIC_PREFIX, PhysicalOffset, QueueId, QueueOffset, RETRY_TOPIC_PREFIX, TopicName,
     is_group_topic,
 };
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::frame::Reply;
-use crate::engine::store::{
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_store::{
     Entries, Entry, Group, KeyHashes, Kind, RefusedReason, Ticket, UnitTag, key_hash, key_hashes,
     resembles_lost_sector,
 };
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::config_keys::running::Current;
-use crate::engine::util::java_hash::string_hash;
+use rmq_util::clock::TimestampMs;
+use rmq_util::config_keys::running::Current;
+use rmq_util::java_hash::string_hash;
 
 /// A group is submitted once its records have this size in bytes, even if more sends were read with
 /// it.

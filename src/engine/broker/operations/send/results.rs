@@ -6,17 +6,17 @@ use std::time::{Duration, Instant};
 use smallvec::SmallVec;
 
 use super::checks::common_fields;
-use crate::engine::broker::Broker;
-use crate::engine::broker::config::BrokerRole;
-use crate::engine::broker::config::keys::BrokerConfig;
-use crate::engine::broker::parts::waiting::busy::busy_for;
-use crate::engine::broker::stats::counter::Count;
-use crate::engine::broker::stats::events::DELAY_BOUNDS_S;
-use crate::engine::protocol::message::recall_handle::RecallHandle;
-use crate::engine::protocol::names::{PhysicalOffset, QueueId, TopicName};
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::frame::Reply;
-use crate::engine::store::{AppendSink, AppendStatus, Appended, RefusedReason, Store};
+use crate::Broker;
+use crate::config::BrokerRole;
+use crate::config::keys::BrokerConfig;
+use crate::parts::waiting::busy::busy_for;
+use crate::stats::counter::Count;
+use crate::stats::events::DELAY_BOUNDS_S;
+use rmq_protocol::frame::Reply;
+use rmq_protocol::message::recall_handle::RecallHandle;
+use rmq_protocol::names::{PhysicalOffset, QueueId, TopicName};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_store::{AppendSink, AppendStatus, Appended, RefusedReason, Store};
 
 /// Encodes the results of sends for one protocol.
 pub trait Producer: Clone + Send + 'static {

@@ -7,17 +7,17 @@
 use std::collections::HashMap;
 use std::io;
 
-use crate::engine::broker::Broker;
-use crate::engine::broker::config::keys::BrokerConfig;
-use crate::engine::broker::parts::appends::hidden_messages::{INDEXING, units_from};
-use crate::engine::broker::parts::timers::apache_files::{Checkpoint, Waiting, replace};
-use crate::engine::broker::parts::timers::records::{copy_of, entries_of};
-use crate::engine::broker::parts::timers::schedule::{Delivered, Entry};
-use crate::engine::broker::parts::timers::state::{QUEUE, load_delivered};
-use crate::engine::protocol::name_rules::TIMER_TOPIC;
-use crate::engine::protocol::names::QueueOffset;
-use crate::engine::store::{Store, Unit};
-use crate::engine::util::clock::TimestampMs;
+use crate::Broker;
+use crate::config::keys::BrokerConfig;
+use crate::parts::appends::hidden_messages::{INDEXING, units_from};
+use crate::parts::timers::apache_files::{Checkpoint, Waiting, replace};
+use crate::parts::timers::records::{copy_of, entries_of};
+use crate::parts::timers::schedule::{Delivered, Entry};
+use crate::parts::timers::state::{QUEUE, load_delivered};
+use rmq_protocol::name_rules::TIMER_TOPIC;
+use rmq_protocol::names::QueueOffset;
+use rmq_store::{Store, Unit};
+use rmq_util::clock::TimestampMs;
 
 /// Most waiting messages that are listed, so that a stop stays short. The list has 52 bytes for each.
 const MAX_LISTED: usize = 1 << 20;

@@ -3,19 +3,19 @@
 //! The broker stores a note in the timer topic, which is due at the same time as the message. When the
 //! time comes, the message is dropped.
 
-use crate::engine::broker::Broker;
-use crate::engine::broker::operations::caller::Refusal;
-use crate::engine::broker::parts::appends::hidden_messages::{INDEXING, records_with_id};
-use crate::engine::broker::parts::appends::{Appender, NotPut, Puts};
-use crate::engine::broker::parts::timers::records::{entry_of_record, recall_key};
-use crate::engine::broker::parts::timers::state::QUEUE;
-use crate::engine::protocol::message::properties::{property, property_value, push_property};
-use crate::engine::protocol::message::recall_handle::RecallHandle;
-use crate::engine::protocol::message::record::Record;
-use crate::engine::protocol::name_rules::TIMER_TOPIC;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::store::Store;
-use crate::engine::util::clock::TimestampMs;
+use crate::Broker;
+use crate::operations::caller::Refusal;
+use crate::parts::appends::hidden_messages::{INDEXING, records_with_id};
+use crate::parts::appends::{Appender, NotPut, Puts};
+use crate::parts::timers::records::{entry_of_record, recall_key};
+use crate::parts::timers::state::QUEUE;
+use rmq_protocol::message::properties::{property, property_value, push_property};
+use rmq_protocol::message::recall_handle::RecallHandle;
+use rmq_protocol::message::record::Record;
+use rmq_protocol::name_rules::TIMER_TOPIC;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_store::Store;
+use rmq_util::clock::TimestampMs;
 
 /// Recalls the message of `topic` that `handle` names. Returns its id. Blocks.
 pub fn recall(broker: &Broker, topic: &str, handle: &str) -> Result<String, Refusal> {

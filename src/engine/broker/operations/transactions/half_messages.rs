@@ -5,18 +5,18 @@
 
 use std::ops::DerefMut;
 
-use crate::engine::broker::Broker;
-use crate::engine::broker::config::keys::BrokerConfig;
-use crate::engine::broker::parts::appends::hidden_messages::{Detour, units_from};
-use crate::engine::broker::parts::catalog::offsets::Offsets;
-use crate::engine::broker::parts::transactions::{Half, Ledger};
-use crate::engine::protocol::message::properties::{property, property_value, with_properties};
-use crate::engine::protocol::message::record::Record;
-use crate::engine::protocol::name_rules::{HALF_TOPIC, OP_HALF_TOPIC};
-use crate::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset};
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::frame::Reply;
-use crate::engine::store::{Store, StoreError};
+use crate::Broker;
+use crate::config::keys::BrokerConfig;
+use crate::parts::appends::hidden_messages::{Detour, units_from};
+use crate::parts::catalog::offsets::Offsets;
+use crate::parts::transactions::{Half, Ledger};
+use rmq_protocol::frame::Reply;
+use rmq_protocol::message::properties::{property, property_value, with_properties};
+use rmq_protocol::message::record::Record;
+use rmq_protocol::name_rules::{HALF_TOPIC, OP_HALF_TOPIC};
+use rmq_protocol::names::{PhysicalOffset, QueueId, QueueOffset};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_store::{Store, StoreError};
 
 /// The queue in which new half messages are stored.
 pub const HALF_QUEUE: QueueId = QueueId(0);
@@ -40,7 +40,7 @@ pub fn detour(
 }
 
 /// The group whose offsets are the progress of the checks.
-pub const CHECK_GROUP: &str = crate::engine::broker::parts::transactions::CHECK_GROUP;
+pub const CHECK_GROUP: &str = crate::parts::transactions::CHECK_GROUP;
 
 /// The progress of the checks in the topic of half messages or in that of their notes.
 pub fn check_progress(store: &Store, offsets: &Offsets, topic: &str) -> QueueOffset {
@@ -108,9 +108,7 @@ pub fn real_place<'a>(half: &Record<'a>) -> Option<(&'a str, QueueId)> {
 
 impl Broker {
     /// Locks the ledger of transactions, and loads it if necessary. Blocks.
-    pub(in crate::engine::broker) fn ledger(
-        &self,
-    ) -> Result<impl DerefMut<Target = Ledger>, StoreError> {
+    pub(crate) fn ledger(&self) -> Result<impl DerefMut<Target = Ledger>, StoreError> {
         self.transactions.lock(|| load_ledger(&self.store, &self.offsets))
     }
 }

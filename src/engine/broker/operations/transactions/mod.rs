@@ -13,31 +13,27 @@ use tokio::sync::watch;
 use super::caller::{Caller, Refusal};
 use super::send::checks::message_illegal;
 use super::transactions::half_messages::{DONE_TAG, HALF_QUEUE, real_place};
-use crate::engine::broker::Broker;
-use crate::engine::broker::acl::Actions;
-use crate::engine::broker::config::keys::BrokerConfig;
-use crate::engine::broker::parts::appends::hidden_messages::{is_withdrawn, real_topic};
-use crate::engine::broker::parts::appends::{Appender, NotPut, Outcome, Puts};
-use crate::engine::broker::parts::timers;
-use crate::engine::broker::parts::timers::levels::Delay;
-use crate::engine::broker::parts::transactions::{
-    Decision, DecisionResult, Half, Ledger, Standing,
-};
-use crate::engine::broker::parts::waiting::busy::busy_for;
-use crate::engine::broker::parts::waiting::lanes::Class;
-use crate::engine::protocol::headers::messages::transaction::EndTransactionHeader;
-use crate::engine::protocol::message::properties::{
-    property, property_value, push_property, with_properties,
-};
-use crate::engine::protocol::message::record::{Record, RecordLimit};
-use crate::engine::protocol::message::sys_flag;
-use crate::engine::protocol::name_rules::{HALF_TOPIC, OP_HALF_TOPIC};
-use crate::engine::protocol::names::{QueueId, QueueOffset};
-use crate::engine::protocol::request::responses::{NO_REMARK, ResponseCode};
-use crate::engine::remoting::frame::Reply;
-use crate::engine::store::{AppendStatus, StoreError};
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::spawn_blocking;
+use crate::Broker;
+use crate::acl::Actions;
+use crate::config::keys::BrokerConfig;
+use crate::parts::appends::hidden_messages::{is_withdrawn, real_topic};
+use crate::parts::appends::{Appender, NotPut, Outcome, Puts};
+use crate::parts::timers;
+use crate::parts::timers::levels::Delay;
+use crate::parts::transactions::{Decision, DecisionResult, Half, Ledger, Standing};
+use crate::parts::waiting::busy::busy_for;
+use crate::parts::waiting::lanes::Class;
+use rmq_protocol::frame::Reply;
+use rmq_protocol::headers::messages::transaction::EndTransactionHeader;
+use rmq_protocol::message::properties::{property, property_value, push_property, with_properties};
+use rmq_protocol::message::record::{Record, RecordLimit};
+use rmq_protocol::message::sys_flag;
+use rmq_protocol::name_rules::{HALF_TOPIC, OP_HALF_TOPIC};
+use rmq_protocol::names::{QueueId, QueueOffset};
+use rmq_protocol::request::responses::{NO_REMARK, ResponseCode};
+use rmq_store::{AppendStatus, StoreError};
+use rmq_util::clock::TimestampMs;
+use rmq_util::tasks::spawn_blocking;
 
 /// A decision that is submitted to the append thread.
 pub struct Submitted {

@@ -2,12 +2,12 @@
 
 use super::hidden_messages::is_withdrawn;
 use super::{NotPut, Puts};
-use crate::engine::protocol::message::properties::{property, property_value, with_properties};
-use crate::engine::protocol::message::record::{Record, RecordError, RecordLimit};
-use crate::engine::protocol::name_rules::{HALF_TOPIC, TIMER_TOPIC};
-use crate::engine::protocol::names::{PhysicalOffset, QueueId};
-use crate::engine::store::{AppendStatus, Appended, Store, StoreError};
-use crate::engine::util::clock::TimestampMs;
+use rmq_protocol::message::properties::{property, property_value, with_properties};
+use rmq_protocol::message::record::{Record, RecordError, RecordLimit};
+use rmq_protocol::name_rules::{HALF_TOPIC, TIMER_TOPIC};
+use rmq_protocol::names::{PhysicalOffset, QueueId};
+use rmq_store::{AppendStatus, Appended, Store, StoreError};
+use rmq_util::clock::TimestampMs;
 
 /// Stores copies of hidden messages, and returns the result of each. A copy that can never be stored
 /// is logged, and its result is `None`. Blocks.

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use tokio::runtime::Handle;
 
-use crate::engine::store::{AppendedBy, Group, Refused, Store};
+use rmq_store::{AppendedBy, Group, Refused, Store};
 
 /// Largest request that a network thread appends, in bytes.
 const MOST_BYTES: usize = 16 << 10;

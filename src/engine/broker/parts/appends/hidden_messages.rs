@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::engine::protocol::delay_level::delay_field;
-use crate::engine::protocol::message::properties::{property, property_value, with_properties};
-use crate::engine::protocol::message::record::Record;
-use crate::engine::protocol::name_rules::hides_messages;
-use crate::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset};
-use crate::engine::store::{IndexQuery, Store, StoreError, Unit, UnitTag};
-use crate::engine::util::clock::TimestampMs;
+use rmq_protocol::delay_level::delay_field;
+use rmq_protocol::message::properties::{property, property_value, with_properties};
+use rmq_protocol::message::record::Record;
+use rmq_protocol::name_rules::hides_messages;
+use rmq_protocol::names::{PhysicalOffset, QueueId, QueueOffset};
+use rmq_store::{IndexQuery, Store, StoreError, Unit, UnitTag};
+use rmq_util::clock::TimestampMs;
 
 /// Time for queues and index to contain a message that was just stored.
 pub const INDEXING: Duration = Duration::from_secs(1);
@@ -60,7 +60,7 @@ pub fn readable_with_id(store: &Store, topic: &str, id: &str) -> (Vec<Bytes>, Op
 }
 
 /// The units of a queue from `from` on, or from its first one. Ends after an error. Blocks.
-pub(in crate::engine::broker) fn units_from<'s>(
+pub(crate) fn units_from<'s>(
     store: &'s Store,
     (topic, queue): (&'s str, QueueId),
     from: QueueOffset,

@@ -15,16 +15,16 @@ use tokio::sync::oneshot;
 use self::helpers::AppendHelpers;
 use self::hidden_messages::transaction_field;
 use super::waiting::busy::busy_for;
-use crate::engine::broker::stats::Stats;
-use crate::engine::broker::stats::counter::Count;
-use crate::engine::protocol::message::record::{Record, RecordLimit, body_crc};
-use crate::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset, TopicName};
-use crate::engine::store::{
+use crate::stats::Stats;
+use crate::stats::counter::Count;
+use rmq_protocol::message::record::{Record, RecordLimit, body_crc};
+use rmq_protocol::names::{PhysicalOffset, QueueId, QueueOffset, TopicName};
+use rmq_store::{
     AppendSink, AppendStatus, Appended, Entries, Entry, Group, Kind, Queue, RefusedReason, Store,
     Ticket, key_hashes,
 };
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::wait_for_other_thread;
+use rmq_util::clock::TimestampMs;
+use rmq_util::tasks::wait_for_other_thread;
 
 /// Records to be submitted to the append thread together.
 pub struct Puts<'b> {
@@ -140,7 +140,7 @@ impl Puts<'_> {
     }
 
     /// Lets the store accept the records while the disk is nearly full, if `uses_reserve` is true.
-    pub(in crate::engine::broker) fn with_reserve(self, uses_reserve: bool) -> Self {
+    pub(crate) fn with_reserve(self, uses_reserve: bool) -> Self {
         Self { uses_reserve, ..self }
     }
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use super::losses::GroupQueue;
-use crate::engine::protocol::names::{GroupName, QueueId, TopicName};
+use rmq_protocol::names::{GroupName, QueueId, TopicName};
 
 pub struct GroupQueueMap<T> {
     /// Contains no empty map.

@@ -10,18 +10,15 @@ use std::sync::Arc;
 use super::settings::{Settings, Snapshot};
 use super::table_file::TableFolder;
 use super::versioned_table::VersionedTable;
-use crate::engine::broker::config::keys::BrokerConfig;
-use crate::engine::protocol::bodies::data_version::DataVersion;
-use crate::engine::protocol::bodies::groups::assignment::{
-    ReceiveMode, ReceiveModeBody, ReceiveModes,
-};
-use crate::engine::protocol::bodies::groups::subscription_group::{
+use crate::config::keys::BrokerConfig;
+use rmq_protocol::bodies::data_version::DataVersion;
+use rmq_protocol::bodies::groups::assignment::{ReceiveMode, ReceiveModeBody, ReceiveModes};
+use rmq_protocol::bodies::groups::subscription_group::{
     SubscriptionGroupConfig, SubscriptionGroupTable,
 };
-use crate::engine::protocol::bodies::topic_config::MAX_QUEUES;
-use crate::engine::protocol::name_rules::{BUILT_IN_GROUPS, SYSTEM_GROUP_PREFIX};
-use crate::engine::protocol::names::{GroupName, check_len};
-use crate::engine::util::generics::CollectSorted;
+use rmq_protocol::bodies::topic_config::MAX_QUEUES;
+use rmq_protocol::name_rules::{BUILT_IN_GROUPS, SYSTEM_GROUP_PREFIX};
+use rmq_protocol::names::{GroupName, check_len};
 
 /// The consumer groups and their settings.
 pub struct Groups {
@@ -29,7 +26,7 @@ pub struct Groups {
 }
 
 impl Groups {
-    pub(in crate::engine::broker) fn open_in(folder: &TableFolder) -> io::Result<Self> {
+    pub(crate) fn open_in(folder: &TableFolder) -> io::Result<Self> {
         let built_in =
             BUILT_IN_GROUPS.map(|name| (GroupName::from(name), SubscriptionGroupConfig::new(name)));
         let file = folder.file("subscriptionGroup.json");
@@ -78,7 +75,7 @@ impl Groups {
     }
 
     /// Allows or forbids `group` to read `topic`.
-    pub(in crate::engine::broker) fn set_readable(&self, group: &str, topic: &str, readable: bool) {
+    pub(crate) fn set_readable(&self, group: &str, topic: &str, readable: bool) {
         self.table.change(|groups| {
             let Some(group) = groups.get_mut(group) else { return false };
             let forbidden = &mut Arc::make_mut(group).forbidden_topics;
@@ -87,7 +84,7 @@ impl Groups {
     }
 
     /// The topics and groups that receive by POP.
-    pub(in crate::engine::broker) fn receive_modes(&self) -> ReceiveModes {
+    pub(crate) fn receive_modes(&self) -> ReceiveModes {
         let mut modes = ReceiveModes::default();
         for (group, settings) in &self.snapshot().entries {
             for topic in &settings.pop_topics {
@@ -141,9 +138,7 @@ impl Settings for SubscriptionGroupConfig {
         let groups = table.entries.iter();
         SubscriptionGroupTable {
             data_version: table.version,
-            subscription_group_table: groups
-                .map(|(n, g)| (n.clone(), (**g).clone()))
-                .collect_sorted(),
+            subscription_group_table: groups.map(|(n, g)| (n.clone(), (**g).clone())).collect(),
         }
     }
 

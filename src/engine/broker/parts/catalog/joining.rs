@@ -7,16 +7,17 @@
 use std::sync::atomic::Ordering;
 
 use super::Topics;
-use crate::engine::protocol::bodies::growing::JOINING;
-use crate::engine::protocol::name_rules::SELF_TEST_TOPIC;
+use rmq_protocol::bodies::growing::JOINING;
+use rmq_protocol::name_rules::SELF_TEST_TOPIC;
 
 impl Topics {
-    pub(crate) fn is_joining(&self) -> bool {
+    #[doc(hidden)]
+    pub fn is_joining(&self) -> bool {
         self.get(SELF_TEST_TOPIC).is_some_and(|topic| topic.attributes.contains_key(JOINING))
     }
 
     /// Begins or ends the join. Blocks.
-    pub(in crate::engine::broker) fn set_joining(&self, is_joining: bool) {
+    pub(crate) fn set_joining(&self, is_joining: bool) {
         let Some(topic) = self.get(SELF_TEST_TOPIC).filter(|_| self.is_joining() != is_joining)
         else {
             return;
@@ -32,17 +33,17 @@ impl Topics {
     }
 
     /// Whether the broker is read-only in all routes, and creates no topic for a send.
-    pub(in crate::engine::broker) fn keeps_producers_away(&self) -> bool {
+    pub(crate) fn keeps_producers_away(&self) -> bool {
         self.waits_for_join.load(Ordering::Relaxed) && self.is_joining()
     }
 
     /// Call it at the start. A join that the broker learns of later, from its master, keeps nobody away.
-    pub(in crate::engine::broker) fn close_while_joining(&self) {
+    pub(crate) fn close_while_joining(&self) {
         self.waits_for_join.store(self.is_joining(), Ordering::Relaxed);
     }
 
     /// Lets producers in although the join has not ended. Blocks.
-    pub(in crate::engine::broker) fn open_while_joining(&self) {
+    pub(crate) fn open_while_joining(&self) {
         self.waits_for_join.store(false, Ordering::Relaxed);
         // Name servers ignore topics whose version they know.
         self.touch();

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use crate::engine::protocol::names::QueueOffset;
+use rmq_protocol::names::QueueOffset;
 
 /// Bytes of the saved table from which on it takes no further readers.
 const MAX_LEN: usize = 64 << 20;
@@ -239,7 +239,7 @@ impl LightOffsets {
 #[cfg(test)]
 mod tests {
     use super::{LightOffsets, NotCommitted, Reader};
-    use crate::engine::protocol::names::QueueOffset;
+    use rmq_protocol::names::QueueOffset;
 
     #[test]
     fn names_with_the_separator_are_kept_apart_or_refused() {

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 
 use super::light_offsets::Reader;
 use super::positions::Asker;
-use crate::engine::protocol::names::PhysicalOffset;
+use rmq_protocol::names::PhysicalOffset;
 
 /// Number of checked readers at which the checks end. The table of offsets has room for fewer.
 const MAX_READERS: usize = 3_000_000;

@@ -16,12 +16,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use crate::engine::broker::parts::catalog::slave_progress::QueueKey;
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::survey::{Loss, LossCause};
-use crate::engine::protocol::names::{QueueId, QueueOffset, TopicName};
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::CollectSorted;
+use crate::parts::catalog::slave_progress::QueueKey;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::survey::{Loss, LossCause};
+use rmq_protocol::names::{QueueId, QueueOffset, TopicName};
+use rmq_util::clock::TimestampMs;
 
 /// Above this number of entries for a queue, old ones are joined.
 const MOST_IN_QUEUE: usize = 16;
@@ -225,8 +224,7 @@ impl Losses {
     pub fn replace(&self, VersionedLosses { version, losses }: VersionedLosses) -> bool {
         let _noting = self.noting.lock();
         let mut ledger = self.ledger.lock();
-        let new =
-            Ledger { queues: losses.into_iter().collect_sorted(), version, ..Ledger::default() };
+        let new = Ledger { queues: losses.into_iter().collect(), version, ..Ledger::default() };
         let old = std::mem::replace(&mut *ledger, new);
         old.version != ledger.version || old.queues != ledger.queues
     }

@@ -25,7 +25,7 @@ pub mod starts;
 mod surviving_copy;
 pub mod system_topics;
 pub mod table_file;
-pub(in crate::engine::broker) mod topic_ages;
+pub(crate) mod topic_ages;
 pub mod versioned_table;
 pub mod wake;
 
@@ -40,15 +40,12 @@ use self::topic_ages::TopicAges;
 use self::versioned_table::{Unsaved, VersionedTable};
 use self::wake::Wake;
 use super::letter_case::{Folders, LetterCase};
-use crate::engine::broker::config::keys::BrokerConfig;
-use crate::engine::protocol::bodies::data_version::DataVersion;
-use crate::engine::protocol::bodies::topic_config::{
-    MAX_QUEUES, PERM_INHERIT, TopicConfig, TopicConfigTable,
-};
-use crate::engine::protocol::light::is_light_queue;
-use crate::engine::protocol::name_rules::AUTO_CREATE_TOPIC;
-use crate::engine::protocol::names::{RETRY_TOPIC_PREFIX, TopicName};
-use crate::engine::util::generics::CollectSorted;
+use crate::config::keys::BrokerConfig;
+use rmq_protocol::bodies::data_version::DataVersion;
+use rmq_protocol::bodies::topic_config::{MAX_QUEUES, PERM_INHERIT, TopicConfig, TopicConfigTable};
+use rmq_protocol::light::is_light_queue;
+use rmq_protocol::name_rules::AUTO_CREATE_TOPIC;
+use rmq_protocol::names::{RETRY_TOPIC_PREFIX, TopicName};
 
 /// Bit of `topicSysFlag`: the topic belongs to a unit.
 pub const SYS_FLAG_UNIT: i32 = 1;
@@ -63,11 +60,11 @@ pub struct Topics {
     letter_case: LetterCase,
     /// See `joining.rs`.
     waits_for_join: AtomicBool,
-    pub(in crate::engine::broker) ages: TopicAges,
+    pub(crate) ages: TopicAges,
 }
 
 impl Topics {
-    pub(in crate::engine::broker) fn open_in(
+    pub(crate) fn open_in(
         folder: &TableFolder,
         config: &BrokerConfig,
         registration: Wake,
@@ -88,7 +85,7 @@ impl Topics {
 
     /// Gives an age to each topic that has none, and drops the ages of other topics. Call it at the start,
     /// with whether the store `is_new`. Blocks.
-    pub(in crate::engine::broker) fn complete_ages(&self, is_new: bool) {
+    pub(crate) fn complete_ages(&self, is_new: bool) {
         let topics = self.snapshot().entries;
         self.ages.retain(&|topic| topics.contains_key(topic));
         self.ages.note(topics.keys(), is_new);
@@ -96,7 +93,7 @@ impl Topics {
     }
 
     /// On a disk that ignores letter case, returns the folders that new topics have to claim. Blocks.
-    pub(in crate::engine::broker) fn folders(&self) -> Option<Folders<'_>> {
+    pub(crate) fn folders(&self) -> Option<Folders<'_>> {
         self.letter_case.folders(&|| self.snapshot().entries.keys().cloned().collect())
     }
 
@@ -285,7 +282,7 @@ impl Settings for TopicConfig {
         let topics = table.entries.iter();
         TopicConfigTable {
             data_version: table.version,
-            topic_config_table: topics.map(|(n, t)| (n.clone(), (**t).clone())).collect_sorted(),
+            topic_config_table: topics.map(|(n, t)| (n.clone(), (**t).clone())).collect(),
         }
     }
 

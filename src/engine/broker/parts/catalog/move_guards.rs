@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use super::group_queue_map::GroupQueueMap;
 use super::losses::GroupQueue;
 use super::slave_progress::{QueueKey, queue_key};
-use crate::engine::protocol::names::QueueOffset;
+use rmq_protocol::names::QueueOffset;
 
 /// Most seeks that a guard remembers.
 const MAX_SEEKS: usize = 4;

@@ -12,8 +12,8 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::Topics;
-use crate::engine::protocol::names::TopicName;
-use crate::engine::store::Arrivals;
+use rmq_protocol::names::TopicName;
+use rmq_store::Arrivals;
 
 /// Pause after an unknown topic, because more of them may follow.
 const GATHERING: Duration = Duration::from_millis(100);

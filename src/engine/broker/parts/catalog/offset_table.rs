@@ -12,12 +12,11 @@ use super::move_history::MoveHistory;
 use super::positions::UncheckedGroup;
 use super::reading_modes::SeenMode;
 use super::slave_progress::{Consumed, MasterVersions, QueueKey};
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::groups::offsets::ConsumerOffsetTable;
-use crate::engine::protocol::light::is_light_queue;
-use crate::engine::protocol::names::{QueueId, QueueOffset};
-use crate::engine::remoting::frame::MAX_FRAME_LEN;
-use crate::engine::util::generics::CollectSorted;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::groups::offsets::ConsumerOffsetTable;
+use rmq_protocol::frame::MAX_FRAME_LEN;
+use rmq_protocol::light::is_light_queue;
+use rmq_protocol::names::{QueueId, QueueOffset};
 
 /// Maximum size in bytes of the answer to GET_ALL_CONSUMER_OFFSET (43): a frame, minus 64 KiB for
 /// the header.
@@ -26,7 +25,7 @@ const MAX_ANSWER_LEN: usize = MAX_FRAME_LEN - 64 * 1024;
 /// The table as rmq saves it and sends it to slaves.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(in crate::engine::broker) struct MarkedTable {
+pub(crate) struct MarkedTable {
     pub offset_table: BTreeMap<String, BTreeMap<QueueId, QueueOffset>>,
     /// See `Offsets::agrees_with_cursors`. Apache drops this key when it writes the file.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -90,7 +89,7 @@ impl MarkedTable {
 
         let mut room = MAX_ANSWER_LEN.saturating_sub(self.encode().len());
         for entry in entries {
-            let alone = ConsumerOffsetTable { offset_table: [entry].collect_sorted() };
+            let alone = ConsumerOffsetTable { offset_table: [entry].into_iter().collect() };
             let Some(left) = room.checked_sub(alone.encode().len()) else { continue };
             room = left;
             self.offset_table.extend(alone.offset_table);
@@ -127,7 +126,7 @@ impl MarkedTable {
             if !is_light {
                 self.offset_table
                     .entry(key.clone())
-                    .or_insert_with(|| [(QueueId(0), *offset)].collect_sorted());
+                    .or_insert_with(|| [(QueueId(0), *offset)].into_iter().collect());
             }
             is_light
         });

@@ -24,21 +24,16 @@ use super::reading_modes::{ReadingModes, SeenMode};
 use super::shortening::Shortening;
 use super::slave_progress::{Consumed, FirstPull, MasterVersions, SlaveProgress, queue_key};
 use super::table_file::{TableFile, TableFolder};
-use crate::engine::broker::config::keys::BrokerConfig;
-use crate::engine::broker::parts::catalog::losses::{
-    GroupQueue, LossList, Losses, VersionedLosses,
-};
-use crate::engine::broker::parts::catalog::starts::Starts;
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::groups::offsets::{
-    ConsumerOffsetTable, TOPIC_GROUP_SEPARATOR,
-};
-use crate::engine::protocol::bodies::json::fastjson::Form;
-use crate::engine::protocol::light::is_light_queue;
-use crate::engine::protocol::names::{GroupName, QueueId, QueueOffset, TopicName, check_len};
-use crate::engine::store::Store;
-use crate::engine::util::generics::{CollectSorted, SortIndirect};
-use crate::engine::util::text::unknown_keys::UnknownKeys;
+use crate::config::keys::BrokerConfig;
+use crate::parts::catalog::losses::{GroupQueue, LossList, Losses, VersionedLosses};
+use crate::parts::catalog::starts::Starts;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::groups::offsets::{ConsumerOffsetTable, TOPIC_GROUP_SEPARATOR};
+use rmq_protocol::bodies::json::fastjson::Form;
+use rmq_protocol::light::is_light_queue;
+use rmq_protocol::names::{GroupName, QueueId, QueueOffset, TopicName, check_len};
+use rmq_store::Store;
+use rmq_util::text::unknown_keys::UnknownKeys;
 
 /// Once the saved table would have this size in bytes, it accepts no new offsets of groups and
 /// queues that this broker does not know. Clients may commit offsets for groups that were never
@@ -53,15 +48,15 @@ type Table = HashMap<TopicName, HashMap<GroupName, Queues>>;
 
 /// The committed offsets of all consumer groups.
 pub struct Offsets {
-    pub(in crate::engine::broker) file: TableFile,
-    pub(in crate::engine::broker) guards: MoveGuards,
-    pub(in crate::engine::broker) positions: Positions,
-    pub(in crate::engine::broker) light_positions: LightPositions,
-    pub(in crate::engine::broker) shortening: Shortening,
-    pub(in crate::engine::broker) modes: ReadingModes,
-    pub(in crate::engine::broker) losses: Losses,
-    pub(in crate::engine::broker) starts: Starts,
-    pub(in crate::engine::broker) light: LightOffsets,
+    pub(crate) file: TableFile,
+    pub(crate) guards: MoveGuards,
+    pub(crate) positions: Positions,
+    pub(crate) light_positions: LightPositions,
+    pub(crate) shortening: Shortening,
+    pub(crate) modes: ReadingModes,
+    pub(crate) losses: Losses,
+    pub(crate) starts: Starts,
+    pub(crate) light: LightOffsets,
     /// Locked before `table`.
     on_slave: Mutex<SlaveProgress>,
     /// On a slave: where groups have begun to pull since its last report.
@@ -80,10 +75,7 @@ pub struct Offsets {
 }
 
 impl Offsets {
-    pub(in crate::engine::broker) fn open_in(
-        folder: &TableFolder,
-        config: &BrokerConfig,
-    ) -> io::Result<Self> {
+    pub(crate) fn open_in(folder: &TableFolder, config: &BrokerConfig) -> io::Result<Self> {
         let mut file = folder.file("consumerOffset.json");
         let (mut saved, unknown_keys) = file.load_json::<MarkedTable>()?;
         let light = LightOffsets::default();
@@ -124,7 +116,7 @@ impl Offsets {
         let is_slave = config.is_slave() && !config.enable_dleger_commit_log;
         if is_slave {
             let parts = saved.consumed_on_slave.into_iter();
-            let consumed = parts.map(|part| (part.place.clone(), part)).collect_sorted();
+            let consumed = parts.map(|part| (part.place.clone(), part)).collect();
             *offsets.on_slave.lock() = SlaveProgress {
                 consumed,
                 master_versions,
@@ -166,11 +158,7 @@ impl Offsets {
 
     /// Like [`Offsets::adopt`] for the offsets of the master, with their `guards`. Keeps the progress that the
     /// master does not know yet.
-    pub(in crate::engine::broker) fn adopt_from_master(
-        &self,
-        other: ConsumerOffsetTable,
-        guards: SavedGuards,
-    ) {
+    pub(crate) fn adopt_from_master(&self, other: ConsumerOffsetTable, guards: SavedGuards) {
         let on_slave = self.on_slave.lock();
         let is_covered = |(group, topic, _): GroupQueue<'_>| {
             other.offset_table.contains_key(&key_of(topic, group))
@@ -186,7 +174,7 @@ impl Offsets {
 
     /// On a slave: commits `to`, and remembers that for the master. `first` is where a group without an
     /// offset begins, if the broker decides that.
-    pub(in crate::engine::broker) fn commit_on_slave(
+    pub(crate) fn commit_on_slave(
         &self,
         (group, topic, queue): (&str, &str, QueueId),
         first: Option<QueueOffset>,
@@ -200,12 +188,12 @@ impl Offsets {
         self.commit(group, topic, queue, to);
     }
 
-    pub(in crate::engine::broker) fn consumed_on_slave(&self) -> Vec<Consumed> {
+    pub(crate) fn consumed_on_slave(&self) -> Vec<Consumed> {
         self.on_slave.lock().consumed.values().cloned().collect()
     }
 
     /// On a slave: forgets the `parts` that the master has received, unless they have grown since.
-    pub(in crate::engine::broker) fn forget_reported(&self, parts: &[Consumed]) {
+    pub(crate) fn forget_reported(&self, parts: &[Consumed]) {
         let consumed = &mut self.on_slave.lock().consumed;
         for part in parts {
             if consumed.get(&part.place).is_some_and(|now| now.to == part.to) {
@@ -216,11 +204,7 @@ impl Offsets {
     }
 
     /// On a slave: remembers for the master where a group has begun to pull.
-    pub(in crate::engine::broker) fn note_pull_on_slave(
-        &self,
-        place: GroupQueue<'_>,
-        offset: QueueOffset,
-    ) {
+    pub(crate) fn note_pull_on_slave(&self, place: GroupQueue<'_>, offset: QueueOffset) {
         let first_pulls = &mut *self.first_pulls.lock();
         if first_pulls.get_mut(place).is_none() {
             first_pulls.insert(place, offset);
@@ -228,11 +212,11 @@ impl Offsets {
     }
 
     /// Lets the next pull on a slave count as the first one.
-    pub(in crate::engine::broker) fn forget_pull_on_slave(&self, place: GroupQueue<'_>) {
+    pub(crate) fn forget_pull_on_slave(&self, place: GroupQueue<'_>) {
         self.first_pulls.lock().remove(place);
     }
 
-    pub(in crate::engine::broker) fn first_pulls_on_slave(&self) -> Vec<FirstPull> {
+    pub(crate) fn first_pulls_on_slave(&self) -> Vec<FirstPull> {
         let mut pulls = Vec::new();
         self.first_pulls.lock().for_each(&mut |place, offset| {
             pulls.push(FirstPull { place: queue_key(place), offset: *offset });
@@ -241,60 +225,57 @@ impl Offsets {
     }
 
     /// See [`SlaveProgress::master_versions`].
-    pub(in crate::engine::broker) fn master_versions(&self) -> Option<MasterVersions> {
+    pub(crate) fn master_versions(&self) -> Option<MasterVersions> {
         self.on_slave.lock().master_versions
     }
 
-    pub(in crate::engine::broker) fn set_master_versions(&self, versions: MasterVersions) {
+    pub(crate) fn set_master_versions(&self, versions: MasterVersions) {
         let before = self.on_slave.lock().master_versions.replace(versions);
         self.changed.fetch_or(before != Some(versions), Ordering::AcqRel);
     }
 
     /// Replaces [`SlaveProgress::master_keys`], and returns the previous ones.
-    pub(in crate::engine::broker) fn replace_master_keys(
-        &self,
-        keys: BTreeSet<String>,
-    ) -> BTreeSet<String> {
+    pub(crate) fn replace_master_keys(&self, keys: BTreeSet<String>) -> BTreeSet<String> {
         std::mem::replace(&mut self.on_slave.lock().master_keys, keys)
     }
 
     /// Call it before an operator moves `group` in `topic`, so that no progress on a slave undoes the move. An
     /// empty name stands for all.
-    pub(in crate::engine::broker) fn note_move(&self, group: &str, topic: &str) {
+    pub(crate) fn note_move(&self, group: &str, topic: &str) {
         let is_changed = self.moves.lock().note(group, topic);
         self.changed.fetch_or(is_changed, Ordering::AcqRel);
     }
 
     /// See [`SlaveProgress::master_moves`].
-    pub(in crate::engine::broker) fn set_master_moves(&self, count: Option<u64>) {
+    pub(crate) fn set_master_moves(&self, count: Option<u64>) {
         let before = std::mem::replace(&mut self.on_slave.lock().master_moves, count);
         self.changed.fetch_or(before != count, Ordering::AcqRel);
     }
 
     /// Replaces the ledger by that of the master.
-    pub(in crate::engine::broker) fn adopt_losses(&self, losses: LossList, version: Option<u64>) {
+    pub(crate) fn adopt_losses(&self, losses: LossList, version: Option<u64>) {
         let losses = VersionedLosses { version: version.unwrap_or(0), losses };
         self.changed.fetch_or(self.losses.replace(losses), Ordering::AcqRel);
     }
 
-    pub(in crate::engine::broker) fn note_modes(&self, modes: Vec<SeenMode>) {
+    pub(crate) fn note_modes(&self, modes: Vec<SeenMode>) {
         self.changed.fetch_or(self.modes.extend(modes), Ordering::AcqRel);
     }
 
     /// Keeps only the guards and modes whose group and topic `is_kept` accepts.
-    pub(in crate::engine::broker) fn retain_readers(&self, is_kept: &dyn Fn(&str, &str) -> bool) {
+    pub(crate) fn retain_readers(&self, is_kept: &dyn Fn(&str, &str) -> bool) {
         self.guards.retain(&|(group, topic, _), _| is_kept(group, topic));
         let has_removed = self.modes.retain(|seen| is_kept(&seen.group, &seen.topic));
         self.changed.fetch_or(has_removed, Ordering::AcqRel);
     }
 
     /// Lets the next save write the table, whose losses have changed.
-    pub(in crate::engine::broker) fn touch(&self) {
+    pub(crate) fn touch(&self) {
         self.changed.store(true, Ordering::Release);
     }
 
     /// On a master: commits the end of a `part` that was consumed on a slave, if that skips no message.
-    pub(in crate::engine::broker) fn continue_after(&self, part: &Consumed) {
+    pub(crate) fn continue_after(&self, part: &Consumed) {
         let (group, topic, queue) = &part.place;
         let moves = self.moves.lock();
         let is_moved = self.guards.is_pending((group, topic, *queue))
@@ -306,7 +287,7 @@ impl Offsets {
     }
 
     /// Whether the table is full, so that it only accepts new offsets of known groups and queues.
-    pub(in crate::engine::broker) fn is_full(&self) -> bool {
+    pub(crate) fn is_full(&self) -> bool {
         self.len.load(Ordering::Acquire) >= ROOM_FOR_UNKNOWN
     }
 
@@ -346,7 +327,7 @@ impl Offsets {
     }
 
     /// Commits `new` if the committed offset is still `old`. Returns whether it was.
-    pub(in crate::engine::broker) fn exchange(
+    pub(crate) fn exchange(
         &self,
         group: &str,
         topic: &str,
@@ -365,11 +346,11 @@ impl Offsets {
 
     /// Whether every move of a group that has cursors is also in the commit log. The cursors there
     /// are then at least as new as this table.
-    pub(in crate::engine::broker) fn agrees_with_cursors(&self) -> bool {
+    pub(crate) fn agrees_with_cursors(&self) -> bool {
         self.agrees_with_cursors.load(Ordering::Acquire)
     }
 
-    pub(in crate::engine::broker) fn set_agrees_with_cursors(&self, agrees: bool) {
+    pub(crate) fn set_agrees_with_cursors(&self, agrees: bool) {
         if self.agrees_with_cursors.swap(agrees, Ordering::AcqRel) != agrees {
             self.changed.store(true, Ordering::Release);
         }
@@ -377,10 +358,7 @@ impl Offsets {
 
     /// Lowers each offset to the `end` of its queue, and ends the guards of moves that a commit has followed.
     /// Returns the number of changed offsets.
-    pub(in crate::engine::broker) fn limit_to(
-        &self,
-        end: &dyn Fn(&str, QueueId) -> QueueOffset,
-    ) -> usize {
+    pub(crate) fn limit_to(&self, end: &dyn Fn(&str, QueueId) -> QueueOffset) -> usize {
         let mut lowered = 0;
         for (topic, groups) in self.table.read().iter() {
             for queues in groups.values() {
@@ -398,7 +376,7 @@ impl Offsets {
     }
 
     /// Moves all groups to the start of a queue whose offsets begin at 0 again.
-    pub(in crate::engine::broker) fn restart_queue(&self, topic: &str, queue: QueueId) {
+    pub(crate) fn restart_queue(&self, topic: &str, queue: QueueId) {
         self.on_slave.lock().consumed.retain(|(_, own, id), _| (&**own, *id) != (topic, queue));
         for group in self.groups_of(topic) {
             if self.get(&group, topic, queue).is_some() {
@@ -408,7 +386,7 @@ impl Offsets {
     }
 
     /// Removes the offsets of all groups in `topic`.
-    pub(in crate::engine::broker) fn remove_topic(&self, topic: &str) {
+    pub(crate) fn remove_topic(&self, topic: &str) {
         if is_light_queue(topic) {
             self.light.retain(|reader| reader.queue != topic);
         }
@@ -418,7 +396,7 @@ impl Offsets {
     }
 
     /// Keeps only the offsets whose topic and group `is_kept` accepts.
-    pub(in crate::engine::broker) fn retain(&self, is_kept: &dyn Fn(&str, &str) -> bool) {
+    pub(crate) fn retain(&self, is_kept: &dyn Fn(&str, &str) -> bool) {
         let mut table = self.table.write();
         table.retain(|topic, groups| {
             let before = groups.len();
@@ -455,7 +433,7 @@ impl Offsets {
         let table = self.table.read();
         let mut topics: Vec<TopicName> =
             table.iter().filter(|(_, g)| g.contains_key(group)).map(|(t, _)| t.clone()).collect();
-        topics.order();
+        topics.sort();
         topics
     }
 
@@ -489,12 +467,12 @@ impl Offsets {
     }
 
     /// Like [`Offsets::to_answer`], with what a member of a failover group needs to take over.
-    pub(in crate::engine::broker) fn to_copy_for_member(&self) -> Vec<u8> {
+    pub(crate) fn to_copy_for_member(&self) -> Vec<u8> {
         self.copy().into_answer()
     }
 
     /// Like [`Offsets::to_copy_for_member`], for a slave of rmq, which reports its progress.
-    pub(in crate::engine::broker) fn to_copy_for_slave(&self) -> Vec<u8> {
+    pub(crate) fn to_copy_for_slave(&self) -> Vec<u8> {
         let mut moves = self.moves.lock();
         self.changed.fetch_or(moves.note_slave(), Ordering::AcqRel);
         let count = moves.count();
@@ -531,7 +509,7 @@ impl Offsets {
 
     /// Saves the table after flushing the log of `store`, so that no offset passes a message whose
     /// retry, dead letter or copy a power cut would remove. Blocks.
-    pub(in crate::engine::broker) fn save_behind(&self, store: &Store) {
+    pub(crate) fn save_behind(&self, store: &Store) {
         self.save_after(&|| store.flush_log());
     }
 
@@ -551,7 +529,7 @@ impl Offsets {
     }
 
     /// Like [`Offsets::save`]. Copies the table, calls `prepare`, and writes the copy if that succeeds.
-    pub(in crate::engine::broker) fn save_after(&self, prepare: &dyn Fn() -> bool) {
+    pub(crate) fn save_after(&self, prepare: &dyn Fn() -> bool) {
         let _saving = self.saving.lock();
         let is_changed = self.changed.swap(false, Ordering::AcqRel)
             | self.light.take_changed()

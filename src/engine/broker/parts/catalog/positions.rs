@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 
 use super::group_queue_map::GroupQueueMap;
 use super::losses::GroupQueue;
-use crate::engine::protocol::names::{GroupName, QueueId, QueueOffset, TopicName};
+use rmq_protocol::names::{GroupName, QueueId, QueueOffset, TopicName};
 
 /// Most connections that are remembered as readers of one queue in one consumer group. The others
 /// are checked again.

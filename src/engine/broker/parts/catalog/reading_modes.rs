@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use crate::engine::protocol::names::{GroupName, TopicName};
+use rmq_protocol::names::{GroupName, TopicName};
 
 /// Most modes that are remembered. With the longest names, they fill half of a frame.
 const MAX_MODES: usize = 15_000;

@@ -11,12 +11,12 @@ use std::sync::Arc;
 
 use super::settings::{Listed, Settings, Snapshot};
 use super::table_file::{SCRATCH, TableFile, read};
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::data_version::DataVersion;
-use crate::engine::store::durable_file::DurableFile;
-use crate::engine::store::envelope::{Envelope, Opened};
-use crate::engine::store::{Disk, DiskFile};
-use crate::engine::util::text_file::with_suffix;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::data_version::DataVersion;
+use rmq_store::durable_file::DurableFile;
+use rmq_store::envelope::{Envelope, Opened};
+use rmq_store::{Disk, DiskFile};
+use rmq_util::text_file::with_suffix;
 
 /// The file with the newest entries of a table.
 pub struct RecentChanges {

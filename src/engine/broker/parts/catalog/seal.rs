@@ -6,7 +6,7 @@ use std::io;
 
 use serde::{Deserialize, Serialize};
 
-use crate::engine::store::envelope::{Envelope, Opened};
+use rmq_store::envelope::{Envelope, Opened};
 
 /// Version of the layout.
 const FORMAT: u32 = 1;

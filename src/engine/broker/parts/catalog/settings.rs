@@ -5,8 +5,8 @@ use std::collections::HashMap;
 use std::hash::Hash;
 use std::sync::Arc;
 
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::data_version::DataVersion;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::data_version::DataVersion;
 
 /// Settings that a table can hold.
 pub trait Settings: Clone + PartialEq {

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 
 use parking_lot::Mutex;
 
-use crate::engine::protocol::names::{GroupName, TopicName};
-use crate::engine::util::clock::TimestampMs;
+use rmq_protocol::names::{GroupName, TopicName};
+use rmq_util::clock::TimestampMs;
 
 #[derive(Default)]
 struct Signs {

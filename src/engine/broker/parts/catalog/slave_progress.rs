@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::engine::protocol::names::{GroupName, QueueId, QueueOffset, TopicName};
+use rmq_protocol::names::{GroupName, QueueId, QueueOffset, TopicName};
 
 /// A group, a topic and a queue.
 pub type QueueKey = (GroupName, TopicName, QueueId);

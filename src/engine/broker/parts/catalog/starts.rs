@@ -7,8 +7,8 @@ use std::collections::HashMap;
 
 use parking_lot::Mutex;
 
-use crate::engine::broker::parts::catalog::losses::GroupQueue;
-use crate::engine::protocol::names::{GroupName, QueueOffset, TopicName};
+use crate::parts::catalog::losses::GroupQueue;
+use rmq_protocol::names::{GroupName, QueueOffset, TopicName};
 
 /// Most ends in all notes.
 const MOST_ENDS: usize = 1 << 17;

@@ -4,7 +4,7 @@
 //! Apache's, moves `X` to the backup `X.bak` when it saves. Only this broker then writes the sealed
 //! copy `X.sealed`. The functions do no I/O; `table_file.rs` reads and writes the files.
 
-use crate::engine::store::newest_copy::{Choice, FoundCopy, newest_copy};
+use rmq_store::newest_copy::{Choice, FoundCopy, newest_copy};
 
 /// How `X` compares with the version that the seal describes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

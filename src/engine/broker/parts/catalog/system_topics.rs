@@ -2,16 +2,14 @@
 
 use std::collections::HashSet;
 
-use crate::engine::broker::config::keys::BrokerConfig;
-use crate::engine::protocol::bodies::topic_config::{
-    PERM_INHERIT, PERM_READ, PERM_WRITE, TopicConfig,
-};
-use crate::engine::protocol::light::is_light_queue;
-use crate::engine::protocol::name_rules::{
+use crate::config::keys::BrokerConfig;
+use rmq_protocol::bodies::topic_config::{PERM_INHERIT, PERM_READ, PERM_WRITE, TopicConfig};
+use rmq_protocol::light::is_light_queue;
+use rmq_protocol::name_rules::{
     AUTO_CREATE_TOPIC, BENCHMARK_TOPIC, NameError, OFFSET_MOVED_TOPIC, SCHEDULE_TOPIC,
     SELF_TEST_TOPIC, SYSTEM_TOPIC_PREFIX, SYSTEM_TOPICS, check_topic, reply_topic,
 };
-use crate::engine::protocol::names::TopicName;
+use rmq_protocol::names::TopicName;
 
 /// Queues of the topic named like the cluster (`TopicConfig.defaultReadQueueNums`).
 const CLUSTER_TOPIC_QUEUES: i32 = 16;

@@ -18,12 +18,12 @@ use parking_lot::Mutex;
 use super::found_files::{Best, FoundFiles, Trust};
 use super::seal::Seal;
 use super::surviving_copy::{Diagnosis, Rewrite};
-use crate::engine::broker::config::keys::BrokerConfig;
-use crate::engine::protocol::bodies::{Body, DecodedFile};
-use crate::engine::store::durable_file::{DurableFile, FileContent};
-use crate::engine::store::{Disk, GROUP_DIR, OsDisk, create_dir_durably};
-use crate::engine::util::text::unknown_keys::UnknownKeys;
-use crate::engine::util::text_file::{backup_path, with_suffix};
+use crate::config::keys::BrokerConfig;
+use rmq_protocol::bodies::{Body, DecodedFile};
+use rmq_store::durable_file::{DurableFile, FileContent};
+use rmq_store::{Disk, GROUP_DIR, OsDisk, create_dir_durably};
+use rmq_util::text::unknown_keys::UnknownKeys;
+use rmq_util::text_file::{backup_path, with_suffix};
 
 const SEALED: &str = ".sealed";
 /// Suffix of a file that is being written, as in Apache.

@@ -15,15 +15,15 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::table_file::TableFile;
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::data_version::DataVersion;
-use crate::engine::protocol::bodies::growing::TopicAge;
-use crate::engine::protocol::bodies::topic_config::TopicConfig;
-use crate::engine::protocol::names::{TopicName, is_group_topic};
-use crate::engine::store::Disk;
-use crate::engine::store::durable_file::{DurableFile, FileContent};
-use crate::engine::store::envelope::{Envelope, Opened};
-use crate::engine::util::text_file::with_suffix;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::data_version::DataVersion;
+use rmq_protocol::bodies::growing::TopicAge;
+use rmq_protocol::bodies::topic_config::TopicConfig;
+use rmq_protocol::names::{TopicName, is_group_topic};
+use rmq_store::Disk;
+use rmq_store::durable_file::{DurableFile, FileContent};
+use rmq_store::envelope::{Envelope, Opened};
+use rmq_util::text_file::with_suffix;
 
 const SUFFIX: &str = ".ages";
 

@@ -24,12 +24,12 @@ use parking_lot::{Mutex, RwLock};
 use super::recent_changes::RecentChanges;
 use super::settings::{Entries, Listed, Settings, Snapshot};
 use super::table_file::TableFile;
-use crate::engine::protocol::bodies::data_version::DataVersion;
-use crate::engine::protocol::bodies::json::fastjson::Form;
-use crate::engine::protocol::bodies::{Body, DecodedFile, unknown_keys};
-use crate::engine::protocol::names::check_len;
-use crate::engine::remoting::frame::MAX_FRAME_LEN;
-use crate::engine::util::text::unknown_keys::UnknownKeys;
+use rmq_protocol::bodies::data_version::DataVersion;
+use rmq_protocol::bodies::json::fastjson::Form;
+use rmq_protocol::bodies::{Body, DecodedFile, unknown_keys};
+use rmq_protocol::frame::MAX_FRAME_LEN;
+use rmq_protocol::names::check_len;
+use rmq_util::text::unknown_keys::UnknownKeys;
 
 /// Bytes of recent changes after which the whole table is written at once.
 const MAX_RECENT: u64 = 64 << 20;
@@ -40,7 +40,7 @@ const SMALL_TABLE: usize = 1000;
 
 /// A table of named settings and its file.
 pub struct VersionedTable<V: Settings> {
-    pub(in crate::engine::broker) file: TableFile,
+    pub(crate) file: TableFile,
     state: RwLock<Snapshot<V>>,
     /// Whether the table was not loaded from the file alone, and has not been written since.
     unsaved: AtomicBool,
@@ -69,7 +69,7 @@ pub(super) enum Unsaved {
 pub type ChangeListener = Box<dyn Fn(&str) + Send + Sync>;
 
 /// Combines the entry of this table with the entry that another broker has under the same name.
-pub(in crate::engine::broker) type Merge<V> = fn(&V, V) -> V;
+pub(crate) type Merge<V> = fn(&V, V) -> V;
 
 impl<V: Settings> VersionedTable<V> {
     /// Loads the file. Entries of `built_in` are used if the file has none with the same name.
@@ -123,7 +123,6 @@ impl<V: Settings> VersionedTable<V> {
         })
     }
 
-    #[doc(hidden)]
     pub fn file(&self) -> &TableFile {
         &self.file
     }
@@ -149,7 +148,7 @@ impl<V: Settings> VersionedTable<V> {
     }
 
     /// The entries that `is_wanted` accepts.
-    pub(in crate::engine::broker) fn select(&self, is_wanted: impl Fn(&V) -> bool) -> Vec<Arc<V>> {
+    pub(crate) fn select(&self, is_wanted: impl Fn(&V) -> bool) -> Vec<Arc<V>> {
         self.state.read().entries.values().filter(|entry| is_wanted(entry)).cloned().collect()
     }
 
@@ -172,20 +171,13 @@ impl<V: Settings> VersionedTable<V> {
     }
 
     /// Stores the entries of an operator, unless they cannot be saved. Returns them with the new version.
-    pub(in crate::engine::broker) fn try_put(
-        &self,
-        entries: Vec<(V::Name, V)>,
-    ) -> io::Result<Snapshot<V>> {
+    pub(crate) fn try_put(&self, entries: Vec<(V::Name, V)>) -> io::Result<Snapshot<V>> {
         self.decided.lock().extend(entries.iter().map(|(name, _)| name.borrow().to_owned()));
         self.add(Unsaved::Refuse, |_| entries)
     }
 
     /// Stores the entries of a slave, except those that operators have changed since the start.
-    pub(in crate::engine::broker) fn restore(
-        &self,
-        mut theirs: Vec<(V::Name, V)>,
-        merge: Merge<V>,
-    ) {
+    pub(crate) fn restore(&self, mut theirs: Vec<(V::Name, V)>, merge: Merge<V>) {
         let decided = self.decided.lock();
         theirs.retain(|(name, _)| {
             check_len(name.borrow()).is_ok() && !decided.contains::<str>(name.borrow())
@@ -489,8 +481,8 @@ fn shared<V: Settings>(
 #[cfg(test)]
 mod tests {
     use super::VersionedTable;
-    use crate::engine::broker::parts::catalog::system_topics::plain_topic;
-    use crate::engine::protocol::bodies::topic_config::TopicConfig;
+    use crate::parts::catalog::system_topics::plain_topic;
+    use rmq_protocol::bodies::topic_config::TopicConfig;
 
     #[test]
     fn unknown_keys_are_kept_or_the_file_is_refused() {

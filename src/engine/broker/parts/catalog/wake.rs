@@ -20,7 +20,7 @@ impl Wake {
         self.0.send_modify(|times| *times += 1);
     }
 
-    pub(in crate::engine::broker) fn subscribe(&self) -> watch::Receiver<u64> {
+    pub(crate) fn subscribe(&self) -> watch::Receiver<u64> {
         self.0.subscribe()
     }
 }

@@ -12,9 +12,9 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::keys::MemberKeys;
-use crate::engine::consensus::member::Member;
-use crate::engine::remoting::frame::Frame;
-use crate::engine::util::generics::{CollectSorted, join_all};
+use rmq_consensus::member::Member;
+use rmq_protocol::frame::Frame;
+use rmq_util::tasks::join_all;
 
 /// Shortest and longest pause between two rounds of lookups.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
@@ -61,7 +61,7 @@ impl MemberAddresses {
     /// Resolves the addresses in `dLegerPeers` and those of the current members, again and again.
     pub async fn keep(self: Arc<Self>, configured: Vec<String>, member: Arc<Member>) {
         loop {
-            let mut names: BTreeSet<String> = member.members().into_values().collect_sorted();
+            let mut names: BTreeSet<String> = member.members().into_values().collect();
             names.extend(configured.iter().cloned());
             self.resolved.lock().retain(|name, _| names.contains(name));
             join_all(names.iter().map(|name| self.resolve(name))).await;

@@ -6,9 +6,9 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::engine::protocol::bodies::five::controller::Epoch;
-use crate::engine::protocol::names::PhysicalOffset;
-use crate::engine::util::text_file::sync_directory_of;
+use rmq_protocol::bodies::five::controller::Epoch;
+use rmq_protocol::names::PhysicalOffset;
+use rmq_util::text_file::sync_directory_of;
 
 /// Apache reads the backup if the file itself is missing or damaged.
 fn with_backup(file: &Path) -> [PathBuf; 2] {

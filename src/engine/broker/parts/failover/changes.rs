@@ -7,12 +7,12 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use tokio::sync::mpsc::UnboundedSender;
 
-use crate::engine::consensus::local::{Scope, Work};
-use crate::engine::consensus::member::Timing;
-use crate::engine::protocol::bodies::groups::connections::ConsumerConnection;
-use crate::engine::protocol::names::{GroupName, TopicName};
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::frame::Reply;
+use rmq_consensus::local::{Scope, Work};
+use rmq_consensus::types::timing::Timing;
+use rmq_protocol::bodies::groups::connections::ConsumerConnection;
+use rmq_protocol::frame::Reply;
+use rmq_protocol::names::{GroupName, TopicName};
+use rmq_protocol::request::responses::ResponseCode;
 
 /// Longest time that a change waits for a majority.
 const CONFIRMATION: Duration = Duration::from_secs(3);

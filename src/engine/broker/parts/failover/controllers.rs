@@ -7,15 +7,15 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use crate::engine::broker::config::keys::BrokerConfig;
-use crate::engine::broker::parts::registration::name_lookup::{look_up, one_for_each_server};
-use crate::engine::protocol::bodies::pair::{self, ANNOUNCE, Announcement, AnnouncementReply};
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::client::Client;
-use crate::engine::remoting::frame::Request;
-use crate::engine::remoting::tls::ClientTls;
-use crate::engine::util::generics::join_all;
+use crate::config::keys::BrokerConfig;
+use crate::parts::registration::name_lookup::{look_up, one_for_each_server};
+use rmq_protocol::bodies::pair::{self, ANNOUNCE, Announcement, AnnouncementReply};
+use rmq_protocol::frame::Request;
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_remoting::client::Client;
+use rmq_remoting::tls::ClientTls;
+use rmq_util::tasks::join_all;
 
 /// Timeout for a controller, and for the lookup of its name.
 const TIMEOUT: Duration = Duration::from_millis(700);

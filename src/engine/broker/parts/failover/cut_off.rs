@@ -11,11 +11,11 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-use crate::engine::consensus::types::MemberId;
-use crate::engine::protocol::bodies::groups::connections::ConsumerConnection;
-use crate::engine::protocol::bodies::groups::heartbeat::{ConsumeType, MessageModel};
-use crate::engine::protocol::names::{ClientId, GroupName};
-use crate::engine::protocol::version::Language;
+use rmq_consensus::types::MemberId;
+use rmq_protocol::bodies::groups::connections::ConsumerConnection;
+use rmq_protocol::bodies::groups::heartbeat::{ConsumeType, MessageModel};
+use rmq_protocol::names::{ClientId, GroupName};
+use rmq_protocol::version::Language;
 
 /// Time in which a relay that has survived repeats the heartbeat of its client.
 const GRACE: Duration = Duration::from_millis(300);

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use super::GroupPlace;
-use crate::engine::consensus::transport::for_broker;
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::frame::Request;
-use crate::engine::util::generics::join_all;
+use rmq_consensus::transport::for_broker;
+use rmq_protocol::frame::Request;
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_util::tasks::join_all;
 
 /// Request code, sent with [`for_broker`].
 pub const ASK_FIT: i32 = 51_140;
@@ -16,7 +16,7 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 impl GroupPlace {
     /// If this member leads: the followers that are `wanted`, in sync and able to serve. Also returns why one
     /// that is in sync is not able to.
-    pub(in crate::engine::broker) async fn fit_followers(
+    pub(crate) async fn fit_followers(
         &self,
         wanted: impl Fn(u64) -> bool,
     ) -> (Vec<u64>, Option<String>) {

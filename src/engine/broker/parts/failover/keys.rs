@@ -15,23 +15,23 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::pair::Pair;
-use crate::engine::broker::acl::Acl;
-use crate::engine::consensus::network::dead_leader::until_refused;
-use crate::engine::consensus::network::pace::SMALL_REQUEST;
-use crate::engine::consensus::pair::is_witness;
-use crate::engine::consensus::peers;
-use crate::engine::consensus::peers::{Dial, Peer, Response};
-use crate::engine::consensus::transport::{self, GROUP_REQUEST, RemotingDial};
-use crate::engine::consensus::types::MemberId;
-use crate::engine::protocol::bodies::pair::{GROUP_FIELD, LEASE_FIELD, MEMBER_FIELD, NAME_FIELD};
-use crate::engine::protocol::request::ext::FieldList;
-use crate::engine::protocol::request::signature::{ACCESS_KEY, Credentials, SIGNATURE};
-use crate::engine::remoting::client::Client;
-use crate::engine::remoting::connection::NoRequests;
-use crate::engine::remoting::frame::{Frame, Request};
-use crate::engine::remoting::tls::ClientTls;
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::text_file;
+use crate::acl::Acl;
+use rmq_consensus::network::dead_leader::until_refused;
+use rmq_consensus::network::pace::SMALL_REQUEST;
+use rmq_consensus::pair::is_witness;
+use rmq_consensus::peers;
+use rmq_consensus::peers::{Dial, Peer, Response};
+use rmq_consensus::transport::{self, GROUP_REQUEST, RemotingDial};
+use rmq_consensus::types::MemberId;
+use rmq_protocol::bodies::pair::{GROUP_FIELD, LEASE_FIELD, MEMBER_FIELD, NAME_FIELD};
+use rmq_protocol::frame::{Frame, Request};
+use rmq_protocol::request::ext::FieldList;
+use rmq_protocol::request::signature::{ACCESS_KEY, Credentials, SIGNATURE};
+use rmq_remoting::client::Client;
+use rmq_remoting::connection::NoRequests;
+use rmq_remoting::tls::ClientTls;
+use rmq_util::clock::TimestampMs;
+use rmq_util::text_file;
 
 /// Milliseconds after a change for which the previous account is accepted.
 const GRACE_MS: i64 = 60 * 60 * 1000;
@@ -141,17 +141,13 @@ impl MemberKeys {
     }
 
     /// `lease` is the time after a heartbeat in which a witness votes for nobody.
-    pub(in crate::engine::broker) fn enter_controller_mode(
-        &self,
-        pair: Arc<Pair>,
-        lease: Duration,
-    ) {
+    pub(crate) fn enter_controller_mode(&self, pair: Arc<Pair>, lease: Duration) {
         let unsigned = Client::secured(Arc::new(NoRequests), None, self.tls.clone());
         self.addressing.get_or_init(|| Addressing { pair, lease, unsigned });
     }
 
     /// Checks that a request of consensus is meant for this member. The error is the reason.
-    pub(in crate::engine::broker) fn check_receiver(&self, request: &Frame) -> Result<(), String> {
+    pub(crate) fn check_receiver(&self, request: &Frame) -> Result<(), String> {
         let fields = request.fields();
         let number = |key| fields.get(key).ok().flatten()?.parse::<u64>().ok();
         let named = number(GROUP_FIELD).zip(number(MEMBER_FIELD));

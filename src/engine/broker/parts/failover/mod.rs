@@ -1,13 +1,13 @@
 //! The place of a broker in a group with automatic failover.
 
 pub mod addresses;
-pub(in crate::engine::broker) mod apache_epochs;
+pub(crate) mod apache_epochs;
 pub mod changes;
-pub(in crate::engine::broker) mod controllers;
+pub(crate) mod controllers;
 pub mod cut_off;
 pub mod fitness;
 pub mod keys;
-pub(in crate::engine::broker) mod pair;
+pub(crate) mod pair;
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -22,12 +22,13 @@ use self::changes::Changes;
 use self::cut_off::CutOff;
 use self::keys::MemberKeys;
 use self::pair::{Pair, Present, better_witness};
-use crate::engine::broker::config::keys::BrokerConfig;
-use crate::engine::broker::config::live::LiveConfig;
-use crate::engine::consensus::leader::Leadership;
-use crate::engine::consensus::member::{Member, Timing};
-use crate::engine::consensus::pair::{Contact, WitnessAt};
-use crate::engine::util::generics::boxed;
+use crate::config::keys::BrokerConfig;
+use crate::config::live::LiveConfig;
+use rmq_consensus::leader::Leadership;
+use rmq_consensus::member::Member;
+use rmq_consensus::pair::{Contact, WitnessAt};
+use rmq_consensus::types::timing::Timing;
+use rmq_util::tasks::boxed;
 
 /// The member that serves clients as the master.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -62,29 +63,29 @@ pub struct History {
 /// The place of a broker in its group, for the requests that it handles.
 #[derive(Clone)]
 pub struct GroupPlace {
-    pub(in crate::engine::broker) member: Arc<Member>,
-    pub(in crate::engine::broker) leadership: watch::Receiver<Leadership>,
-    pub(in crate::engine::broker) changes: Arc<Changes>,
-    pub(in crate::engine::broker) keys: Arc<MemberKeys>,
-    pub(in crate::engine::broker) addresses: Arc<MemberAddresses>,
-    pub(in crate::engine::broker) master: watch::Sender<Master>,
-    pub(in crate::engine::broker) history: Arc<Mutex<History>>,
-    pub(in crate::engine::broker) cut_off: Arc<CutOff>,
+    pub(crate) member: Arc<Member>,
+    pub(crate) leadership: watch::Receiver<Leadership>,
+    pub(crate) changes: Arc<Changes>,
+    pub(crate) keys: Arc<MemberKeys>,
+    pub(crate) addresses: Arc<MemberAddresses>,
+    pub(crate) master: watch::Sender<Master>,
+    pub(crate) history: Arc<Mutex<History>>,
+    pub(crate) cut_off: Arc<CutOff>,
     /// Set when the clients of `groupListenPort` should move to other members. Each connection has a
     /// receiver until it is sent away.
-    pub(in crate::engine::broker) sends_away: watch::Sender<bool>,
+    pub(crate) sends_away: watch::Sender<bool>,
     /// Held while this member hands over, so that it does so once at a time.
-    pub(in crate::engine::broker) handing_over: Arc<tokio::sync::Mutex<()>>,
-    pub(in crate::engine::broker) held: Arc<HeldRequests>,
+    pub(crate) handing_over: Arc<tokio::sync::Mutex<()>>,
+    pub(crate) held: Arc<HeldRequests>,
     /// The thread of the group.
-    pub(in crate::engine::broker) runtime: Handle,
+    pub(crate) runtime: Handle,
     /// Only in controller mode.
-    pub(in crate::engine::broker) pair: Option<Arc<Pair>>,
+    pub(crate) pair: Option<Arc<Pair>>,
 }
 
 impl GroupPlace {
     /// On a leader in controller mode: the witness that should replace the present one.
-    pub(in crate::engine::broker) fn better_witness(&self) -> Option<WitnessAt> {
+    pub(crate) fn better_witness(&self) -> Option<WitnessAt> {
         let answers = self.member.redundancy()?.witness != Contact::Missing;
         let present = self.member.witness().map(|witness| Present { witness, answers });
         let offers = self.pair.as_ref()?.offers.lock();
@@ -92,7 +93,7 @@ impl GroupPlace {
     }
 
     /// Tells a member in controller mode what to do while its other copy is away.
-    pub(in crate::engine::broker) fn apply_rules_for_one_copy(&self, config: &LiveConfig) {
+    pub(crate) fn apply_rules_for_one_copy(&self, config: &LiveConfig) {
         let keys = config.in_use();
         let refuses_messages = keys.needs_two_copies();
         self.member.set_rules_for_one_copy(keys.longest_wait_for_copy(), refuses_messages);
@@ -115,13 +116,13 @@ impl GroupPlace {
     }
 
     /// The members with their addresses, in the form of `dLegerPeers`.
-    pub(in crate::engine::broker) fn peers(&self) -> String {
+    pub(crate) fn peers(&self) -> String {
         let members = self.member.members().into_iter();
         members.map(|(id, address)| format!("n{id}-{address}")).collect::<Vec<_>>().join(";")
     }
 
     /// Whether a planned change of the leader is in progress. `is_slave` is the role of this broker.
-    pub(in crate::engine::broker) fn is_leader_changing(&self, is_slave: bool) -> bool {
+    pub(crate) fn is_leader_changing(&self, is_slave: bool) -> bool {
         self.member.transferred_term().is_some_and(|old_term| {
             let now = *self.leadership.borrow();
             let serves = |leader| leader != self.member.storage.member || !is_slave;
@@ -130,7 +131,7 @@ impl GroupPlace {
     }
 
     /// Whether this member has known no master for `time`, or none since its start.
-    pub(in crate::engine::broker) fn lacks_master_for(&self, time: Duration) -> bool {
+    pub(crate) fn lacks_master_for(&self, time: Duration) -> bool {
         let is_unknown = *self.master.borrow() == Master::Unknown;
         is_unknown
             && self
@@ -167,9 +168,9 @@ async fn leave(place: GroupPlace) -> bool {
 /// Requests that wait for the next leader.
 pub struct HeldRequests {
     /// Functions that handle the requests, oldest first.
-    pub(in crate::engine::broker) waiting: Mutex<Vec<Box<dyn FnOnce() + Send>>>,
+    pub(crate) waiting: Mutex<Vec<Box<dyn FnOnce() + Send>>>,
     /// Not the thread of the group, which may wait for the disk.
-    pub(in crate::engine::broker) runtime: Handle,
+    pub(crate) runtime: Handle,
 }
 
 impl HeldRequests {

@@ -8,11 +8,11 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::controllers::Answer;
-use crate::engine::consensus::journal::PairIdentity;
-use crate::engine::consensus::member::Member;
-use crate::engine::consensus::pair::WitnessAt;
-use crate::engine::protocol::bodies::pair::{RECOVERED_GROUP_FIELD, Standing, is_recovery_of};
-use crate::engine::remoting::frame::Frame;
+use rmq_consensus::journal::PairIdentity;
+use rmq_consensus::member::Member;
+use rmq_consensus::pair::WitnessAt;
+use rmq_protocol::bodies::pair::{RECOVERED_GROUP_FIELD, Standing, is_recovery_of};
+use rmq_protocol::frame::Frame;
 
 pub struct Pair {
     /// As it is saved in the journal.

@@ -18,9 +18,9 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, Sleep};
 
 use self::shares::{Sender, Shares};
-use crate::engine::protocol::bodies::policy::{Limit, Owner, RATE_LIMIT, Rate};
-use crate::engine::protocol::message::record::Record;
-use crate::engine::store::ReadLimits;
+use rmq_protocol::bodies::policy::{Limit, Owner, RATE_LIMIT, Rate};
+use rmq_protocol::message::record::Record;
+use rmq_store::ReadLimits;
 
 /// An unused limit saves up for this time. It must be longer than the pauses of a waiting consumer.
 const BURST: Duration = Duration::from_millis(250);
@@ -246,7 +246,7 @@ mod tests {
     use tokio::time::{Instant, sleep};
 
     use super::{LONGEST_HOLD, Limiters, Meter, REFUSAL_PAUSE};
-    use crate::engine::protocol::bodies::policy::{OwnerKind, Rate};
+    use rmq_protocol::bodies::policy::{OwnerKind, Rate};
 
     const RUN: Duration = Duration::from_secs(60);
 

@@ -17,12 +17,10 @@ use std::time::Instant;
 
 use serde::{Deserialize, Serialize};
 
-use crate::engine::broker::parts::pop::cursor::{
-    Asker, Change, Cursor, Delivery, Recipient, Selection, Stale,
-};
-use crate::engine::protocol::light::Digest;
-use crate::engine::protocol::names::{ClientId, PhysicalOffset, QueueId, QueueOffset};
-use crate::engine::util::clock::TimestampMs;
+use crate::parts::pop::cursor::{Asker, Change, Cursor, Delivery, Recipient, Selection, Stale};
+use rmq_protocol::light::Digest;
+use rmq_protocol::names::{ClientId, PhysicalOffset, QueueId, QueueOffset};
+use rmq_util::clock::TimestampMs;
 
 /// Most names of a group whose messages are delivered and not acknowledged.
 const MAX_DELIVERED: usize = 20_000;
@@ -450,7 +448,7 @@ impl Backlog {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::engine::protocol::light::LightName;
+    use rmq_protocol::light::LightName;
 
     const QUEUE: QueueId = QueueId(0);
 

@@ -8,9 +8,9 @@ use std::collections::HashMap;
 use serde::{Deserialize, Serialize};
 
 use super::backlog::{Backlog, Queues, SavedName};
-use crate::engine::protocol::light::Digest;
-use crate::engine::protocol::names::{GroupName, PhysicalOffset, QueueOffset, TopicName};
-use crate::engine::util::clock::TimestampMs;
+use rmq_protocol::light::Digest;
+use rmq_protocol::names::{GroupName, PhysicalOffset, QueueOffset, TopicName};
+use rmq_util::clock::TimestampMs;
 
 /// First byte of a note.
 const FORMAT: u8 = 2;

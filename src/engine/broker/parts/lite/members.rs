@@ -11,10 +11,10 @@ use std::time::{Duration, Instant};
 use smallvec::SmallVec;
 use tokio::sync::Notify;
 
-use crate::engine::protocol::light::Digest;
-use crate::engine::protocol::names::{ClientId, GroupName};
-use crate::engine::remoting::connection::Connection;
-use crate::engine::util::clock::TimestampMs;
+use rmq_protocol::light::Digest;
+use rmq_protocol::names::{ClientId, GroupName};
+use rmq_remoting::connection::Connection;
+use rmq_util::clock::TimestampMs;
 
 /// Answers to a member that are remembered, in case it repeats their requests.
 const MAX_ATTEMPTS: usize = 8;

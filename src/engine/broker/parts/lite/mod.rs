@@ -20,8 +20,8 @@ use tokio::sync::Notify;
 
 use self::backlog::{Backlog, Queues};
 use self::members::Members;
-use crate::engine::protocol::light::Digest;
-use crate::engine::protocol::names::{GroupName, TopicName};
+use rmq_protocol::light::Digest;
+use rmq_protocol::names::{GroupName, TopicName};
 
 /// The progress of one group in its parent topic.
 pub struct Reading {

@@ -13,30 +13,29 @@ use std::time::{Duration, Instant};
 use parking_lot::{Mutex, RwLock};
 
 use super::last_tags::LastTags;
-pub(in crate::engine::broker) use super::left_topics::Interest;
+pub(crate) use super::left_topics::Interest;
 use super::left_topics::LeftTopics;
 use super::members::{Member, Members};
 use super::profile::Profile;
-use crate::engine::broker::filter::message_filter::{FilterText, MessageFilter};
-use crate::engine::protocol::bodies::groups::connections::{self, ConsumerConnection};
-use crate::engine::protocol::bodies::groups::heartbeat::{
+use crate::filter::message_filter::{FilterText, MessageFilter};
+use rmq_protocol::bodies::groups::connections::{self, ConsumerConnection};
+use rmq_protocol::bodies::groups::heartbeat::{
     ConsumeFromWhere, ConsumeType, ConsumerData, EXPRESSION_TAG, MessageModel, SubscriptionData,
 };
-use crate::engine::protocol::bodies::survey::MemberProfile;
-use crate::engine::protocol::headers::clients::ConsumerGroupHeader;
-use crate::engine::protocol::names::{ClientId, GroupName, TopicName};
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::remoting::connection::Connection;
-use crate::engine::remoting::frame::Request;
-use crate::engine::remoting::limits;
-use crate::engine::remoting::limits::room::{EXPRESSION_FACTOR, Room, Taken};
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::{CollectSorted, SortIndirect};
+use rmq_protocol::bodies::survey::MemberProfile;
+use rmq_protocol::frame::Request;
+use rmq_protocol::headers::clients::ConsumerGroupHeader;
+use rmq_protocol::names::{ClientId, GroupName, TopicName};
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_remoting::connection::Connection;
+use rmq_remoting::limits;
+use rmq_remoting::limits::room::{EXPRESSION_FACTOR, Room, Taken};
+use rmq_util::clock::TimestampMs;
 
 /// Approximate memory of a subscription without its texts, in bytes.
 const SUBSCRIPTION_LEN: usize = 256;
 
-pub use crate::engine::broker::filter::subscription::Subscription;
+use crate::filter::subscription::Subscription;
 
 /// Subscription and message model of an online group.
 #[derive(Clone, Debug)]
@@ -48,14 +47,14 @@ pub struct Subscribed {
 }
 
 /// The filter for one topic in the last heartbeat of a member.
-pub(in crate::engine::broker) struct MemberFilter {
+pub struct MemberFilter {
     pub connection: u64,
     /// `None` if the member does not share the topic with its group.
     pub filter: Option<MessageFilter>,
 }
 
 /// The filters for one topic, from the view of a member that pulls.
-pub(in crate::engine::broker) struct PullerFilters {
+pub(crate) struct PullerFilters {
     pub own: MessageFilter,
     /// The filters of the other members that differ from `own`, each once.
     pub others: Vec<MessageFilter>,
@@ -81,14 +80,14 @@ pub struct Consumers {
     changed: Mutex<HashSet<GroupName>>,
     /// Whether clients are usually connected twice, so that lists name each client id only once.
     merges: bool,
-    pub(in crate::engine::broker) last_tags: LastTags,
-    pub(in crate::engine::broker) left_topics: LeftTopics,
+    pub(crate) last_tags: LastTags,
+    pub(crate) left_topics: LeftTopics,
     /// After a restart: the time by which each running consumer has sent a heartbeat.
-    pub(in crate::engine::broker) awaited_until: OnceLock<TimestampMs>,
+    pub(crate) awaited_until: OnceLock<TimestampMs>,
 }
 
 /// An owner of messages counts as online while this value exists.
-pub(in crate::engine::broker) type Presence = Arc<()>;
+pub(crate) type Presence = Arc<()>;
 
 impl Default for Consumers {
     fn default() -> Self {
@@ -98,7 +97,7 @@ impl Default for Consumers {
 
 impl Consumers {
     /// With `merges`, a client that is connected several times is listed once.
-    pub(in crate::engine::broker) fn new(merges: bool) -> Self {
+    pub(crate) fn new(merges: bool) -> Self {
         let (groups, room) = (RwLock::default(), Room::new(limits::SUBSCRIPTIONS));
         Self {
             groups,
@@ -112,7 +111,7 @@ impl Consumers {
         }
     }
 
-    pub(in crate::engine::broker) fn presence(&self, owner: ClientId) -> Presence {
+    pub(crate) fn presence(&self, owner: ClientId) -> Presence {
         let mut present = self.present.lock();
         let known = present.entry(owner).or_default();
         let presence = known.upgrade().unwrap_or_default();
@@ -121,34 +120,27 @@ impl Consumers {
     }
 
     /// Whether `owner` has a [`Presence`]. An owner that an earlier release has saved is a member of `group`.
-    pub(in crate::engine::broker) fn is_present(
-        &self,
-        group: &GroupName,
-        owner: &ClientId,
-    ) -> bool {
+    pub(crate) fn is_present(&self, group: &GroupName, owner: &ClientId) -> bool {
         let has_presence =
             self.present.lock().get(owner).is_some_and(|known| known.strong_count() > 0);
         has_presence || self.member(group, owner).is_some()
     }
 
     /// The groups that have changed since the last call.
-    pub(in crate::engine::broker) fn take_changed(&self) -> HashSet<GroupName> {
+    pub(crate) fn take_changed(&self) -> HashSet<GroupName> {
         std::mem::take(&mut self.changed.lock())
     }
 
     /// Keeps the members on a closed connection as if their last heartbeat was at `last_seen`. Their
     /// clients reconnect through another member, but send their next heartbeat only later.
-    pub(in crate::engine::broker) fn keep_closed(&self, connection: u64, last_seen: Instant) {
+    pub(crate) fn keep_closed(&self, connection: u64, last_seen: Instant) {
         for group in self.groups.write().values_mut() {
             group.members.keep_closed(connection, last_seen);
         }
     }
 
     /// The groups that have a member on `connection`, each with its client id.
-    pub(in crate::engine::broker) fn on_connection(
-        &self,
-        connection: u64,
-    ) -> Vec<(GroupName, ClientId)> {
+    pub(crate) fn on_connection(&self, connection: u64) -> Vec<(GroupName, ClientId)> {
         let groups = self.groups.read();
         let found = groups.iter().filter_map(|(name, group)| {
             Some((name.clone(), group.members.get(connection)?.client_id.clone()))
@@ -157,7 +149,7 @@ impl Consumers {
     }
 
     /// Asks `client` to rebalance, on each of its connections.
-    pub(in crate::engine::broker) fn notify(&self, group: &GroupName, client: &ClientId) {
+    pub(crate) fn notify(&self, group: &GroupName, client: &ClientId) {
         let own = self.members(group).into_iter().filter(|member| member.client_id == *client);
         notify_members(group, &own.map(|member| member.connection).collect::<Vec<_>>());
     }
@@ -170,7 +162,7 @@ impl Consumers {
     }
 
     /// Reserves memory for a filter that a request has named.
-    pub(in crate::engine::broker) fn room_for_filter(&self, text: FilterText<'_>) -> Option<Taken> {
+    pub(crate) fn room_for_filter(&self, text: FilterText<'_>) -> Option<Taken> {
         let factor = if text.kind == EXPRESSION_TAG { 3 } else { EXPRESSION_FACTOR };
         self.room.take(SUBSCRIPTION_LEN + text.expression.len() * factor)
     }
@@ -207,7 +199,7 @@ impl Consumers {
         let groups = self.groups.read();
         let mut ids = groups.get(group).map(|g| g.members.client_ids()).unwrap_or_default();
         if self.merges {
-            ids.order();
+            ids.sort();
             ids.dedup();
         }
         ids
@@ -246,7 +238,7 @@ impl Consumers {
         let group = groups.get(group)?;
         let subscriptions = group.subscriptions.iter();
         let subscription_table: BTreeMap<_, _> =
-            subscriptions.map(|(topic, s)| (topic.clone(), s.data.clone())).collect_sorted();
+            subscriptions.map(|(topic, s)| (topic.clone(), s.data.clone())).collect();
         let mut connection_set = group.members.to_connections();
         if self.merges {
             connection_set.dedup_by(|a, b| a.client_id == b.client_id);
@@ -358,34 +350,29 @@ impl Consumers {
         self.groups.read().get(group).map(|group| read(&group.members))
     }
 
-    pub(in crate::engine::broker) fn profiles(&self, group: &str) -> Vec<MemberProfile> {
+    pub(crate) fn profiles(&self, group: &str) -> Vec<MemberProfile> {
         self.with_members(group, Members::to_profiles).unwrap_or_default()
     }
 
     /// Whether all members of `group` consume in the same way.
-    pub(in crate::engine::broker) fn agree(&self, group: &str) -> bool {
+    pub(crate) fn agree(&self, group: &str) -> bool {
         self.with_members(group, Members::agree).unwrap_or(true)
     }
 
     /// Whether `group` has a member on `connection`.
-    pub(in crate::engine::broker) fn is_member(&self, group: &str, connection: u64) -> bool {
+    pub(crate) fn is_member(&self, group: &str, connection: u64) -> bool {
         self.with_members(group, |members| members.get(connection).is_some()) == Some(true)
     }
 
     /// Whether the member of `group` on `connection` is a remoting client that subscribes to `topic`.
-    pub(in crate::engine::broker) fn pulls_topic(
-        &self,
-        group: &str,
-        topic: &str,
-        connection: u64,
-    ) -> bool {
+    pub(crate) fn pulls_topic(&self, group: &str, topic: &str, connection: u64) -> bool {
         let pulls = |profile: &Profile| !profile.data.is_grpc && profile.filter(topic).is_some();
         self.with_members(group, |members| members.profile(connection).is_some_and(pulls))
             == Some(true)
     }
 
     /// The filter of each member of `group` for `topic`.
-    pub(in crate::engine::broker) fn filters(&self, group: &str, topic: &str) -> Vec<MemberFilter> {
+    pub(crate) fn filters(&self, group: &str, topic: &str) -> Vec<MemberFilter> {
         let of_member = |(connection, profile): (u64, &Profile)| MemberFilter {
             connection,
             filter: profile.filter(topic).cloned(),
@@ -395,7 +382,7 @@ impl Consumers {
     }
 
     /// `None` unless the member of `group` on `connection` shares `topic` with its group.
-    pub(in crate::engine::broker) fn puller_filters(
+    pub(crate) fn puller_filters(
         &self,
         group: &str,
         topic: &str,
@@ -416,15 +403,12 @@ impl Consumers {
     }
 
     /// The connections of different processes in `group` that use one client id.
-    pub(in crate::engine::broker) fn shared_ids(
-        &self,
-        group: &str,
-    ) -> Vec<connections::Connection> {
+    pub(crate) fn shared_ids(&self, group: &str) -> Vec<connections::Connection> {
         self.with_members(group, |members| members.shared_ids(self.merges)).unwrap_or_default()
     }
 
     /// The client id and the kind of the member of `group` on `connection`.
-    pub(in crate::engine::broker) fn member_on(
+    pub(crate) fn member_on(
         &self,
         group: &str,
         connection: u64,
@@ -436,16 +420,12 @@ impl Consumers {
     }
 
     /// Whether the profile of any member of `group` passes `test`.
-    pub(in crate::engine::broker) fn has_member(
-        &self,
-        group: &str,
-        test: fn(&MemberProfile) -> bool,
-    ) -> bool {
+    pub(crate) fn has_member(&self, group: &str, test: fn(&MemberProfile) -> bool) -> bool {
         self.with_members(group, |members| members.profiles().any(|own| test(&own.data)))
             == Some(true)
     }
 
-    pub(in crate::engine::broker) fn interest(&self, group: &str, topic: &str) -> Interest {
+    pub(crate) fn interest(&self, group: &str, topic: &str) -> Interest {
         match self
             .with_members(group, |members| members.profiles().any(|own| own.may_consume(topic)))
         {
@@ -457,7 +437,7 @@ impl Consumers {
 
     /// Whether `group` broadcasts, or subscribes to other topics only. For a group that is offline,
     /// its last members count.
-    pub(in crate::engine::broker) fn has_left(&self, group: &str, topic: &str) -> bool {
+    pub(crate) fn has_left(&self, group: &str, topic: &str) -> bool {
         match self.interest(group, topic) {
             Interest::Consumes => false,
             Interest::Ignores => true,

@@ -8,9 +8,9 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use crate::engine::broker::filter::subscription::Subscription;
-use crate::engine::protocol::bodies::groups::heartbeat::EXPRESSION_TAG;
-use crate::engine::protocol::names::{GroupName, TopicName};
+use crate::filter::subscription::Subscription;
+use rmq_protocol::bodies::groups::heartbeat::EXPRESSION_TAG;
+use rmq_protocol::names::{GroupName, TopicName};
 
 const MOST_GROUPS: usize = 1000;
 const MOST_TOPICS: usize = 16;

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-use crate::engine::protocol::names::{GroupName, TopicName};
+use rmq_protocol::names::{GroupName, TopicName};
 
 /// How long members must run without a topic. A short visit with another subscription proves nothing.
 const PROOF: Duration = Duration::from_secs(9);

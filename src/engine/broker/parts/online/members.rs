@@ -5,12 +5,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::profile::Profile;
-use crate::engine::protocol::bodies::groups::connections;
-use crate::engine::protocol::bodies::survey::MemberProfile;
-use crate::engine::protocol::names::ClientId;
-use crate::engine::protocol::version::Language;
-use crate::engine::remoting::connection::Connection;
-use crate::engine::util::generics::SortIndirect;
+use rmq_protocol::bodies::groups::connections;
+use rmq_protocol::bodies::survey::MemberProfile;
+use rmq_protocol::names::ClientId;
+use rmq_protocol::version::Language;
+use rmq_remoting::connection::Connection;
 
 /// A client in a group.
 #[derive(Clone, Debug)]
@@ -31,7 +30,7 @@ pub struct Member {
 
 impl Member {
     /// Whether the client is an SDK of RocketMQ 5.
-    pub(in crate::engine::broker) fn is_grpc(&self) -> bool {
+    pub(crate) fn is_grpc(&self) -> bool {
         // Members that another broker relays, or that a new leader has inherited, have no socket either.
         let Self { connection, .. } = self;
         connection.is_in_process() && !connection.is_relayed() && !connection.is_closed()
@@ -145,7 +144,7 @@ impl Members {
     /// list them, sorted by client id.
     pub fn to_connections(&self) -> Vec<connections::Connection> {
         let mut list: Vec<_> = self.iter().map(Member::to_connection).collect();
-        list.order_by(|a, b| a.client_id.cmp(&b.client_id));
+        list.sort_by(|a, b| a.client_id.cmp(&b.client_id));
         list
     }
 
@@ -183,7 +182,7 @@ impl Members {
         // A closed connection can be one that a new leader has inherited, with the profile of its group.
         let mut open =
             Vec::from_iter(self.0.values().filter(|own| !own.member.connection.is_closed()));
-        open.order_by(|a, b| a.member.client_id.cmp(&b.member.client_id));
+        open.sort_by(|a, b| a.member.client_id.cmp(&b.member.client_id));
         let mut sources: Vec<&Arc<Profile>> = Vec::new();
         let mut profiles: Vec<MemberProfile> = Vec::new();
         for Entry { member, profile, .. } in open {
@@ -208,7 +207,7 @@ impl Members {
                 .filter(|own| !own.member.is_grpc() && !own.member.connection.is_closed()),
         );
         remoting
-            .order_by(|a, b| (&a.member.client_id, a.joined).cmp(&(&b.member.client_id, b.joined)));
+            .sort_by(|a, b| (&a.member.client_id, a.joined).cmp(&(&b.member.client_id, b.joined)));
         let host = |entry: &Entry| entry.member.connection.peer().ip();
         let mut shared = Vec::new();
         for same in remoting.chunk_by(|a, b| a.member.client_id == b.member.client_id) {

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-use crate::engine::protocol::names::{ClientId, GroupName, MessageQueue};
+use rmq_protocol::names::{ClientId, GroupName, MessageQueue};
 
 /// Time after which a lock expires if it is not requested again
 /// (`rocketmq.broker.rebalance.lockMaxLiveTime`).
@@ -21,7 +21,7 @@ struct Lock {
 }
 
 /// Groups, each with its locked queues and their owners.
-pub(in crate::engine::broker) type Owners = Vec<(GroupName, Vec<(MessageQueue, ClientId)>)>;
+pub(crate) type Owners = Vec<(GroupName, Vec<(MessageQueue, ClientId)>)>;
 
 /// The queue locks of all groups.
 #[derive(Default)]
@@ -66,7 +66,7 @@ impl OrderLocks {
     }
 
     /// Number of `queues` whose last owner is `client`.
-    pub(in crate::engine::broker) fn count_held(
+    pub(crate) fn count_held(
         &self,
         group: &GroupName,
         client: &ClientId,
@@ -78,7 +78,7 @@ impl OrderLocks {
     }
 
     /// The client whose lock of `queue` has not expired at `now`.
-    pub(in crate::engine::broker) fn owner(
+    pub(crate) fn owner(
         &self,
         group: &GroupName,
         queue: &MessageQueue,
@@ -90,7 +90,7 @@ impl OrderLocks {
     }
 
     /// The owners in `groups`, or in all groups.
-    pub(in crate::engine::broker) fn owners(&self, groups: Option<&BTreeSet<GroupName>>) -> Owners {
+    pub(crate) fn owners(&self, groups: Option<&BTreeSet<GroupName>>) -> Owners {
         let all = self.groups.lock();
         let names: Vec<&GroupName> = groups.map_or_else(|| all.keys().collect(), Vec::from_iter);
         let owners = |name: &GroupName| {
@@ -102,7 +102,7 @@ impl OrderLocks {
 
     /// Replaces the locks of the groups in `owners`, which count as requested at `now`. With `is_whole`,
     /// removes those of all other groups.
-    pub(in crate::engine::broker) fn adopt(&self, owners: Owners, is_whole: bool, now: Instant) {
+    pub(crate) fn adopt(&self, owners: Owners, is_whole: bool, now: Instant) {
         let mut groups = self.groups.lock();
         if is_whole {
             groups.clear();
@@ -116,7 +116,7 @@ impl OrderLocks {
     }
 
     /// Lets all locks count as requested at `now`: their owners have renewed them at another broker.
-    pub(in crate::engine::broker) fn renew_all(&self, now: Instant) {
+    pub(crate) fn renew_all(&self, now: Instant) {
         self.groups
             .lock()
             .values_mut()
@@ -130,7 +130,7 @@ impl OrderLocks {
     }
 
     /// Like [`OrderLocks::expire`]. Returns the groups that have lost a lock.
-    pub(in crate::engine::broker) fn take_expired(&self, now: Instant) -> Vec<GroupName> {
+    pub(crate) fn take_expired(&self, now: Instant) -> Vec<GroupName> {
         let mut changed = Vec::new();
         self.groups.lock().retain(|group, locks| {
             let before = locks.len();
@@ -147,7 +147,7 @@ mod tests {
     use std::time::{Duration, Instant};
 
     use super::OrderLocks;
-    use crate::engine::protocol::names::{ClientId, GroupName, MessageQueue, QueueId};
+    use rmq_protocol::names::{ClientId, GroupName, MessageQueue, QueueId};
 
     fn queue(id: i32) -> MessageQueue {
         MessageQueue { queue_id: QueueId(id), ..MessageQueue::default() }

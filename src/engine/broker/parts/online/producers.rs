@@ -12,10 +12,10 @@ use std::time::{Duration, Instant};
 use parking_lot::RwLock;
 
 use super::members::{Member, Members};
-use crate::engine::protocol::bodies::groups::connections::{ProducerConnection, ProducerInfo};
-use crate::engine::protocol::names::{ClientId, GroupName};
-use crate::engine::remoting::connection::Connection;
-use crate::engine::util::clock::TimestampMs;
+use rmq_protocol::bodies::groups::connections::{ProducerConnection, ProducerInfo};
+use rmq_protocol::names::{ClientId, GroupName};
+use rmq_remoting::connection::Connection;
+use rmq_util::clock::TimestampMs;
 
 #[derive(Default)]
 struct Tables {
@@ -91,7 +91,7 @@ impl Producers {
     }
 
     /// The members of all groups. A client that is in several groups is listed for each.
-    pub(in crate::engine::broker) fn members(&self) -> Vec<Member> {
+    pub(crate) fn members(&self) -> Vec<Member> {
         self.tables.read().groups.values().flat_map(|members| members.iter().cloned()).collect()
     }
 

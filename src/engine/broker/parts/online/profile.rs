@@ -4,11 +4,11 @@
 
 use std::sync::{Arc, OnceLock};
 
-use crate::engine::broker::filter::message_filter::{FilterText, MessageFilter};
-use crate::engine::protocol::bodies::groups::heartbeat::{ConsumerData, MessageModel};
-use crate::engine::protocol::bodies::survey::MemberProfile;
-use crate::engine::protocol::names::RETRY_TOPIC_PREFIX;
-use crate::engine::remoting::limits::room::Taken;
+use crate::filter::message_filter::{FilterText, MessageFilter};
+use rmq_protocol::bodies::groups::heartbeat::{ConsumerData, MessageModel};
+use rmq_protocol::bodies::survey::MemberProfile;
+use rmq_protocol::names::RETRY_TOPIC_PREFIX;
+use rmq_remoting::limits::room::Taken;
 
 pub struct Profile {
     /// Its list of clients is empty.

@@ -15,8 +15,8 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::engine::protocol::names::{ClientId, QueueOffset};
-use crate::engine::util::clock::TimestampMs;
+use rmq_protocol::names::{ClientId, QueueOffset};
+use rmq_util::clock::TimestampMs;
 
 /// Most messages of a queue that may be open. Above this number, the group receives no new messages
 /// of the queue (`popInflightMessageThreshold` of Apache).
@@ -616,8 +616,8 @@ mod tests {
         Asker, Cursor, Delivery, FilterPlace, LONGEST_RENEWAL_MS, Recipient, Selection, Stale,
         Takers,
     };
-    use crate::engine::protocol::names::{ClientId, QueueOffset};
-    use crate::engine::util::clock::TimestampMs;
+    use rmq_protocol::names::{ClientId, QueueOffset};
+    use rmq_util::clock::TimestampMs;
 
     const fn at(time: i64) -> TimestampMs {
         TimestampMs(time)

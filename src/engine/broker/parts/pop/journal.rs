@@ -10,10 +10,8 @@ use std::hash::Hash;
 use serde::{Deserialize, Serialize};
 
 use super::cursor::{Change, Cursor, Open};
-use crate::engine::protocol::names::{
-    GroupName, PhysicalOffset, QueueId, QueueOffset, TopicName, check_len,
-};
-use crate::engine::util::clock::TimestampMs;
+use rmq_protocol::names::{GroupName, PhysicalOffset, QueueId, QueueOffset, TopicName, check_len};
+use rmq_util::clock::TimestampMs;
 
 /// First byte of a note.
 const FORMAT: u8 = 2;
@@ -155,8 +153,8 @@ impl Replay {
 #[cfg(test)]
 mod tests {
     use super::{Change, CursorKey, Note, Replay};
-    use crate::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset};
-    use crate::engine::util::clock::TimestampMs;
+    use rmq_protocol::names::{PhysicalOffset, QueueId, QueueOffset};
+    use rmq_util::clock::TimestampMs;
 
     fn key() -> CursorKey {
         CursorKey { topic: "T".into(), group: "G".into(), queue: QueueId(3) }

@@ -9,14 +9,13 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
-use crate::engine::broker::filter::message_filter::{FilterText, MessageFilter};
-use crate::engine::broker::parts::online::consumers::MemberFilter;
-use crate::engine::protocol::bodies::groups::heartbeat::{EXPRESSION_TAG, SUBSCRIBE_ALL};
-use crate::engine::protocol::names::TopicName;
-use crate::engine::remoting::connection::Connection;
-use crate::engine::remoting::limits::room::Taken;
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::SortIndirect;
+use crate::filter::message_filter::{FilterText, MessageFilter};
+use crate::parts::online::consumers::MemberFilter;
+use rmq_protocol::bodies::groups::heartbeat::{EXPRESSION_TAG, SUBSCRIBE_ALL};
+use rmq_protocol::names::TopicName;
+use rmq_remoting::connection::Connection;
+use rmq_remoting::limits::room::Taken;
+use rmq_util::clock::TimestampMs;
 
 /// Milliseconds for which a filter counts without a heartbeat that confirms it: after the last
 /// request with it, and after the first request to a new master. Java clients send a heartbeat every 30 s.
@@ -222,7 +221,7 @@ impl State {
     /// Keeps the roster and its id if it has just these filters.
     fn set_roster(&mut self, mut filters: Vec<MessageFilter>) {
         static NEXT_ID: AtomicU64 = AtomicU64::new(0);
-        filters.order_by(|a, b| a.text().cmp(&b.text()));
+        filters.sort_by(|a, b| a.text().cmp(&b.text()));
         filters.dedup_by(|a, b| a.is_same(b));
         let texts = filters.iter().map(MessageFilter::text);
         match &self.roster {

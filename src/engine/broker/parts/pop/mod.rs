@@ -27,12 +27,10 @@ use self::cursor::Cursor;
 use self::journal::{CursorKey, Update};
 use self::member_filters::MemberFilters;
 use super::catalog::offsets::Offsets;
-use crate::engine::broker::parts::pop::standing::Repeats;
-use crate::engine::protocol::names::{
-    GroupName, QueueId, QueueOffset, RETRY_TOPIC_PREFIX, TopicName,
-};
-use crate::engine::store::{Arrivals, Disk};
-use crate::engine::util::clock::TimestampMs;
+use crate::parts::pop::standing::Repeats;
+use rmq_protocol::names::{GroupName, QueueId, QueueOffset, RETRY_TOPIC_PREFIX, TopicName};
+use rmq_store::{Arrivals, Disk};
+use rmq_util::clock::TimestampMs;
 
 /// A cursor, and the offset that was last committed for it.
 struct Tracked {

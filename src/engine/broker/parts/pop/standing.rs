@@ -6,8 +6,8 @@ use std::ops::Range;
 use parking_lot::Mutex;
 
 use super::cursor::Cursor;
-use crate::engine::protocol::names::{ClientId, QueueId, QueueOffset};
-use crate::engine::util::clock::TimestampMs;
+use rmq_protocol::names::{ClientId, QueueId, QueueOffset};
+use rmq_util::clock::TimestampMs;
 
 /// Repeated deliveries that are remembered for a group in a topic.
 const MOST_REPEATS: usize = 512;

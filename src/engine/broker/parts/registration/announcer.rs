@@ -13,20 +13,20 @@ use super::{
     NameServer, RegisterError, Registration, accepted, knows_version, timeout_of,
     unregister_follower,
 };
-use crate::engine::broker::config::keys::BrokerConfig;
-use crate::engine::broker::config::live::LiveConfig;
-use crate::engine::broker::parts::catalog::Topics;
-use crate::engine::broker::parts::catalog::settings::{Settings, Snapshot};
-use crate::engine::broker::parts::catalog::system_topics::{PERM_READ_WRITE, plain_topic};
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::data_version::DataVersion;
-use crate::engine::protocol::bodies::lists::KvTable;
-use crate::engine::protocol::bodies::topic_config::{PERM_WRITE, TopicConfig, TopicConfigTable};
-use crate::engine::protocol::headers::register::RegisterBrokerReply;
-use crate::engine::protocol::names::dead_letter_topic;
-use crate::engine::remoting::frame::{Frame, Request};
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::{CollectSorted, boxed};
+use crate::config::keys::BrokerConfig;
+use crate::config::live::LiveConfig;
+use crate::parts::catalog::Topics;
+use crate::parts::catalog::settings::{Settings, Snapshot};
+use crate::parts::catalog::system_topics::{PERM_READ_WRITE, plain_topic};
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::data_version::DataVersion;
+use rmq_protocol::bodies::lists::KvTable;
+use rmq_protocol::bodies::topic_config::{PERM_WRITE, TopicConfig, TopicConfigTable};
+use rmq_protocol::frame::{Frame, Request};
+use rmq_protocol::headers::register::RegisterBrokerReply;
+use rmq_protocol::names::dead_letter_topic;
+use rmq_util::clock::TimestampMs;
+use rmq_util::tasks::boxed;
 
 /// Pause after a failed attempt at startup, when the name servers may still be starting.
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
@@ -221,7 +221,7 @@ impl Announcer<'_> {
         let timeout = timeout_of(&config);
         let (answered, answers) = std::sync::mpsc::channel();
         let known = self.registration.status().into_iter().filter(|(_, knows)| *knows);
-        let mut asked: BTreeSet<String> = known.map(|(server, _)| server).collect_sorted();
+        let mut asked: BTreeSet<String> = known.map(|(server, _)| server).collect();
         for server in asked.clone() {
             let (client, request, answered) =
                 (self.registration.client.clone(), request.clone(), answered.clone());

@@ -10,48 +10,48 @@
 //! (`name_server_list.rs`).
 
 pub mod announcer;
-pub(in crate::engine::broker) mod name_lookup;
+pub(crate) mod name_lookup;
 pub mod name_server_list;
 mod others;
-pub(in crate::engine::broker) mod routes;
+pub(crate) mod routes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use self::others::Others;
-use crate::engine::broker::config::keys::BrokerConfig;
+use crate::config::keys::BrokerConfig;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 
 use super::catalog::system_topics::PERM_READ_WRITE;
-use crate::engine::broker::parts::failover::pair::Pair;
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::data_version::DataVersion;
-use crate::engine::protocol::bodies::pair::REGISTERED_GROUP_FIELD;
-use crate::engine::protocol::bodies::register_broker::RegisterBrokerBody;
-use crate::engine::protocol::bodies::topic_config::{PERM_WRITE, TopicConfig, TopicConfigTable};
-use crate::engine::protocol::headers::register::{
+use crate::parts::failover::pair::Pair;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::data_version::DataVersion;
+use rmq_protocol::bodies::pair::REGISTERED_GROUP_FIELD;
+use rmq_protocol::bodies::register_broker::RegisterBrokerBody;
+use rmq_protocol::bodies::topic_config::{PERM_WRITE, TopicConfig, TopicConfigTable};
+use rmq_protocol::frame::{Frame, Reply, Request};
+use rmq_protocol::headers::register::{
     BrokerIdentityHeader, IS_GROUP_ADDRESS, QueryDataVersionReply, RegisterBrokerHeader,
     RegisterBrokerReply,
 };
-use crate::engine::protocol::message::record::body_crc;
-use crate::engine::protocol::names::{BrokerName, ClusterName, TopicName};
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::client::Client;
-use crate::engine::remoting::connection::{CallError, Connection, Router};
-use crate::engine::remoting::frame::{Frame, Reply, Request};
-use crate::engine::remoting::passing::routes::Routes;
-use crate::engine::remoting::tls::ClientTls;
-use crate::engine::util::generics::{CollectSorted, boxed};
+use rmq_protocol::message::record::body_crc;
+use rmq_protocol::names::{BrokerName, ClusterName, TopicName};
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_remoting::client::Client;
+use rmq_remoting::connection::{CallError, Connection, Router};
+use rmq_remoting::passing::routes::Routes;
+use rmq_remoting::tls::ClientTls;
+use rmq_util::tasks::boxed;
 
 /// Timeout for unregistering from a name server.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(3);
 
-pub use crate::engine::broker::parts::catalog::wake::Wake;
+use crate::parts::catalog::wake::Wake;
 
 /// Handles connections to name servers: triggers a registration when one ends. Name servers send no
 /// requests to brokers.
@@ -105,9 +105,9 @@ pub struct Registration {
     routes: Routes,
     /// Notified when an attempt to register has ended.
     attempted: Notify,
-    pub(in crate::engine::broker) others: Others,
+    pub(crate) others: Others,
     /// Only in controller mode.
-    pub(in crate::engine::broker) pair: OnceLock<Arc<Pair>>,
+    pub(crate) pair: OnceLock<Arc<Pair>>,
 }
 
 impl Registration {
@@ -147,7 +147,7 @@ impl Registration {
     pub fn status(&self) -> BTreeMap<String, bool> {
         let servers = self.servers.lock();
         let status = |server: &NameServer| (server.address.clone(), server.knows == Some(true));
-        servers.iter().map(status).collect_sorted()
+        servers.iter().map(status).collect()
     }
 
     /// Whether no attempt to register has ended yet.
@@ -156,7 +156,7 @@ impl Registration {
     }
 
     /// The addresses of the name servers at which the last registration has failed.
-    pub(in crate::engine::broker) fn failing(&self) -> Vec<String> {
+    pub(crate) fn failing(&self) -> Vec<String> {
         let servers = self.servers.lock();
         let failing = servers.iter().filter(|server| server.knows == Some(false));
         failing.map(|server| server.address.clone()).collect()

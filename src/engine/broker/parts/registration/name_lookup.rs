@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::name_server_list::NameServerList;
-use crate::engine::util::generics::{SortIndirect, join_all};
+use rmq_util::tasks::join_all;
 
 /// Pause between two lookups.
 const PERIOD: Duration = Duration::from_secs(10);
@@ -87,7 +87,7 @@ pub fn one_for_each_server(mut addresses: Vec<SocketAddr>) -> Vec<String> {
     }
     let mut texts: Vec<String> = addresses.iter().map(SocketAddr::to_string).collect();
     // The order of a DNS answer changes with each lookup.
-    texts.order();
+    texts.sort();
     texts.truncate(MOST_ADDRESSES);
     texts
 }

@@ -6,11 +6,9 @@
 
 use std::time::Duration;
 
-use crate::engine::broker::config::addresses;
-use crate::engine::broker::config::keys::BrokerConfig;
-use crate::engine::remoting::address_server::{
-    AddressServer, DEFAULT_DOMAIN, DEFAULT_SUBGROUP, REFRESH,
-};
+use crate::config::addresses;
+use crate::config::keys::BrokerConfig;
+use rmq_remoting::address_server::{AddressServer, DEFAULT_DOMAIN, DEFAULT_SUBGROUP, REFRESH};
 
 /// Pause after a failed request to an address server, as long as it has not returned any list.
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
@@ -95,7 +93,7 @@ mod tests {
     use tokio::net::TcpListener;
 
     use super::NameServerList;
-    use crate::engine::broker::config::keys::BrokerConfig;
+    use crate::config::keys::BrokerConfig;
 
     fn list(settings: &[(&str, &str)]) -> NameServerList {
         let mut config = BrokerConfig::default();

@@ -7,15 +7,14 @@ use futures_util::future::{BoxFuture, join, select_ok};
 
 use super::announcer::Announcer;
 use super::timeout_of;
-use crate::engine::broker::config::keys::BrokerConfig;
-use crate::engine::protocol::bodies::route::{BrokerData, QueueData, TopicRouteData};
-use crate::engine::protocol::bodies::topic_config::TopicConfig;
-use crate::engine::protocol::names::BrokerName;
-use crate::engine::remoting::frame::Request;
-use crate::engine::remoting::passing::last_known::{Answer, NoAnswer, decoded};
-use crate::engine::remoting::passing::routes::route_request;
-use crate::engine::util::addresses::Ends;
-use crate::engine::util::generics::CollectSorted;
+use crate::config::keys::BrokerConfig;
+use rmq_protocol::bodies::route::{BrokerData, QueueData, TopicRouteData};
+use rmq_protocol::bodies::topic_config::TopicConfig;
+use rmq_protocol::frame::Request;
+use rmq_protocol::names::BrokerName;
+use rmq_remoting::passing::last_known::{Answer, NoAnswer, decoded};
+use rmq_remoting::passing::routes::route_request;
+use rmq_util::addresses::Ends;
 
 /// Time without an answer after which the next name server is asked too.
 const NEXT_SERVER: Duration = Duration::from_millis(200);
@@ -32,7 +31,7 @@ pub fn own_route(config: &BrokerConfig, topic: &TopicConfig) -> TopicRouteData {
         topic_sys_flag: topic.topic_sys_flag,
         write_queue_nums: topic.write_queue_nums,
     };
-    let broker_addrs = [(0, config.broker_address())].collect_sorted();
+    let broker_addrs = [(0, config.broker_address())].into_iter().collect();
     let broker = BrokerData { broker_addrs, broker_name, ..BrokerData::default() };
     TopicRouteData {
         broker_datas: vec![broker],

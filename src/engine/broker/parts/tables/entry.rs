@@ -8,17 +8,17 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use super::NotApplied;
-use crate::engine::broker::parts::catalog::losses::LossList;
-use crate::engine::broker::parts::catalog::move_guards::SavedGuards;
-use crate::engine::broker::parts::catalog::topic_ages::AgeTable;
-use crate::engine::broker::parts::failover::changes::{Changed, ChangedProgress, Changes};
-use crate::engine::broker::parts::online::order_locks::Owners;
-use crate::engine::consensus::local::Scope;
-use crate::engine::protocol::bodies::groups::connections::ConsumerConnection;
-use crate::engine::protocol::bodies::groups::offsets::ConsumerOffsetTable;
-use crate::engine::protocol::bodies::users::UserTable;
-use crate::engine::protocol::message::compression::{Compression, deflate};
-use crate::engine::protocol::names::{GroupName, PhysicalOffset, QueueId, QueueOffset, TopicName};
+use crate::parts::catalog::losses::LossList;
+use crate::parts::catalog::move_guards::SavedGuards;
+use crate::parts::catalog::topic_ages::AgeTable;
+use crate::parts::failover::changes::{Changed, ChangedProgress, Changes};
+use crate::parts::online::order_locks::Owners;
+use rmq_consensus::local::Scope;
+use rmq_protocol::bodies::groups::connections::ConsumerConnection;
+use rmq_protocol::bodies::groups::offsets::ConsumerOffsetTable;
+use rmq_protocol::bodies::users::UserTable;
+use rmq_protocol::message::compression::{Compression, deflate};
+use rmq_protocol::names::{GroupName, PhysicalOffset, QueueId, QueueOffset, TopicName};
 
 /// What the leader puts into its next entry.
 pub struct Selection {

@@ -4,10 +4,10 @@
 use bytes::Bytes;
 
 use super::{NotApplied, Tables};
-use crate::engine::broker::parts::catalog::slave_progress::MasterVersions;
-use crate::engine::broker::parts::failover::changes::Changes;
-use crate::engine::protocol::bodies::BodyError;
-use crate::engine::protocol::request::kinds::RequestKind;
+use crate::parts::catalog::slave_progress::MasterVersions;
+use crate::parts::failover::changes::Changes;
+use rmq_protocol::bodies::BodyError;
+use rmq_protocol::request::kinds::RequestKind;
 
 /// How a slave gets a table.
 #[derive(Clone, Copy)]

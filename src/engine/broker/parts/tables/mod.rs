@@ -32,9 +32,9 @@ use super::catalog::offsets::Offsets;
 use super::catalog::table_file::TableFile;
 use super::failover::changes::Changes;
 use super::timers::levels::Delay;
-use crate::engine::broker::acl::{Acl, Users};
-use crate::engine::broker::filter::filters::Filters;
-use crate::engine::store::Store;
+use crate::acl::{Acl, Users};
+use crate::filter::filters::Filters;
+use rmq_store::Store;
 
 /// Why a table has not taken the content of another broker.
 pub type NotApplied = Box<dyn Error + Send + Sync>;

@@ -3,19 +3,19 @@
 use std::io;
 use std::sync::Arc;
 
-use crate::engine::broker::acl::{Acl, Users};
-use crate::engine::broker::config::keys::BrokerConfig;
-use crate::engine::broker::config::start_error::StartError;
-use crate::engine::broker::config::startable::access_control;
-use crate::engine::broker::filter::filters::Filters;
-use crate::engine::broker::parts::catalog::Topics;
-use crate::engine::broker::parts::catalog::groups::Groups;
-use crate::engine::broker::parts::catalog::offsets::Offsets;
-use crate::engine::broker::parts::catalog::table_file::TableFolder;
-use crate::engine::broker::parts::catalog::wake::Wake;
-use crate::engine::broker::parts::timers::levels::Delay;
-use crate::engine::store::Disk;
-use crate::engine::util::clock::TimestampMs;
+use crate::acl::{Acl, Users};
+use crate::config::keys::BrokerConfig;
+use crate::config::start_error::StartError;
+use crate::config::startable::access_control;
+use crate::filter::filters::Filters;
+use crate::parts::catalog::Topics;
+use crate::parts::catalog::groups::Groups;
+use crate::parts::catalog::offsets::Offsets;
+use crate::parts::catalog::table_file::TableFolder;
+use crate::parts::catalog::wake::Wake;
+use crate::parts::timers::levels::Delay;
+use rmq_store::Disk;
+use rmq_util::clock::TimestampMs;
 
 /// The tables, before a broker takes them over.
 pub struct OpenedTables {

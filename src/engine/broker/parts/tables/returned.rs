@@ -3,12 +3,12 @@
 use serde::{Deserialize, Serialize};
 
 use super::{NotApplied, Table, Tables};
-use crate::engine::broker::parts::catalog::light_offsets::LightPart;
-use crate::engine::broker::parts::catalog::losses::LossList;
-use crate::engine::broker::parts::catalog::table_file::TableFile;
-use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupTable;
-use crate::engine::protocol::bodies::topic_config::TopicConfigTable;
-use crate::engine::protocol::bodies::users::UserTable;
+use crate::parts::catalog::light_offsets::LightPart;
+use crate::parts::catalog::losses::LossList;
+use crate::parts::catalog::table_file::TableFile;
+use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupTable;
+use rmq_protocol::bodies::topic_config::TopicConfigTable;
+use rmq_protocol::bodies::users::UserTable;
 
 /// The key `tables` in the report of a slave.
 #[derive(Default, Serialize, Deserialize)]

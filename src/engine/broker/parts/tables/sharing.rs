@@ -8,9 +8,9 @@ use std::sync::Arc;
 
 use super::entry::{DecodedEntry, Entry, Selection};
 use super::{Follower, Kind, NotApplied, Table, Tables};
-use crate::engine::broker::parts::catalog::table_file::TableFile;
-use crate::engine::broker::parts::failover::changes::{Changes, Completeness};
-use crate::engine::consensus::local::Scope;
+use crate::parts::catalog::table_file::TableFile;
+use crate::parts::failover::changes::{Changes, Completeness};
+use rmq_consensus::local::Scope;
 
 /// Receives the changes of tables.
 #[derive(Clone)]

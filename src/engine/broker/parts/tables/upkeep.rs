@@ -3,9 +3,9 @@
 use std::io;
 
 use super::{Kind, Presence, Table, Tables};
-use crate::engine::broker::parts::catalog::table_file::TableFile;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::frame::Reply;
+use crate::parts::catalog::table_file::TableFile;
+use rmq_protocol::frame::Reply;
+use rmq_protocol::request::responses::ResponseCode;
 
 impl<'b> Tables<'b> {
     /// The files of all tables. That of the topics is last, so it is sealed only if all others are.

@@ -11,10 +11,10 @@ use std::path::Path;
 use bytes::{Buf, BufMut};
 
 use super::schedule::Entry;
-use crate::engine::broker::config::keys::BrokerConfig;
-use crate::engine::protocol::names::QueueOffset;
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::text_file::{Replacement, sync_directory_of};
+use crate::config::keys::BrokerConfig;
+use rmq_protocol::names::QueueOffset;
+use rmq_util::clock::TimestampMs;
+use rmq_util::text_file::{Replacement, sync_directory_of};
 
 const CHECKPOINT_FILE: &str = "config/timercheck";
 const LOG_DIR: &str = "timerlog";

@@ -12,23 +12,23 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use crate::engine::broker::config::keys::BrokerConfig;
-use crate::engine::broker::parts::appends::hidden_messages::Detour;
-use crate::engine::broker::parts::catalog::table_file::{TableFile, TableFolder};
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::groups::offsets::{DelayOffsetTable, TimerProgress};
-use crate::engine::protocol::bodies::json::fastjson::Form;
-use crate::engine::protocol::delay_level::DelayLevels;
-use crate::engine::protocol::message::properties::{property, with_properties};
-use crate::engine::protocol::name_rules::SCHEDULE_TOPIC;
-use crate::engine::protocol::names::{QueueId, QueueOffset};
-use crate::engine::store::{Arrivals, Store};
-use crate::engine::util::text::unknown_keys::UnknownKeys;
+use crate::config::keys::BrokerConfig;
+use crate::parts::appends::hidden_messages::Detour;
+use crate::parts::catalog::table_file::{TableFile, TableFolder};
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::groups::offsets::{DelayOffsetTable, TimerProgress};
+use rmq_protocol::bodies::json::fastjson::Form;
+use rmq_protocol::delay_level::DelayLevels;
+use rmq_protocol::message::properties::{property, with_properties};
+use rmq_protocol::name_rules::SCHEDULE_TOPIC;
+use rmq_protocol::names::{QueueId, QueueOffset};
+use rmq_store::{Arrivals, Store};
+use rmq_util::text::unknown_keys::UnknownKeys;
 
 /// The delay levels and their delivery progress.
 pub struct Delay {
     levels: DelayLevels,
-    pub(in crate::engine::broker) file: TableFile,
+    pub(crate) file: TableFile,
     unknown_keys: UnknownKeys,
     progress: Mutex<Progress>,
     /// Notified when a message arrives in the schedule topic.
@@ -51,10 +51,7 @@ pub fn queue_of(level: i32) -> QueueId {
 }
 
 impl Delay {
-    pub(in crate::engine::broker) fn open_in(
-        folder: &TableFolder,
-        config: &BrokerConfig,
-    ) -> io::Result<Self> {
+    pub(crate) fn open_in(folder: &TableFolder, config: &BrokerConfig) -> io::Result<Self> {
         let mut file = folder.file("delayOffset.json");
         let (saved, unknown_keys) = file.load_json::<DelayOffsetTable>()?;
         let levels = config.delay_levels().map_err(io::Error::other)?;
@@ -68,10 +65,7 @@ impl Delay {
     }
 
     /// The configured levels with their delays, and the higher ones for which `store` has a queue.
-    pub(in crate::engine::broker) fn levels_in(
-        &self,
-        store: &Store,
-    ) -> Vec<(i32, Option<Duration>)> {
+    pub(crate) fn levels_in(&self, store: &Store) -> Vec<(i32, Option<Duration>)> {
         let stored =
             store.queue_ids(SCHEDULE_TOPIC).into_iter().map(|queue| queue.0.saturating_add(1));
         let levels =
@@ -109,7 +103,7 @@ impl Delay {
 
     /// Moves progress that is beyond the end of its queue back to the start, and saves it: the
     /// deliveries that it counts may be missing too. Blocks.
-    pub(in crate::engine::broker) fn check_against(&self, store: &Store) {
+    pub(crate) fn check_against(&self, store: &Store) {
         let saved = self.to_table().offset_table;
         let is_ahead = |(level, _): &(i32, _)| {
             saved.get(level) > Some(&store.max_offset(SCHEDULE_TOPIC, queue_of(*level)))
@@ -125,7 +119,7 @@ impl Delay {
     }
 
     /// The offset before which the messages of `level` are delivered, if any are.
-    pub(in crate::engine::broker) fn progress_of(&self, level: i32) -> Option<QueueOffset> {
+    pub(crate) fn progress_of(&self, level: i32) -> Option<QueueOffset> {
         self.progress.lock().current.offset_table.get(&level).copied()
     }
 
@@ -166,13 +160,13 @@ impl Delay {
         self.progress.lock().current.timer = Some(progress);
     }
 
-    pub(in crate::engine::broker) fn unsaved(&self) -> Option<DelayOffsetTable> {
+    pub(crate) fn unsaved(&self) -> Option<DelayOffsetTable> {
         let progress = self.progress.lock();
         (progress.current != progress.saved || !self.file.is_saved())
             .then(|| progress.current.clone())
     }
 
-    pub(in crate::engine::broker) fn save(&self, table: DelayOffsetTable) {
+    pub(crate) fn save(&self, table: DelayOffsetTable) {
         let text = self.unknown_keys.added_to(table.encode_as(Form::Pretty));
         if self.file.save(&text).is_ok() {
             self.progress.lock().saved = table;

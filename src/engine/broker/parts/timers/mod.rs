@@ -20,14 +20,14 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::timers::state::{QUEUE, State};
-use crate::engine::broker::parts::appends::hidden_messages::Detour;
-use crate::engine::protocol::message::properties::{property, property_values, with_properties};
-use crate::engine::protocol::name_rules::TIMER_TOPIC;
-use crate::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset};
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::frame::Reply;
-use crate::engine::store::{Arrivals, Store};
-use crate::engine::util::clock::TimestampMs;
+use crate::parts::appends::hidden_messages::Detour;
+use rmq_protocol::frame::Reply;
+use rmq_protocol::message::properties::{property, property_values, with_properties};
+use rmq_protocol::name_rules::TIMER_TOPIC;
+use rmq_protocol::names::{PhysicalOffset, QueueId, QueueOffset};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_store::{Arrivals, Store};
+use rmq_util::clock::TimestampMs;
 
 /// Longest delay: a year.
 const LONGEST_DELAY_MS: i64 = 366 * 24 * 60 * 60 * 1000;
@@ -41,7 +41,7 @@ const RATE_PERIOD: Duration = Duration::from_secs(10);
 pub struct Timers {
     /// What the delivery knows; `None` while this broker delivers nothing. Locked across disk I/O, by
     /// a round of deliveries or by cleaning.
-    pub(in crate::engine::broker) state: Mutex<Option<State>>,
+    pub(crate) state: Mutex<Option<State>>,
     /// Number of waiting messages after the last round.
     waiting: AtomicUsize,
     /// The state after the last round, and two earlier ones, 10 s or more apart, for rates.
@@ -49,10 +49,9 @@ pub struct Timers {
     /// Whether the waiting messages had reached their share of the disk after the last round.
     is_full: AtomicBool,
     /// Notified when a message arrives in the timer topic.
-    pub(in crate::engine::broker) news: Notify,
+    pub(crate) news: Notify,
     /// Implements [`Timers::keep_before`]. It needs other parts, so the broker sets it.
-    pub(in crate::engine::broker) rescue:
-        OnceLock<Box<dyn Fn(PhysicalOffset) -> bool + Send + Sync>>,
+    pub(crate) rescue: OnceLock<Box<dyn Fn(PhysicalOffset) -> bool + Send + Sync>>,
 }
 
 /// The state of the delivery after a round.
@@ -67,7 +66,7 @@ struct Sample {
 
 /// How the delivery of timer messages keeps up.
 #[derive(Default)]
-pub(in crate::engine::broker) struct Pace {
+pub(crate) struct Pace {
     /// How long the next message is overdue.
     pub late_ms: i64,
     /// Messages in the timer topic that the delivery has not read yet.
@@ -78,7 +77,7 @@ pub(in crate::engine::broker) struct Pace {
 
 impl Timers {
     /// Returns the pace over the last 10 to 20 seconds in which rounds took place.
-    pub(in crate::engine::broker) fn pace(&self, store: &Store) -> Pace {
+    pub(crate) fn pace(&self, store: &Store) -> Pace {
         let Some([last, _, first]) = *self.samples.lock() else { return Pace::default() };
         let seconds = first.taken.elapsed().max(RATE_PERIOD).as_secs_f64();
         let read = last.read.since(first.read).max(0) as f64;
@@ -104,12 +103,12 @@ impl Timers {
     }
 
     /// Drops the state of the delivery, because another master may have changed the log. Blocks.
-    pub(in crate::engine::broker) fn forget(&self) {
+    pub(crate) fn forget(&self) {
         *self.state.lock() = None;
     }
 
     /// Publishes the figures of `state` for threads that must not wait for its lock. Blocks.
-    pub(in crate::engine::broker) fn publish(&self, store: &Store, state: Option<&State>) {
+    pub(crate) fn publish(&self, store: &Store, state: Option<&State>) {
         let bytes = state.map_or(0, State::waiting_bytes);
         let total = || store.commit_log_space().map_or(0, |space| space.total());
         let is_full = bytes > store.log_file_size().min(1 << 20)
@@ -130,7 +129,7 @@ impl Timers {
     }
 
     /// Refuses a new timer message if the waiting ones have reached their share of the disk.
-    pub(in crate::engine::broker) fn check_room(&self) -> Result<(), Reply> {
+    pub(crate) fn check_room(&self) -> Result<(), Reply> {
         if !self.is_full.load(Ordering::Relaxed) {
             return Ok(());
         }
@@ -211,8 +210,8 @@ pub fn detour(
 #[cfg(test)]
 mod tests {
     use super::due;
-    use crate::engine::protocol::message::properties::push_property;
-    use crate::engine::util::clock::TimestampMs;
+    use rmq_protocol::message::properties::push_property;
+    use rmq_util::clock::TimestampMs;
 
     #[test]
     fn the_first_of_the_three_properties_counts_and_a_delay_only_once() {

@@ -1,12 +1,12 @@
 //! Reads what the records of the timer topic mean, whether rmq or Apache 5 has written them.
 
 use super::schedule::Entry;
-use crate::engine::protocol::message::properties::{property, property_values};
-use crate::engine::protocol::message::record::Record;
-use crate::engine::protocol::name_rules::REVIVE_TOPIC_PREFIX;
-use crate::engine::protocol::names::PhysicalOffset;
-use crate::engine::store::{RECALL_NOTE, Store, StoreError, Unit, timer_code};
-use crate::engine::util::clock::TimestampMs;
+use rmq_protocol::message::properties::{property, property_values};
+use rmq_protocol::message::record::Record;
+use rmq_protocol::name_rules::REVIVE_TOPIC_PREFIX;
+use rmq_protocol::names::PhysicalOffset;
+use rmq_store::{RECALL_NOTE, Store, StoreError, Unit, timer_code};
+use rmq_util::clock::TimestampMs;
 
 /// Identifies a recalled message.
 pub fn recall_key(topic: &str, id: &str) -> String {

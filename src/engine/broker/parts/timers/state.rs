@@ -14,18 +14,18 @@ use super::apache_files::Checkpoint;
 use super::levels::Delay;
 use super::records::{copy_of, entries_of};
 use super::schedule::{Delivered, Entry, Timetable};
-use crate::engine::broker::parts::appends::copies::{add_copy, store_each};
-use crate::engine::broker::parts::appends::hidden_messages::{real_topic, units_from};
-use crate::engine::broker::parts::appends::{Appender, NotPut};
-use crate::engine::protocol::bodies::groups::offsets::TimerProgress;
-use crate::engine::protocol::message::record::Record;
-use crate::engine::protocol::name_rules::{TIMER_PROGRESS_TOPIC, TIMER_TOPIC};
-use crate::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset};
-use crate::engine::store::{Store, StoreError};
-use crate::engine::util::clock::TimestampMs;
+use crate::parts::appends::copies::{add_copy, store_each};
+use crate::parts::appends::hidden_messages::{real_topic, units_from};
+use crate::parts::appends::{Appender, NotPut};
+use rmq_protocol::bodies::groups::offsets::TimerProgress;
+use rmq_protocol::message::record::Record;
+use rmq_protocol::name_rules::{TIMER_PROGRESS_TOPIC, TIMER_TOPIC};
+use rmq_protocol::names::{PhysicalOffset, QueueId, QueueOffset};
+use rmq_store::{Store, StoreError};
+use rmq_util::clock::TimestampMs;
 
 /// The only queue of the timer topic.
-pub(in crate::engine::broker) const QUEUE: QueueId = QueueId(0);
+pub(crate) const QUEUE: QueueId = QueueId(0);
 /// Most messages that are delivered together.
 const BATCH: usize = 256;
 /// Size of the records at which a batch ends, in bytes.
@@ -33,7 +33,7 @@ pub const BATCH_BYTES: usize = 4 << 20;
 /// Number of units that are read at once.
 pub const UNITS: usize = 4096;
 /// Shortest time between two notes about the progress.
-pub(in crate::engine::broker) const SAVE_PERIOD: Duration = Duration::from_millis(200);
+pub(crate) const SAVE_PERIOD: Duration = Duration::from_millis(200);
 /// Most notes that are tried if the newest ones are damaged.
 const NOTES_TRIED: i64 = 64;
 
@@ -77,7 +77,7 @@ pub struct State {
 
 impl State {
     /// Loads the progress. `root` is the folder of the store. Blocks.
-    pub(in crate::engine::broker) fn load(store: &Store, delay: &Delay, root: &Path) -> Self {
+    pub(crate) fn load(store: &Store, delay: &Delay, root: &Path) -> Self {
         let order_file = root.join(ORDER_FILE);
         Self {
             timetable: Timetable::new(load_delivered(store, delay), order_file.clone()),
@@ -99,23 +99,23 @@ impl State {
         self.timetable.next_due()
     }
 
-    pub(in crate::engine::broker) fn waiting_bytes(&self) -> u64 {
+    pub(crate) fn waiting_bytes(&self) -> u64 {
         self.timetable.waiting().1
     }
 
-    pub(in crate::engine::broker) fn delivered(&self) -> &Delivered {
+    pub(crate) fn delivered(&self) -> &Delivered {
         self.timetable.delivered()
     }
 
-    pub(in crate::engine::broker) fn saved(&self) -> &Delivered {
+    pub(crate) fn saved(&self) -> &Delivered {
         &self.saved
     }
 
-    pub(in crate::engine::broker) fn copy_stored(&mut self, entry: &Entry) {
+    pub(crate) fn copy_stored(&mut self, entry: &Entry) {
         self.timetable.copy_stored(entry);
     }
 
-    pub(in crate::engine::broker) fn keep_before(&mut self, end: PhysicalOffset) {
+    pub(crate) fn keep_before(&mut self, end: PhysicalOffset) {
         self.timetable.keep_before(end);
         // The batch may have used up the recall of a message that has just got a new copy.
         if self.timetable.has_unsettled_batch() {
@@ -130,7 +130,7 @@ impl State {
     }
 
     /// Sorts new messages, and delivers one batch. Returns when the next message is due. Blocks.
-    pub(in crate::engine::broker) fn deliver_due(
+    pub(crate) fn deliver_due(
         &mut self,
         appender: &Appender,
     ) -> Result<Option<TimestampMs>, NotDelivered> {
@@ -151,10 +151,7 @@ impl State {
     }
 
     /// Adds messages that are new in the timer topic to the timetable.
-    pub(in crate::engine::broker) fn read_new(
-        &mut self,
-        store: &Store,
-    ) -> Result<(), NotDelivered> {
+    pub(crate) fn read_new(&mut self, store: &Store) -> Result<(), NotDelivered> {
         self.progress.next = self.progress.next.max(store.min_offset(TIMER_TOPIC, QUEUE));
         for unit in units_from(store, (TIMER_TOPIC, QUEUE), self.progress.next) {
             for entry in entries_of(store, &unit?)? {
@@ -200,21 +197,17 @@ impl State {
     }
 
     /// Whether the progress has changed since the last note.
-    pub(in crate::engine::broker) fn is_unsaved(&self) -> bool {
+    pub(crate) fn is_unsaved(&self) -> bool {
         *self.delivered() != self.saved
     }
 
     /// Whether a note may be written now without exceeding their rate.
-    pub(in crate::engine::broker) fn may_save(&self) -> bool {
+    pub(crate) fn may_save(&self) -> bool {
         self.saved_at.is_none_or(|at| at.elapsed() >= SAVE_PERIOD)
     }
 
     /// Appends a note if the progress has changed. Blocks.
-    pub(in crate::engine::broker) fn save(
-        &mut self,
-        appender: &Appender,
-        delay: &Delay,
-    ) -> Result<(), NotPut> {
+    pub(crate) fn save(&mut self, appender: &Appender, delay: &Delay) -> Result<(), NotPut> {
         if self.is_unsaved() {
             let note = Note { format: FORMAT, delivered: self.delivered().clone() };
             let body = serde_json::to_vec(&note).map_err(|_| NotPut::Unknown)?;
@@ -232,7 +225,7 @@ impl State {
 
 /// The saved progress: that of the newest note, or else the summary in `delayOffset.json`, which is
 /// all that a store of format 2 has. Includes the deliveries of Apache 5. Blocks.
-pub(in crate::engine::broker) fn load_delivered(store: &Store, delay: &Delay) -> Delivered {
+pub(crate) fn load_delivered(store: &Store, delay: &Delay) -> Delivered {
     let of_file = || {
         let TimerProgress { next, until, .. } = delay.timer_progress();
         let last = store.units(TIMER_TOPIC, QUEUE, next.plus(-1), 1).ok()?.pop()?;

@@ -3,9 +3,9 @@
 use std::fmt::Display;
 use std::time::Duration;
 
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::frame::Reply;
-use crate::engine::store::{RefusedReason, Waited};
+use rmq_protocol::frame::Reply;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_store::{RefusedReason, Waited};
 
 /// Remark of the answer if too many requests wait.
 pub const OVERLOAD: &str = "[OVERLOAD]system busy, start flow control for a while";

@@ -10,7 +10,7 @@
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use crate::engine::util::java_hash::string_hash;
+use rmq_util::java_hash::string_hash;
 
 /// Fewest waiting messages that show a busy queue. A single one can have arrived by chance.
 const FEWEST: i64 = 2;

@@ -14,11 +14,11 @@ use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::busy::{OVERLOAD, busy, timeout_clean_queue};
-use crate::engine::broker::config::keys::BrokerConfig;
-use crate::engine::protocol::request::kinds::{Execution, RequestKind};
-use crate::engine::remoting::connection::Connection;
-use crate::engine::remoting::frame::{Frame, Reply};
-use crate::engine::util::generics::spawn_blocking;
+use crate::config::keys::BrokerConfig;
+use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::request::kinds::{Execution, RequestKind};
+use rmq_remoting::connection::Connection;
+use rmq_util::tasks::spawn_blocking;
 
 /// Most requests that may be queued or running at one time. A long request counts as several.
 const MAX_BLOCKING: usize = 20_000;
@@ -125,7 +125,7 @@ pub struct BlockingLanes {
 }
 
 impl BlockingLanes {
-    pub(in crate::engine::broker) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let limit = |most| Arc::new(Semaphore::new(most));
         Self { lanes: Arc::default(), room: limit(MAX_BLOCKING), calls: limit(2 * MAX_THREADS) }
     }
@@ -187,7 +187,7 @@ impl BlockingLanes {
 
     /// Queues `job` for `requests`, which are of one class. If too many requests wait, answers them
     /// with SYSTEM_BUSY instead. Call it on a task or thread of the broker's runtime.
-    pub(in crate::engine::broker) fn run(
+    pub(crate) fn run(
         &self,
         config: &BrokerConfig,
         connection: &Arc<Connection>,
@@ -212,7 +212,7 @@ impl BlockingLanes {
 
     /// Runs `work` on a blocking thread, for a call that is no frame. `None` if too many requests wait,
     /// or after a panic.
-    pub(in crate::engine::broker) async fn call<T: Send + 'static>(
+    pub(crate) async fn call<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Option<T> {

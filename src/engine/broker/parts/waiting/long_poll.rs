@@ -17,14 +17,14 @@ use parking_lot::Mutex;
 use tokio::sync::mpsc::error::SendError;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
-use crate::engine::broker::filter::message_filter::MessageFilter;
-use crate::engine::protocol::names::{QueueId, QueueOffset, TopicName};
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::connection::Connection;
-use crate::engine::remoting::frame::{Frame, Reply};
-use crate::engine::remoting::limits;
-use crate::engine::remoting::limits::room::{EXPRESSION_FACTOR, Room, STEP, Taken};
-use crate::engine::store::{Arrival, Arrivals};
+use crate::filter::message_filter::MessageFilter;
+use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::names::{QueueId, QueueOffset, TopicName};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_remoting::connection::Connection;
+use rmq_remoting::limits;
+use rmq_remoting::limits::room::{EXPRESSION_FACTOR, Room, STEP, Taken};
+use rmq_store::{Arrival, Arrivals};
 
 /// A pull that found no message and waits for one.
 pub struct HeldPull {
@@ -195,10 +195,7 @@ impl Wakeups {
     }
 
     /// Forwards the pulls that wait for these light queues. Must not block.
-    pub(in crate::engine::broker) fn arrived_in_light_queues(
-        &self,
-        names: &mut dyn Iterator<Item = &str>,
-    ) {
+    pub(crate) fn arrived_in_light_queues(&self, names: &mut dyn Iterator<Item = &str>) {
         if self.polls.held.load(Ordering::SeqCst) == 0 {
             return;
         }

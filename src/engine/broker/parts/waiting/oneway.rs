@@ -11,9 +11,9 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use crate::engine::broker::parts::limiters::Exceeded;
-use crate::engine::protocol::names::TopicName;
-use crate::engine::remoting::frame::Frame;
+use crate::parts::limiters::Exceeded;
+use rmq_protocol::frame::Frame;
+use rmq_protocol::names::TopicName;
 
 /// Approximate bytes of memory for a waiting send, besides its frame.
 const SEND_LEN: usize = 256;

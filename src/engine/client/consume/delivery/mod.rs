@@ -15,11 +15,11 @@ use self::retries::Retries;
 use self::waiting_message::{ConsumeResult, WaitingMessage};
 use super::queues::process_queue::ProcessQueue;
 use super::rates::Rates;
-use crate::engine::client::error::Result;
-use crate::engine::client::trace::{Consumption, Tracer};
-use crate::engine::protocol::message::received::ReceivedMessage;
-use crate::engine::protocol::names::{MessageQueue, QueueOffset};
-use crate::engine::util::generics::spawn;
+use crate::error::Result;
+use crate::trace::{Consumption, Tracer};
+use rmq_protocol::message::received::ReceivedMessage;
+use rmq_protocol::names::{MessageQueue, QueueOffset};
+use rmq_util::tasks::spawn;
 
 /// Result of consuming a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -11,11 +11,11 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::retries::Retries;
 use super::waiting_message::{ConsumeResult, ToApplication, WaitingMessage};
-use crate::engine::client::consume::queues::assigned_queues::AssignedQueues;
-use crate::engine::client::consume::queues::lock::QueueLocks;
-use crate::engine::client::consume::queues::process_queue::ProcessQueue;
-use crate::engine::protocol::message::received::ReceivedMessage;
-use crate::engine::util::generics::spawn;
+use crate::consume::queues::assigned_queues::AssignedQueues;
+use crate::consume::queues::lock::QueueLocks;
+use crate::consume::queues::process_queue::ProcessQueue;
+use rmq_protocol::message::received::ReceivedMessage;
+use rmq_util::tasks::spawn;
 
 /// Minimum and maximum pause before a message is delivered again
 /// (`ConsumeMessageOrderlyService.submitConsumeRequestLater`).

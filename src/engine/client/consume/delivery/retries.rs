@@ -5,19 +5,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::waiting_message::{ToApplication, WaitingMessage};
-use crate::engine::client::consume::queues::process_queue::ProcessQueue;
-use crate::engine::client::error::Result;
-use crate::engine::client::produce::outgoing::Message;
-use crate::engine::client::produce::producer::{Producer, ProducerConfig};
-use crate::engine::client::session::Session;
-use crate::engine::client::session::namespace::with_namespace;
-use crate::engine::protocol::headers::messages::send_back::SendMessageBackHeader;
-use crate::engine::protocol::message::properties::property;
-use crate::engine::protocol::message::received::ReceivedMessage;
-use crate::engine::protocol::names::{GroupName, MessageQueue, TopicName, retry_topic};
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::remoting::frame::Request;
-use crate::engine::util::generics::spawn;
+use crate::consume::queues::process_queue::ProcessQueue;
+use crate::error::Result;
+use crate::produce::outgoing::Message;
+use crate::produce::producer::{Producer, ProducerConfig};
+use crate::session::Session;
+use crate::session::namespace::with_namespace;
+use rmq_protocol::frame::Request;
+use rmq_protocol::headers::messages::send_back::SendMessageBackHeader;
+use rmq_protocol::message::properties::property;
+use rmq_protocol::message::received::ReceivedMessage;
+use rmq_protocol::names::{GroupName, MessageQueue, TopicName, retry_topic};
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_util::tasks::spawn;
 
 /// Timeout for sending a message back to its broker.
 const TIMEOUT: Duration = Duration::from_secs(5);

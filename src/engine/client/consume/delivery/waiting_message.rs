@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use tokio::sync::{mpsc, oneshot};
 
-use crate::engine::client::consume::queues::process_queue::ProcessQueue;
-use crate::engine::client::session::namespace::without_namespace;
-use crate::engine::protocol::message::properties::property;
-use crate::engine::protocol::message::received::ReceivedMessage;
-use crate::engine::protocol::names::{RETRY_TOPIC_PREFIX, TopicName};
+use crate::consume::queues::process_queue::ProcessQueue;
+use crate::session::namespace::without_namespace;
+use rmq_protocol::message::properties::property;
+use rmq_protocol::message::received::ReceivedMessage;
+use rmq_protocol::names::{RETRY_TOPIC_PREFIX, TopicName};
 
 /// Passes messages to the application, which takes them with `PushConsumer::next`. Flow limits bound
 /// how many messages wait.

@@ -12,8 +12,8 @@ use tokio::sync::Notify;
 use tokio::task::AbortHandle;
 
 use super::process_queue::ProcessQueue;
-use crate::engine::protocol::names::{GroupName, MessageQueue, TopicName};
-use crate::engine::util::generics::spawn;
+use rmq_protocol::names::{GroupName, MessageQueue, TopicName};
+use rmq_util::tasks::spawn;
 
 /// The queues that are assigned to this member.
 pub struct AssignedQueues {

@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use super::assigned_queues::AssignedQueues;
 use super::process_queue::ProcessQueue;
-use crate::engine::client::error::{Result, unreadable_body};
-use crate::engine::client::session::Session;
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::groups::lock_batch::{LockBatchBody, LockBatchReply};
-use crate::engine::protocol::names::{BrokerName, GroupName, MessageQueue};
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::remoting::frame::Request;
+use crate::error::{Result, unreadable_body};
+use crate::session::Session;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::groups::lock_batch::{LockBatchBody, LockBatchReply};
+use rmq_protocol::frame::Request;
+use rmq_protocol::names::{BrokerName, GroupName, MessageQueue};
+use rmq_protocol::request::kinds::RequestKind;
 
 /// Timeout of lock requests (`RebalanceImpl.lock`).
 const TIMEOUT: Duration = Duration::from_secs(1);

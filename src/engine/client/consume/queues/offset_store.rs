@@ -9,16 +9,16 @@ use std::sync::Arc;
 use tokio::task::JoinSet;
 
 use super::process_queue::ProcessQueue;
-use crate::engine::client::consume::pull::first_offset_since;
-use crate::engine::client::error::{ClientError, Result};
-use crate::engine::client::session::Session;
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::groups::offsets::ResetOffsetBody;
-use crate::engine::protocol::bodies::json::fastjson::Form;
-use crate::engine::protocol::names::{GroupName, MessageQueue, QueueOffset, RETRY_TOPIC_PREFIX};
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::boxed;
-use crate::engine::util::text_file;
+use crate::consume::pull::first_offset_since;
+use crate::error::{ClientError, Result};
+use crate::session::Session;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::groups::offsets::ResetOffsetBody;
+use rmq_protocol::bodies::json::fastjson::Form;
+use rmq_protocol::names::{GroupName, MessageQueue, QueueOffset, RETRY_TOPIC_PREFIX};
+use rmq_util::clock::TimestampMs;
+use rmq_util::tasks::boxed;
+use rmq_util::text_file;
 
 /// Where offsets are persisted.
 pub enum Place {
@@ -180,9 +180,9 @@ mod tests {
     use std::sync::Arc;
 
     use super::{OffsetStore, Place, ProcessQueue, StartAt};
-    use crate::engine::client::session::Session;
-    use crate::engine::client::session::config::{ClientConfig, NamesrvAddrs};
-    use crate::engine::protocol::names::{MessageQueue, QueueId, QueueOffset};
+    use crate::session::Session;
+    use crate::session::config::{ClientConfig, NamesrvAddrs};
+    use rmq_protocol::names::{MessageQueue, QueueId, QueueOffset};
 
     /// What `LocalFileOffsetStore` of 4.9.7 wrote for a broadcasting consumer, cut to two queues
     /// of a shorter topic.

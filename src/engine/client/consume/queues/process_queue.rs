@@ -17,8 +17,8 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, OwnedMutexGuard};
 use tokio::time::Instant;
 
-use crate::engine::protocol::names::{MessageQueue, QueueOffset};
-use crate::engine::util::clock::TimestampMs;
+use rmq_protocol::names::{MessageQueue, QueueOffset};
+use rmq_util::clock::TimestampMs;
 
 /// The queue is assigned to this member.
 const ACTIVE: u8 = 0;
@@ -274,7 +274,7 @@ mod tests {
     use std::sync::Arc;
 
     use super::{FlowLimits, ProcessQueue};
-    use crate::engine::protocol::names::{MessageQueue, QueueOffset};
+    use rmq_protocol::names::{MessageQueue, QueueOffset};
 
     fn queue() -> ProcessQueue {
         ProcessQueue::new(MessageQueue::default())

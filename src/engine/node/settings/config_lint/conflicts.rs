@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use super::{CheckedFile, Problem};
-use crate::engine::doctor::rule::Severity;
+use rmq_doctor::rule::Severity;
 
 /// A port, and how it is derived from `listenPort`.
 type Port = (i32, &'static str);

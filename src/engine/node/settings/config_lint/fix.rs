@@ -7,12 +7,12 @@ use std::path::{Path, PathBuf};
 use serde::Serialize;
 
 use super::{CheckedFile, Kind, meant};
-use crate::engine::broker::config::keys::BrokerConfig;
-use crate::engine::node::{StartError, settings};
-use crate::engine::store::inspect::StoreSizes;
-use crate::engine::store::{OsDisk, StoreConfig, UNIT_LEN};
-use crate::engine::util::config_keys::{SetError, When, apache};
-use crate::engine::util::text_file::Replacement;
+use crate::{StartError, settings};
+use rmq_broker::config::keys::BrokerConfig;
+use rmq_store::inspect::StoreSizes;
+use rmq_store::{OsDisk, StoreConfig, UNIT_LEN};
+use rmq_util::config_keys::{SetError, When, apache};
+use rmq_util::text_file::Replacement;
 
 /// A correction of one line.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -169,8 +169,8 @@ fn sizes_of(key: &str, sizes: &StoreSizes, config: &StoreConfig) -> Option<(u64,
 #[cfg(test)]
 mod tests {
     use super::{CheckedFile, Plan};
-    use crate::engine::util::properties::{parse, value};
-    use crate::engine::util::text::reading::Text;
+    use rmq_util::properties::{parse, value};
+    use rmq_util::text::reading::Text;
     use std::path::Path;
 
     fn plan(text: &str) -> Plan {

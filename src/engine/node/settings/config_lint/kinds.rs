@@ -3,13 +3,13 @@
 use std::path::Path;
 
 use super::Problem;
-use crate::engine::broker::acl::Acl;
-use crate::engine::doctor::rule::Severity;
-use crate::engine::node::namesrv::NamesrvOptions;
-use crate::engine::node::proxy::process::ProxyOptions;
-use crate::engine::node::settings::{Warning, is_broker_key, is_namesrv_key};
-use crate::engine::remoting::tls::ServerTls;
-use crate::engine::util::properties;
+use crate::namesrv::NamesrvOptions;
+use crate::proxy::process::ProxyOptions;
+use crate::settings::{Warning, is_broker_key, is_namesrv_key};
+use rmq_broker::acl::Acl;
+use rmq_doctor::rule::Severity;
+use rmq_remoting::tls::ServerTls;
+use rmq_util::properties;
 
 #[derive(Clone, Copy)]
 pub enum Kind {

@@ -12,7 +12,7 @@ use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Level, Metadata, Subscriber};
 
 use super::Problem;
-use crate::engine::doctor::rule::Severity;
+use rmq_doctor::rule::Severity;
 
 /// Runs `check` on this thread, and returns its warnings instead of logging them. A warning that names
 /// no file is about `file`.

@@ -14,18 +14,18 @@ use serde::Serialize;
 use self::kinds::Kind;
 use super::broker_options::FIXED_PLACES;
 use super::{accepted_broker_keys, is_broker_key, is_namesrv_key};
-use crate::engine::broker::config::keys::BrokerConfig;
-use crate::engine::broker::config::ports::{MainPort, NeededPorts};
-use crate::engine::broker::config::startable::check_files;
-use crate::engine::doctor::rule::Severity;
-use crate::engine::node::proxy::process::is_of_proxies;
-use crate::engine::node::{StartError, introduction, settings};
-use crate::engine::store::was_served;
-use crate::engine::util::config_keys::protection;
-use crate::engine::util::config_keys::{Key, SetError, When, apache};
-use crate::engine::util::nearest::nearest;
-use crate::engine::util::properties::{self, Property};
-use crate::engine::util::text::reading::Text;
+use crate::proxy::process::is_of_proxies;
+use crate::{StartError, introduction, settings};
+use rmq_broker::config::keys::BrokerConfig;
+use rmq_broker::config::ports::{MainPort, NeededPorts};
+use rmq_broker::config::startable::check_files;
+use rmq_doctor::rule::Severity;
+use rmq_store::was_served;
+use rmq_util::config_keys::protection;
+use rmq_util::config_keys::{Key, SetError, When, apache};
+use rmq_util::nearest::nearest;
+use rmq_util::properties::{self, Property};
+use rmq_util::text::reading::Text;
 
 /// A problem in a configuration file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::names::{BrokerName, ClusterName};
+use crate::bodies::impl_body;
+use crate::names::{BrokerName, ClusterName};
 
 /// Body of the answer to CONTROLLER_GET_SYNC_STATE_DATA (1006).
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -57,7 +57,6 @@ pub struct Epoch {
     pub start_offset: i64,
 }
 
-impl Body for SyncStates {}
-impl Body for Epochs {}
-/// Body of the request 1006.
-impl Body for Vec<BrokerName> {}
+impl_body!(SyncStates, Epochs);
+// Body of the request 1006.
+impl_body!(Vec<BrokerName>);

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::stats::{OffsetWrapper, TopicOffset};
-use crate::engine::protocol::names::{ClientId, GroupName, TopicName};
-use crate::engine::util::clock::TimestampMs;
+use crate::bodies::impl_body;
+use crate::bodies::stats::{OffsetWrapper, TopicOffset};
+use crate::names::{ClientId, GroupName, TopicName};
+use rmq_util::clock::TimestampMs;
 
 /// Body of the answer to GET_BROKER_LITE_INFO (200074).
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -108,8 +108,4 @@ pub struct LiteLag {
     pub lite_topic: String,
 }
 
-impl Body for LiteBroker {}
-impl Body for ParentTopic {}
-impl Body for LiteTopic {}
-impl Body for LiteClient {}
-impl Body for LiteGroup {}
+impl_body!(LiteBroker, ParentTopic, LiteTopic, LiteClient, LiteGroup);

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
-use crate::engine::protocol::bodies::topic_config::{MESSAGE_TYPE, TopicConfig};
-use crate::engine::protocol::name_rules::check_topic;
+use crate::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use crate::bodies::topic_config::{MESSAGE_TYPE, TopicConfig};
+use crate::name_rules::check_topic;
 
 /// The `message.type` of a parent topic.
 pub const LITE: &str = "LITE";
@@ -61,35 +61,37 @@ fn number(attributes: &BTreeMap<String, String>, name: &str) -> Option<i64> {
     attributes.get(name)?.parse().ok()
 }
 
+#[doc(hidden)]
 impl TopicConfig {
     /// Whether the topic is a parent of lite topics.
-    pub(crate) fn is_lite(&self) -> bool {
+    pub fn is_lite(&self) -> bool {
         self.attributes.get(MESSAGE_TYPE).is_some_and(|kind| kind == LITE)
     }
 
     /// `None` if its lite topics never expire.
-    pub(crate) fn lite_expiry_minutes(&self) -> Option<i64> {
+    pub fn lite_expiry_minutes(&self) -> Option<i64> {
         number(&self.attributes, EXPIRATION)
             .filter(|minutes| (1..=LONGEST_EXPIRY_MINUTES).contains(minutes))
     }
 
     /// The name of [`TopicConfig::message_type`], or `LITE`.
-    pub(crate) fn type_name(&self) -> Option<&'static str> {
+    pub fn type_name(&self) -> Option<&'static str> {
         if self.is_lite() { Some(LITE) } else { self.message_type().map(|kind| kind.name()) }
     }
 }
 
+#[doc(hidden)]
 impl SubscriptionGroupConfig {
     /// The topic whose lite topics the group consumes; `None` for an ordinary group.
-    pub(crate) fn lite_parent(&self) -> Option<&str> {
+    pub fn lite_parent(&self) -> Option<&str> {
         self.attributes.get(BIND_TOPIC).map(String::as_str).filter(|parent| !parent.is_empty())
     }
 
-    pub(crate) fn is_bound_to(&self, parent: &str) -> bool {
+    pub fn is_bound_to(&self, parent: &str) -> bool {
         self.lite_parent() == Some(parent)
     }
 
-    pub(crate) fn lite_sharing(&self) -> Sharing {
+    pub fn lite_sharing(&self) -> Sharing {
         match self.attributes.get(MODEL).map(String::as_str) {
             _ if self.attributes.contains_key(WILDCARD) => Sharing::Wildcard,
             Some(EXCLUSIVE) => Sharing::Exclusive,
@@ -97,7 +99,7 @@ impl SubscriptionGroupConfig {
         }
     }
 
-    pub(crate) fn lite_rewinds(&self, when: Rewind) -> bool {
+    pub fn lite_rewinds(&self, when: Rewind) -> bool {
         let name = match when {
             Rewind::AtTakeover => RESET_AT_TAKEOVER,
             Rewind::AtUnsubscription => RESET_AT_UNSUBSCRIPTION,
@@ -106,7 +108,7 @@ impl SubscriptionGroupConfig {
     }
 
     /// The number of names to which one client may subscribe.
-    pub(crate) fn lite_quota(&self) -> usize {
+    pub fn lite_quota(&self) -> usize {
         let quota = number(&self.attributes, QUOTA).and_then(|quota| usize::try_from(quota).ok());
         quota.unwrap_or(DEFAULT_QUOTA)
     }

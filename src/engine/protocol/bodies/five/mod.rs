@@ -3,8 +3,8 @@
 pub mod controller;
 pub mod lite;
 pub mod lite_settings;
-pub(crate) mod pop_notes;
+pub mod pop_notes;
 pub mod replication;
 pub mod reports;
 pub mod static_topic;
-pub(crate) mod timers;
+pub mod timers;

@@ -4,14 +4,15 @@ use std::collections::{BTreeMap, HashSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::message::properties::{property, property_value};
-use crate::engine::protocol::message::record::Record;
-use crate::engine::protocol::names::{GroupName, QueueId, QueueOffset, TopicName};
-use crate::engine::util::clock::TimestampMs;
+use crate::bodies::Body;
+use crate::bodies::impl_body;
+use crate::message::properties::{property, property_value};
+use crate::message::record::Record;
+use crate::names::{GroupName, QueueId, QueueOffset, TopicName};
+use rmq_util::clock::TimestampMs;
 
 /// The group whose offsets are the last notes that Apache has handled.
-pub(crate) const REVIVE_GROUP: &str = "CID_RMQ_SYS_REVIVE_GROUP";
+pub const REVIVE_GROUP: &str = "CID_RMQ_SYS_REVIVE_GROUP";
 /// Most messages of a delivery: the width of its bit map.
 const MAX_MESSAGES: usize = 32;
 
@@ -45,7 +46,7 @@ struct Note {
     all_acknowledged: Option<Vec<QueueOffset>>,
 }
 
-impl Body for Note {}
+impl_body!(Note);
 
 impl Note {
     /// The messages of a delivery that were not acknowledged when the note was written.
@@ -60,19 +61,19 @@ impl Note {
 
 /// The deliveries in one queue, each named by the offset of the message and its time.
 #[derive(Default)]
-pub(crate) struct Deliveries {
+pub struct Deliveries {
     /// Unacknowledged deliveries, with their invisible times in milliseconds.
-    pub(crate) open: BTreeMap<(QueueOffset, TimestampMs), i64>,
+    pub open: BTreeMap<(QueueOffset, TimestampMs), i64>,
     /// Acknowledgements that were read before their deliveries.
     early: HashSet<(QueueOffset, TimestampMs)>,
 }
 
 /// The deliveries in all queues. Notes can be read in any order.
 #[derive(Default)]
-pub(crate) struct Ledger(pub(crate) BTreeMap<(TopicName, GroupName, QueueId), Deliveries>);
+pub struct Ledger(pub BTreeMap<(TopicName, GroupName, QueueId), Deliveries>);
 
 impl Ledger {
-    pub(crate) fn read(&mut self, record: &Record<'_>) {
+    pub fn read(&mut self, record: &Record<'_>) {
         let Ok(note) = Note::decode(record.body) else {
             return tracing::warn!(at = %record.physical_offset, "a note of Apache 5 is unreadable");
         };

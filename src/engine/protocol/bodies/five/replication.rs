@@ -2,9 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::names::PhysicalOffset;
-use crate::engine::util::clock::TimestampMs;
+use crate::bodies::impl_body;
+use crate::names::PhysicalOffset;
+use rmq_util::clock::TimestampMs;
 
 /// The state of the replication, as a master or a slave sees it.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -48,4 +48,4 @@ pub struct MasterLink {
     pub transferred_byte_in_second: i64,
 }
 
-impl Body for ReplicationStatus {}
+impl_body!(ReplicationStatus);

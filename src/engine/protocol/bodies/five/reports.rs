@@ -8,14 +8,12 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::static_topic::RouteMapping;
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::json::queue_map::QueueMap;
-use crate::engine::protocol::bodies::route::{BrokerData, QueueData, TopicRouteData};
-use crate::engine::protocol::bodies::stats::{
-    ConsumeStats, OffsetWrapper, TopicOffset, TopicStatsTable,
-};
-use crate::engine::protocol::names::{BrokerName, ClusterName, GroupName, QueueOffset};
-use crate::engine::util::clock::TimestampMs;
+use crate::bodies::impl_body;
+use crate::bodies::json::queue_map::QueueMap;
+use crate::bodies::route::{BrokerData, QueueData, TopicRouteData};
+use crate::bodies::stats::{ConsumeStats, OffsetWrapper, TopicOffset, TopicStatsTable};
+use crate::names::{BrokerName, ClusterName, GroupName, QueueOffset};
+use rmq_util::clock::TimestampMs;
 
 /// Header field with which rmq, whose protocol version is 4.9.7, asks an rmq broker for the fields of
 /// RocketMQ 5. Apache's brokers ignore it.
@@ -188,9 +186,4 @@ impl From<GroupStats> for ConsumeStats {
     }
 }
 
-impl Body for FullRoute {}
-impl Body for TopicStats {}
-impl Body for GroupStats {}
-impl Body for AllGroupStats {}
-impl Body for RunningInfo5 {}
-impl Body for QueueCheck {}
+impl_body!(FullRoute, TopicStats, GroupStats, AllGroupStats, RunningInfo5, QueueCheck);

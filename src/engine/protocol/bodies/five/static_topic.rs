@@ -4,33 +4,18 @@
 //! queue is a chain of segments. Each segment is an ordinary queue of one broker, and only the last
 //! segment receives messages.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::topic_config::TopicConfig;
-use crate::engine::protocol::names::{BrokerName, MessageQueue, QueueId, QueueOffset, TopicName};
+use crate::bodies::impl_body;
+use crate::bodies::topic_config::TopicConfig;
+use crate::names::{BrokerName, MessageQueue, QueueId, QueueOffset, TopicName};
 
 /// The scope of topics that the tools create.
 pub const GLOBAL_SCOPE: &str = "__global__";
 /// Value of an offset or a time that is not known yet.
 pub const UNDECIDED: i64 = -1;
-
-/// A static topic on all its brokers, as in the files of `mqadmin updateStaticTopic`.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-pub struct StaticTopic {
-    pub broker_config_map: BTreeMap<BrokerName, MappedTopic>,
-    /// Brokers that take over a logical queue.
-    pub broker_to_map_in: BTreeSet<BrokerName>,
-    /// Brokers that give up a logical queue.
-    pub broker_to_map_out: BTreeSet<BrokerName>,
-    pub epoch: i64,
-    pub topic: TopicName,
-    #[serde(rename = "type")]
-    pub kind: ChangeKind,
-}
 
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "SCREAMING_SNAKE_CASE")]
@@ -110,6 +95,4 @@ impl Segment {
     }
 }
 
-impl Body for StaticTopic {}
-impl Body for MappedTopic {}
-impl Body for Mapping {}
+impl_body!(MappedTopic, Mapping);

@@ -4,34 +4,34 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::data_version::DataVersion;
-use crate::engine::protocol::name_rules::REVIVE_TOPIC_PREFIX;
-use crate::engine::util::clock::TimestampMs;
+use crate::bodies::data_version::DataVersion;
+use crate::bodies::impl_body;
+use crate::name_rules::REVIVE_TOPIC_PREFIX;
+use rmq_util::clock::TimestampMs;
 
 /// The timer messages that wait on a broker.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct TimerMetrics {
+pub struct TimerMetrics {
     #[serde(skip_deserializing)]
-    pub(crate) data_version: DataVersion,
+    pub data_version: DataVersion,
     /// By the topic that the producer has chosen.
-    pub(crate) timing_count: BTreeMap<String, TimerCount>,
+    pub timing_count: BTreeMap<String, TimerCount>,
 }
 
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct TimerCount {
+pub struct TimerCount {
     /// Can be negative on Apache.
-    pub(crate) count: i64,
-    pub(crate) time_stamp: TimestampMs,
+    pub count: i64,
+    pub time_stamp: TimestampMs,
 }
 
-impl Body for TimerMetrics {}
+impl_body!(TimerMetrics);
 
 impl TimerMetrics {
     /// The sum, without the timers with which Apache tracks the deliveries to POP consumers.
-    pub(crate) fn of_producers(&self) -> i64 {
+    pub fn of_producers(&self) -> i64 {
         let own = self.timing_count.iter().filter(|(t, _)| !t.starts_with(REVIVE_TOPIC_PREFIX));
         own.map(|(_, timers)| timers.count.max(0)).fold(0, i64::saturating_add)
     }
@@ -39,7 +39,8 @@ impl TimerMetrics {
 
 #[cfg(test)]
 mod tests {
-    use super::{Body, TimerMetrics};
+    use super::TimerMetrics;
+    use crate::bodies::Body;
 
     #[test]
     fn timers_of_pop_deliveries_are_not_counted() {

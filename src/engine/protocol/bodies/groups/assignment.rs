@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::names::{GroupName, MessageQueue, TopicName};
+use crate::bodies::impl_body;
+use crate::names::{GroupName, MessageQueue, TopicName};
 
 /// How the members of a group receive messages.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -67,7 +67,4 @@ pub struct ReceiveModes {
     pub message_request_mode_map: BTreeMap<TopicName, BTreeMap<GroupName, ReceiveModeBody>>,
 }
 
-impl Body for ReceiveModes {}
-impl Body for QueryAssignmentBody {}
-impl Body for AssignmentReply {}
-impl Body for ReceiveModeBody {}
+impl_body!(ReceiveModes, QueryAssignmentBody, AssignmentReply, ReceiveModeBody);

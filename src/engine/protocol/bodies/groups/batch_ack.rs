@@ -4,9 +4,9 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
 
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::names::{GroupName, QueueId, QueueOffset, TopicName};
-use crate::engine::util::clock::TimestampMs;
+use crate::bodies::impl_body;
+use crate::names::{GroupName, QueueId, QueueOffset, TopicName};
+use rmq_util::clock::TimestampMs;
 
 /// Longest accepted set of bits, in characters. A delivery has at most 32 messages, and Apache looks at no
 /// more than 16,000 messages to find them.
@@ -50,7 +50,7 @@ pub struct BatchAck {
     pub topic: TopicName,
 }
 
-impl Body for BatchAckBody {}
+impl_body!(BatchAckBody);
 
 impl BatchAck {
     /// Offsets of the acknowledged messages. `None` if the set is too long or cannot be decoded.
@@ -67,7 +67,7 @@ impl BatchAck {
 #[cfg(test)]
 mod tests {
     use super::{BatchAck, BatchAckBody};
-    use crate::engine::protocol::bodies::Body;
+    use crate::bodies::Body;
 
     /// The body that Apache 5.5.0 writes for the offsets 7, 9 and 16.
     const BODY: &str = r#"{"acks":[{"b":"BQI=","c":"G","it":30000,"pt":1750000000000,"q":1,"r":"0","rq":2,"so":7,"t":"T"}],"brokerName":"broker-a"}"#;

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::heartbeat::{ConsumeFromWhere, ConsumeType, MessageModel, SubscriptionData};
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::names::{ClientId, GroupName, RETRY_TOPIC_PREFIX, TopicName};
-use crate::engine::protocol::version::Language;
-use crate::engine::util::clock::TimestampMs;
+use crate::bodies::impl_body;
+use crate::names::{ClientId, GroupName, RETRY_TOPIC_PREFIX, TopicName};
+use crate::version::Language;
+use rmq_util::clock::TimestampMs;
 
 /// One connected client.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,7 +43,8 @@ pub struct ConsumerConnection {
 impl ConsumerConnection {
     /// The subscribed topics in which the group has a lag, without its retry topic. A broadcasting
     /// group has none, because its members keep their own offsets.
-    pub(crate) fn shared_topics(&self) -> impl Iterator<Item = &TopicName> {
+    #[doc(hidden)]
+    pub fn shared_topics(&self) -> impl Iterator<Item = &TopicName> {
         let is_shared = self.message_model == MessageModel::Clustering;
         let topics = self.subscription_table.keys();
         topics.filter(move |topic| is_shared && !topic.starts_with(RETRY_TOPIC_PREFIX))
@@ -90,6 +91,4 @@ pub struct ProducerTable {
     pub data: BTreeMap<GroupName, Vec<ProducerInfo>>,
 }
 
-impl Body for ConsumerConnection {}
-impl Body for ProducerConnection {}
-impl Body for ProducerTable {}
+impl_body!(ConsumerConnection, ProducerConnection, ProducerTable);

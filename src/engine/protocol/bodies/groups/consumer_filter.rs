@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::json::fastjson::on_one_line;
-use crate::engine::protocol::names::{GroupName, TopicName};
-use crate::engine::util::clock::TimestampMs;
+use crate::bodies::impl_body;
+use crate::bodies::json::fastjson::on_one_line;
+use crate::names::{GroupName, TopicName};
+use rmq_util::clock::TimestampMs;
 
 /// The bits that represent a group in the Bloom filters of a topic.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -62,5 +62,4 @@ pub struct ConsumerFilterFile {
     pub filter_data_by_topic: BTreeMap<TopicName, TopicFilters>,
 }
 
-impl Body for ConsumerFilterData {}
-impl Body for ConsumerFilterFile {}
+impl_body!(ConsumerFilterData, ConsumerFilterFile);

@@ -3,12 +3,11 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::json::fastjson::on_one_line;
-use crate::engine::protocol::bodies::json::wire_enum::wire_enum;
-use crate::engine::protocol::names::{ClientId, GroupName, NameTooLong, TopicName, check_len};
-use crate::engine::util::generics::SortIndirect;
-use crate::engine::util::java_hash::string_hash;
+use crate::bodies::impl_body;
+use crate::bodies::json::fastjson::on_one_line;
+use crate::bodies::json::wire_enum::wire_enum;
+use crate::names::{ClientId, GroupName, NameTooLong, TopicName, check_len};
+use rmq_util::java_hash::string_hash;
 
 /// `expressionType` of a filter by tags.
 pub const EXPRESSION_TAG: &str = "TAG";
@@ -114,7 +113,7 @@ impl SubscriptionData {
             return None;
         }
         let mut tags_set: Vec<String> = tags_of(expression).map(str::to_owned).collect();
-        tags_set.order();
+        tags_set.sort();
         tags_set.dedup();
         let code_set = tags_set.iter().map(|tag| string_hash(tag)).collect();
         let sub_string = expression.to_owned();
@@ -193,6 +192,4 @@ pub struct CheckClientBody {
     pub subscription_data: SubscriptionData,
 }
 
-impl Body for SubscriptionData {}
-impl Body for HeartbeatData {}
-impl Body for CheckClientBody {}
+impl_body!(SubscriptionData, HeartbeatData, CheckClientBody);

@@ -2,8 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::names::{ClientId, GroupName, MessageQueue, NameTooLong, check_len};
+use crate::bodies::impl_body;
+use crate::names::{ClientId, GroupName, MessageQueue, NameTooLong, check_len};
 
 /// Body of LOCK_BATCH_MQ (41) and UNLOCK_BATCH_MQ (42).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,5 +37,4 @@ pub struct LockBatchReply {
     pub lock_ok_mq_set: Vec<MessageQueue>,
 }
 
-impl Body for LockBatchBody {}
-impl Body for LockBatchReply {}
+impl_body!(LockBatchBody, LockBatchReply);

@@ -8,13 +8,13 @@ use std::fmt;
 use serde::de::{Deserializer, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Serialize};
 
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::json::fastjson::{Form, write};
-use crate::engine::protocol::bodies::json::queue_map::QueueMap;
-use crate::engine::protocol::names::{
+use crate::bodies::impl_body;
+use crate::bodies::json::fastjson::{Form, write};
+use crate::bodies::json::queue_map::QueueMap;
+use crate::names::{
     BrokerName, ClientId, GroupName, MessageQueue, QueueId, QueueOffset, TopicName,
 };
-use crate::engine::util::clock::TimestampMs;
+use rmq_util::clock::TimestampMs;
 
 /// Separates topic and group in the keys of [`ConsumerOffsetTable`].
 pub const TOPIC_GROUP_SEPARATOR: char = '@';
@@ -150,9 +150,11 @@ pub struct OffsetMovedEvent {
     pub offset_request: QueueOffset,
 }
 
-impl Body for ConsumerOffsetTable {}
-impl Body for DelayOffsetTable {}
-impl Body for ResetOffsetBody {}
-impl Body for ConsumerStatusBody {}
-impl Body for CorrectionOffsetBody {}
-impl Body for OffsetMovedEvent {}
+impl_body!(
+    ConsumerOffsetTable,
+    DelayOffsetTable,
+    ResetOffsetBody,
+    ConsumerStatusBody,
+    CorrectionOffsetBody,
+    OffsetMovedEvent
+);

@@ -6,11 +6,11 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::heartbeat::SubscriptionData;
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::json::queue_map::QueueMap;
-use crate::engine::protocol::bodies::json::wire_enum::wire_enum;
-use crate::engine::protocol::names::{QueueOffset, TopicName};
-use crate::engine::util::clock::TimestampMs;
+use crate::bodies::impl_body;
+use crate::bodies::json::queue_map::QueueMap;
+use crate::bodies::json::wire_enum::wire_enum;
+use crate::names::{QueueOffset, TopicName};
+use rmq_util::clock::TimestampMs;
 
 /// Keys of [`ConsumerRunningInfo::properties`] that tools read.
 pub mod property {
@@ -27,7 +27,7 @@ pub mod property {
     /// When the consumer was started, in ms.
     pub const CONSUMER_START_TIMESTAMP: &str = "PROP_CONSUMER_START_TIMESTAMP";
     /// Present if the member gets messages from all queues of its topics, as gRPC consumers do.
-    pub(crate) const SHARES_QUEUES: &str = "PROP_SHARES_QUEUES";
+    pub const SHARES_QUEUES: &str = "PROP_SHARES_QUEUES";
 }
 
 /// What a client holds of one queue.
@@ -154,5 +154,4 @@ impl Default for DirectConsumeResult {
     }
 }
 
-impl Body for ConsumerRunningInfo {}
-impl Body for DirectConsumeResult {}
+impl_body!(ConsumerRunningInfo, DirectConsumeResult);

@@ -6,13 +6,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::retry_policy::GroupRetryPolicy;
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::data_version::DataVersion;
-use crate::engine::protocol::bodies::topic_config::PERM_READ;
-use crate::engine::protocol::names::{GroupName, TopicName};
+use crate::bodies::data_version::DataVersion;
+use crate::bodies::impl_body;
+use crate::bodies::topic_config::PERM_READ;
+use crate::names::{GroupName, TopicName};
 
 /// Attribute with the percentage of a group's requests that receive high priorities first.
-pub(crate) const PRIORITY_FACTOR: &str = "priority.factor";
+pub const PRIORITY_FACTOR: &str = "priority.factor";
 
 /// Configuration of one consumer group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, schemars::JsonSchema, Deserialize)]
@@ -90,7 +90,8 @@ impl SubscriptionGroupConfig {
     }
 
     /// Percentage of the requests for messages that follow the priorities of a topic.
-    pub(crate) fn priority_factor(&self) -> u8 {
+    #[doc(hidden)]
+    pub fn priority_factor(&self) -> u8 {
         let factor = self.attributes.get(PRIORITY_FACTOR);
         factor.and_then(|factor| factor.parse().ok()).unwrap_or(100)
     }
@@ -145,14 +146,13 @@ impl From<SubscriptionGroupTable> for StoredTable {
     }
 }
 
-impl Body for SubscriptionGroupConfig {}
-impl Body for SubscriptionGroupTable {}
+impl_body!(SubscriptionGroupConfig, SubscriptionGroupTable);
 
 /// Body of the request 225.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct GroupConfigList {
+pub struct GroupConfigList {
     pub group_config_list: Vec<SubscriptionGroupConfig>,
 }
 
-impl Body for GroupConfigList {}
+impl_body!(GroupConfigList);

@@ -4,9 +4,9 @@ use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use serde::{Deserialize, Serialize};
 
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::names::MessageQueue;
-use crate::engine::util::clock::TimestampMs;
+use crate::bodies::impl_body;
+use crate::names::MessageQueue;
+use rmq_util::clock::TimestampMs;
 
 /// Store times of the messages in a queue, and the progress of a group in it. The `..._str` fields
 /// contain the same times as text in local time, because Apache's class has getters for them.
@@ -67,4 +67,4 @@ pub struct ConsumeTimeSpanBody {
     pub consume_time_span_set: Vec<QueueTimeSpan>,
 }
 
-impl Body for ConsumeTimeSpanBody {}
+impl_body!(ConsumeTimeSpanBody);

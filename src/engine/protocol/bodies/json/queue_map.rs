@@ -9,8 +9,7 @@ use serde::de::{Deserializer, Error, IgnoredAny, MapAccess, Visitor};
 use serde::{Deserialize, Serialize};
 
 use super::fastjson::read;
-use crate::engine::protocol::names::MessageQueue;
-use crate::engine::util::generics::CollectSorted;
+use crate::names::MessageQueue;
 
 /// Whether `key` is `$ref`, or an object that starts with it: fastjson's reference to another value
 /// in the same text. References are ignored: no body of 4.9 needs them, but a body that contains
@@ -46,7 +45,7 @@ impl<V> DerefMut for QueueMap<V> {
 
 impl<V> FromIterator<(MessageQueue, V)> for QueueMap<V> {
     fn from_iter<I: IntoIterator<Item = (MessageQueue, V)>>(entries: I) -> Self {
-        Self(entries.collect_sorted())
+        Self(entries.into_iter().collect())
     }
 }
 

@@ -11,9 +11,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::engine::protocol::name_rules::check_topic;
-use crate::engine::protocol::names::TopicName;
-use crate::engine::util::text::size_text;
+use crate::name_rules::check_topic;
+use crate::names::TopicName;
+use rmq_util::text::size_text;
 
 pub type Attributes = BTreeMap<String, String>;
 

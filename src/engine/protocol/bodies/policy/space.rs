@@ -2,8 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::names::{GroupName, TopicName};
+use crate::bodies::impl_body;
+use crate::names::{GroupName, TopicName};
 
 /// The space of a topic on one broker.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
@@ -44,4 +44,4 @@ pub struct Unread {
     pub is_kept: bool,
 }
 
-impl Body for PurgeEffect {}
+impl_body!(PurgeEffect);

@@ -3,13 +3,11 @@
 
 use std::borrow::Cow;
 
-use crate::engine::protocol::message::receipt_handle::ReceiptHandle;
-use crate::engine::protocol::message::received::ReceivedMessage;
-use crate::engine::protocol::names::{
-    GroupName, QueueId, QueueOffset, RETRY_TOPIC_PREFIX, TopicName,
-};
-use crate::engine::protocol::request::header_macro::header;
-use crate::engine::util::clock::TimestampMs;
+use crate::message::receipt_handle::ReceiptHandle;
+use crate::message::received::ReceivedMessage;
+use crate::names::{GroupName, QueueId, QueueOffset, RETRY_TOPIC_PREFIX, TopicName};
+use crate::request::header_macro::header;
+use rmq_util::clock::TimestampMs;
 
 /// Queue id that stands for all queues of a topic on one broker.
 pub const ALL_QUEUES: QueueId = QueueId(-1);

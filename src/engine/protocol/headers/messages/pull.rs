@@ -2,8 +2,8 @@
 
 use std::borrow::Cow;
 
-use crate::engine::protocol::names::{QueueId, QueueOffset};
-use crate::engine::protocol::request::header_macro::header;
+use crate::names::{QueueId, QueueOffset};
+use crate::request::header_macro::header;
 
 header! {
     /// PULL_MESSAGE (11).

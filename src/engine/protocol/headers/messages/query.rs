@@ -1,8 +1,8 @@
 //! Headers of requests that look up messages (12, 33 and 321).
 
-use crate::engine::protocol::names::{GroupName, PhysicalOffset, QueueId, QueueOffset, TopicName};
-use crate::engine::protocol::request::header_macro::header;
-use crate::engine::util::clock::TimestampMs;
+use crate::names::{GroupName, PhysicalOffset, QueueId, QueueOffset, TopicName};
+use crate::request::header_macro::header;
+use rmq_util::clock::TimestampMs;
 
 header! {
     /// QUERY_MESSAGE (12).

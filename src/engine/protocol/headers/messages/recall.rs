@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use crate::engine::protocol::request::header_macro::header;
+use crate::request::header_macro::header;
 
 header! {
     /// RECALL_MESSAGE (370).

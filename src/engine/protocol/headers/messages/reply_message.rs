@@ -2,9 +2,9 @@
 //! to the client that waits for it. The requests that send a reply to the broker (324 and 325) have
 //! a `send::SendMessageHeader`.
 
-use crate::engine::protocol::names::{GroupName, QueueId, TopicName};
-use crate::engine::protocol::request::header_macro::header;
-use crate::engine::util::clock::TimestampMs;
+use crate::names::{GroupName, QueueId, TopicName};
+use crate::request::header_macro::header;
+use rmq_util::clock::TimestampMs;
 
 header! {
     /// PUSH_REPLY_MESSAGE_TO_CLIENT (326).

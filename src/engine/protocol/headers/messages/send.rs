@@ -2,9 +2,9 @@
 
 use std::borrow::Cow;
 
-use crate::engine::protocol::names::{QueueId, QueueOffset};
-use crate::engine::protocol::request::header_macro::header;
-use crate::engine::util::clock::TimestampMs;
+use crate::names::{QueueId, QueueOffset};
+use crate::request::header_macro::header;
+use rmq_util::clock::TimestampMs;
 
 header! {
     /// SEND_MESSAGE (10) with long field names; SEND_MESSAGE_V2 (310) and SEND_BATCH_MESSAGE (320)

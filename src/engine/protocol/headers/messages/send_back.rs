@@ -1,7 +1,7 @@
 //! Header of CONSUMER_SEND_MSG_BACK (36).
 
-use crate::engine::protocol::names::{GroupName, PhysicalOffset, TopicName};
-use crate::engine::protocol::request::header_macro::header;
+use crate::names::{GroupName, PhysicalOffset, TopicName};
+use crate::request::header_macro::header;
 
 header! {
     /// CONSUMER_SEND_MSG_BACK (36).

@@ -1,7 +1,7 @@
 //! Headers of requests about transactions (37, 39 and 323).
 
-use crate::engine::protocol::names::{GroupName, PhysicalOffset, QueueOffset};
-use crate::engine::protocol::request::header_macro::header;
+use crate::names::{GroupName, PhysicalOffset, QueueOffset};
+use crate::request::header_macro::header;
 
 header! {
     /// END_TRANSACTION (37).

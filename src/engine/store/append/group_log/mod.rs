@@ -22,19 +22,20 @@ use super::flush::Flusher;
 use super::group::{AppendStatus, RefusedReason};
 use super::refusals::Refusals;
 use super::writer::LogWriter;
-use crate::engine::protocol::message::record::{Record, RecordHead, is_message_magic};
-use crate::engine::protocol::names::PhysicalOffset;
-use crate::engine::store::disk::Disk;
-use crate::engine::store::dispatch::progress::DispatchProgress;
-use crate::engine::store::dispatch::waiting_rounds::WaitingRounds;
-use crate::engine::store::error::StoreError;
-use crate::engine::store::index::Index;
-use crate::engine::store::log::CommitLog;
-use crate::engine::store::log::scan::{AtDamage, Scan};
-use crate::engine::store::queues::Queues;
-use crate::engine::store::recovery::checkpoint::Checkpoint;
-use crate::engine::store::recovery::set_aside::set_aside;
-use crate::engine::util::clock::TimestampMs;
+use crate::disk::Disk;
+use crate::dispatch::progress::DispatchProgress;
+use crate::dispatch::waiting_rounds::WaitingRounds;
+use crate::error::StoreError;
+use crate::index::Index;
+use crate::log::CommitLog;
+use crate::log::cut::AtDamage;
+use crate::log::scan::Scan;
+use crate::queues::Queues;
+use crate::recovery::checkpoint::Checkpoint;
+use crate::recovery::set_aside::set_aside;
+use rmq_protocol::message::record::{Record, RecordHead, is_message_magic};
+use rmq_protocol::names::PhysicalOffset;
+use rmq_util::clock::TimestampMs;
 
 /// Most bytes in a piece, unless a single record is longer.
 const MAX_PIECE: usize = 1 << 20;
@@ -60,23 +61,24 @@ pub enum GroupLogError {
 
 /// The log as the group changes it.
 pub struct GroupLog {
-    pub(in crate::engine::store) log: Arc<CommitLog>,
-    pub(in crate::engine::store) writer: Arc<Mutex<LogWriter>>,
-    pub(in crate::engine::store) refusals: Arc<Refusals>,
-    pub(in crate::engine::store) uncommitted: Arc<Uncommitted>,
-    pub(in crate::engine::store) flusher: Arc<Flusher>,
-    pub(in crate::engine::store) dispatch: Arc<WaitingRounds>,
-    pub(in crate::engine::store) dispatched: Arc<DispatchProgress>,
-    pub(in crate::engine::store) queues: Arc<Queues>,
-    pub(in crate::engine::store) index: Option<Arc<Index>>,
-    pub(in crate::engine::store) checkpoint: Arc<Checkpoint>,
-    pub(in crate::engine::store) disk: Arc<dyn Disk>,
+    pub(crate) log: Arc<CommitLog>,
+    pub(crate) writer: Arc<Mutex<LogWriter>>,
+    pub(crate) refusals: Arc<Refusals>,
+    pub(crate) uncommitted: Arc<Uncommitted>,
+    pub(crate) flusher: Arc<Flusher>,
+    pub(crate) dispatch: Arc<WaitingRounds>,
+    pub(crate) dispatched: Arc<DispatchProgress>,
+    pub(crate) queues: Arc<Queues>,
+    pub(crate) index: Option<Arc<Index>>,
+    pub(crate) checkpoint: Arc<Checkpoint>,
+    pub(crate) disk: Arc<dyn Disk>,
     /// End of the bytes of the previous process, which may have acknowledged them just before it ended.
-    pub(in crate::engine::store) inherited: Mutex<PhysicalOffset>,
+    pub(crate) inherited: Mutex<PhysicalOffset>,
     /// After a crash: the offset from which checksums may have been computed from what the log had then.
-    pub(crate) recovered_from: Option<PhysicalOffset>,
+    #[doc(hidden)]
+    pub recovered_from: Option<PhysicalOffset>,
     /// The latest term. Locked before the writer.
-    pub(in crate::engine::store) term: Mutex<u64>,
+    pub(crate) term: Mutex<u64>,
 }
 
 impl GroupLog {
@@ -96,12 +98,14 @@ impl GroupLog {
     }
 
     /// End of what consumers can see.
-    pub(crate) fn committed(&self) -> PhysicalOffset {
+    #[doc(hidden)]
+    pub fn committed(&self) -> PhysicalOffset {
         self.log.readable_end()
     }
 
     /// Why this broker would refuse messages as the leader.
-    pub(crate) fn obstacle(&self) -> Option<RefusedReason> {
+    #[doc(hidden)]
+    pub fn obstacle(&self) -> Option<RefusedReason> {
         /// How long a failure counts if no other append shows whether the disk has recovered.
         const REMEMBERED: Duration = Duration::from_secs(30);
         let has_failed = self.log.failed_append.lock().is_some_and(|at| at.elapsed() < REMEMBERED);
@@ -139,7 +143,8 @@ impl GroupLog {
     }
 
     /// Requests the repair of a piece that does not have the `checksum` of its entry.
-    pub(crate) fn suspect(&self, start: PhysicalOffset, len: u32, checksum: u32) {
+    #[doc(hidden)]
+    pub fn suspect(&self, start: PhysicalOffset, len: u32, checksum: u32) {
         let (damaged, end) = (&self.log.damaged, start.plus(len.into()));
         if self.read(start, len).is_none_or(|bytes| crc32fast::hash(&bytes) == checksum) {
             return;
@@ -282,7 +287,8 @@ impl GroupLog {
 
     /// While `are_too_few`, refuses messages. The senders of those that are not committed are told so,
     /// although they may still be committed.
-    pub(crate) fn set_too_few_copies(&self, are_too_few: bool) {
+    #[doc(hidden)]
+    pub fn set_too_few_copies(&self, are_too_few: bool) {
         let were_too_few = self.refusals.set_too_few_copies(are_too_few);
         if are_too_few && !were_too_few {
             // Waits for the current round of the append thread.

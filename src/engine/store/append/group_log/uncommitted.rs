@@ -10,10 +10,10 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use crate::engine::protocol::names::PhysicalOffset;
-use crate::engine::store::append::flush::Waiting;
-use crate::engine::store::append::group::AppendStatus;
-use crate::engine::store::dispatch::waiting_rounds::{AppendedRound, WaitingRounds};
+use crate::append::flush::Waiting;
+use crate::append::group::AppendStatus;
+use crate::dispatch::waiting_rounds::{AppendedRound, WaitingRounds};
+use rmq_protocol::names::PhysicalOffset;
 
 /// Is called with each piece that the append thread has written, in order.
 type PieceListener = Box<dyn Fn(Range<PhysicalOffset>) + Send + Sync>;

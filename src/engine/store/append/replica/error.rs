@@ -1,7 +1,7 @@
 //! Errors of a slave that appends its master's data.
 
-use crate::engine::protocol::names::PhysicalOffset;
-use crate::engine::store::append::group::AppendStatus;
+use crate::append::group::AppendStatus;
+use rmq_protocol::names::PhysicalOffset;
 
 /// Why data from the master cannot be appended.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

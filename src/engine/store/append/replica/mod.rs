@@ -19,15 +19,15 @@ use self::error::ReplicaError;
 use self::overlap::Overlap;
 use super::refusals::Refusals;
 use super::writer::LogWriter;
-use crate::engine::protocol::message::record::{
+use crate::dispatch::progress::DispatchProgress;
+use crate::dispatch::waiting_rounds::WaitingRounds;
+use crate::log::segments::Segment;
+use crate::queues::Queues;
+use rmq_protocol::message::record::{
     BLANK_HEAD_LEN, BLANK_MAGIC, RECORD_HEAD_LEN, Record, RecordHead, blank_head, is_message_magic,
 };
-use crate::engine::protocol::names::PhysicalOffset;
-use crate::engine::store::dispatch::progress::DispatchProgress;
-use crate::engine::store::dispatch::waiting_rounds::WaitingRounds;
-use crate::engine::store::log::segments::Segment;
-use crate::engine::store::queues::Queues;
-use crate::engine::util::clock::TimestampMs;
+use rmq_protocol::names::PhysicalOffset;
+use rmq_util::clock::TimestampMs;
 
 /// Appends to a slave's log, and holds received data that is not complete yet.
 pub struct Replica {

@@ -10,14 +10,15 @@
 use std::ops::Range;
 
 use super::error::ReplicaError;
-use crate::engine::protocol::message::record::BLANK_HEAD_LEN;
-use crate::engine::protocol::names::PhysicalOffset;
-use crate::engine::store::error::StoreError;
-use crate::engine::store::error::Unavailable;
-use crate::engine::store::log::CommitLog;
-use crate::engine::store::log::scan::ScanItem;
-use crate::engine::store::log::scan::{AtDamage, Scan};
-use crate::engine::store::queues::Queues;
+use crate::error::StoreError;
+use crate::error::Unavailable;
+use crate::log::CommitLog;
+use crate::log::cut::AtDamage;
+use crate::log::scan::Scan;
+use crate::log::scan::ScanItem;
+use crate::queues::Queues;
+use rmq_protocol::message::record::BLANK_HEAD_LEN;
+use rmq_protocol::names::PhysicalOffset;
 
 /// The part of the log that still has to be compared.
 pub struct Overlap {

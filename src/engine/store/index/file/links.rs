@@ -8,7 +8,7 @@
 use std::io;
 
 use super::{IndexFile, Inner, seconds_in};
-use crate::engine::store::layout::{self, INDEX_ENTRY_LEN, IndexEntry};
+use crate::layout::{self, INDEX_ENTRY_LEN, IndexEntry};
 
 /// Most bytes that a step reads. Dispatch may have to wait for it.
 pub const STEP: usize = 64 << 10;

@@ -5,14 +5,14 @@
 //! entry of each hash slot.
 
 use super::log_check::LogCheck;
-use crate::engine::protocol::names::PhysicalOffset;
-use crate::engine::store::disk::Disk;
-use crate::engine::store::inspect::finding::{Finding, Findings, Severity};
-use crate::engine::store::inspect::index_entries::{IndexEntries, Numbered};
-use crate::engine::store::layout::{self, Kind};
-use crate::engine::store::log::scan::ScannedRecord;
-use crate::engine::store::queues::deleted_topics::DeletedTopics;
-use crate::engine::util::clock::TimestampMs;
+use crate::disk::Disk;
+use crate::inspect::finding::{Finding, Findings, Severity};
+use crate::inspect::index_entries::{IndexEntries, Numbered};
+use crate::layout::{self, Kind};
+use crate::log::scan::ScannedRecord;
+use crate::queues::deleted_topics::DeletedTopics;
+use rmq_protocol::names::PhysicalOffset;
+use rmq_util::clock::TimestampMs;
 
 const REBUILD: &str = "`rmq store rebuild` makes the index anew from the commit log";
 

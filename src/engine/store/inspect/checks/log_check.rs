@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
-use crate::engine::protocol::message::record::body_crc;
-use crate::engine::protocol::names::PhysicalOffset;
-use crate::engine::store::disk::Disk;
-use crate::engine::store::error::StoreError;
-use crate::engine::store::inspect::finding::{Finding, Findings, MessagePlace, Severity};
-use crate::engine::store::inspect::folder::PlacedFile;
-use crate::engine::store::inspect::log_walk::{FileEnd, files_in_use, walk_file};
-use crate::engine::store::log::scan::{Damage, ScanItem, ScannedRecord};
-use crate::engine::util::clock::TimestampMs;
+use crate::disk::Disk;
+use crate::error::StoreError;
+use crate::inspect::finding::{Finding, Findings, MessagePlace, Severity};
+use crate::inspect::folder::PlacedFile;
+use crate::inspect::log_walk::{FileEnd, files_in_use, walk_file};
+use crate::log::scan::{Damage, ScanItem, ScannedRecord};
+use rmq_protocol::message::record::body_crc;
+use rmq_protocol::names::PhysicalOffset;
+use rmq_util::clock::TimestampMs;
 
 /// Maximum number of damaged parts whose places are kept.
 const REMEMBERED: usize = 100_000;

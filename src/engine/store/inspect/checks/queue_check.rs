@@ -7,21 +7,20 @@
 use std::collections::{BTreeMap, HashMap};
 
 use super::log_check::LogCheck;
-use crate::engine::protocol::message::properties::{property, property_value};
-use crate::engine::protocol::name_rules::TIMER_TOPIC;
-use crate::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset, TopicName};
-use crate::engine::store::config::StoreConfig;
-use crate::engine::store::disk::Disk;
-use crate::engine::store::dispatch::dispatcher::{tags_code_of, unit_tag};
-use crate::engine::store::error::StoreError;
-use crate::engine::store::inspect::finding::{Finding, Findings, MessagePlace, Severity};
-use crate::engine::store::inspect::folder::QueueFolder;
-use crate::engine::store::inspect::queue_units::QueueUnits;
-use crate::engine::store::layout::timer_code;
-use crate::engine::store::layout::{Unit, UnitTag, ext_offset, tags_hash};
-use crate::engine::store::log::scan::ScannedRecord;
-use crate::engine::store::queues::deleted_topics::DeletedTopics;
-use crate::engine::util::generics::SortIndirect;
+use crate::config::StoreConfig;
+use crate::disk::Disk;
+use crate::dispatch::dispatcher::{tags_code_of, unit_tag};
+use crate::error::StoreError;
+use crate::inspect::finding::{Finding, Findings, MessagePlace, Severity};
+use crate::inspect::folder::QueueFolder;
+use crate::inspect::queue_units::QueueUnits;
+use crate::layout::timer_code;
+use crate::layout::{Unit, UnitTag, ext_offset, tags_hash};
+use crate::log::scan::ScannedRecord;
+use crate::queues::deleted_topics::DeletedTopics;
+use rmq_protocol::message::properties::{property, property_value};
+use rmq_protocol::name_rules::TIMER_TOPIC;
+use rmq_protocol::names::{PhysicalOffset, QueueId, QueueOffset, TopicName};
 
 const REBUILD: &str = "`rmq store rebuild` makes all queues anew from the commit log";
 
@@ -143,7 +142,7 @@ impl<'a> QueueCheck<'a> {
     /// Checks the rest of the queues after the end of the log.
     pub fn finish(&mut self, disk: &dyn Disk, log: &LogCheck, findings: &mut Findings) {
         let mut topics: Vec<_> = self.queues.iter_mut().collect();
-        topics.order_by(|a, b| a.0.cmp(b.0));
+        topics.sort_by(|a, b| a.0.cmp(b.0));
         for cursor in topics.into_iter().flat_map(|(_, ids)| ids.values_mut()) {
             cursor.tell_missing(self.was_clean, findings);
             while let Some(unit) = cursor.units.at(disk, cursor.next, findings) {
@@ -156,7 +155,7 @@ impl<'a> QueueCheck<'a> {
             }
             cursor.units.check_rest(disk, cursor.next, findings);
         }
-        let root = self.config.root_dir.join(crate::engine::store::layout::CONSUME_QUEUE_DIR);
+        let root = self.config.root_dir.join(crate::layout::CONSUME_QUEUE_DIR);
         for (topic, records) in &self.homeless {
             let problem =
                 format!("{records} messages of {topic} are in the log, but not its queue");

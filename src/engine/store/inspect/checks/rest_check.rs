@@ -3,21 +3,21 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::groups::consumer_filter::ConsumerFilterFile;
-use crate::engine::protocol::bodies::groups::offsets::{ConsumerOffsetTable, DelayOffsetTable};
-use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupTable;
-use crate::engine::protocol::bodies::json::fastjson;
-use crate::engine::protocol::bodies::topic_config::TopicConfigTable;
-use crate::engine::store::disk::Disk;
-use crate::engine::store::error::{IoContext, StoreError};
-use crate::engine::store::inspect::finding::{Finding, Findings, Severity};
-use crate::engine::store::layout::{
+use crate::disk::Disk;
+use crate::error::{IoContext, StoreError};
+use crate::inspect::finding::{Finding, Findings, Severity};
+use crate::layout::{
     self, ABORT_FILE, CHECKPOINT_FILE, CHECKPOINT_LEN, CheckpointTimes, DELETED_TOPICS_FILE,
     LOCK_CONTENT, LOCK_FILE, PID_FILE,
 };
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::text_file::backup_path;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::groups::consumer_filter::ConsumerFilterFile;
+use rmq_protocol::bodies::groups::offsets::{ConsumerOffsetTable, DelayOffsetTable};
+use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupTable;
+use rmq_protocol::bodies::json::fastjson;
+use rmq_protocol::bodies::topic_config::TopicConfigTable;
+use rmq_util::clock::TimestampMs;
+use rmq_util::text_file::backup_path;
 
 /// Directory of the broker's tables.
 const CONFIG_DIR: &str = "config";

@@ -6,10 +6,10 @@
 
 use super::unwritten::Unwritten;
 use super::{Queue, QueueFiles, bytes, units};
-use crate::engine::protocol::names::{PhysicalOffset, QueueOffset};
-use crate::engine::store::error::{IoContext, StoreError};
-use crate::engine::store::layout::Unit;
-use crate::engine::store::queues::scan::first_held;
+use crate::error::{IoContext, StoreError};
+use crate::layout::Unit;
+use crate::queues::scan::first_held;
+use rmq_protocol::names::{PhysicalOffset, QueueOffset};
 
 impl QueueFiles {
     /// Makes the queue start at the first record that the log still contains; `log_min` is the

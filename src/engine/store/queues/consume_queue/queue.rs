@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, Ordering};
 use parking_lot::Mutex;
 
 use super::unwritten::Unwritten;
-use crate::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset, TopicName};
-use crate::engine::store::layout;
+use crate::layout;
+use rmq_protocol::names::{PhysicalOffset, QueueId, QueueOffset, TopicName};
 
 /// The handle of one consume queue, shared by all threads. Holds no open file.
 pub struct Queue {
@@ -18,7 +18,7 @@ pub struct Queue {
     max: AtomicI64,
     pub min: AtomicI64,
     /// The messages before this offset are purged. Changed while `files` is locked.
-    pub(in crate::engine::store) purged: AtomicI64,
+    pub(crate) purged: AtomicI64,
     physical_end: AtomicI64,
     pub flushed: AtomicI64,
     /// Units before this offset were written before the store was opened.
@@ -29,7 +29,8 @@ pub struct Queue {
     pub dirty: AtomicBool,
     pub retired: AtomicBool,
     /// Set when the offsets start at 0 again, because the master has created the topic again.
-    pub(crate) has_restarted: AtomicBool,
+    #[doc(hidden)]
+    pub has_restarted: AtomicBool,
     /// Locked by all who change the queue's files or add units.
     pub files: Mutex<FileRange>,
     /// The newest units. Locked only for a moment, after `files`.
@@ -44,7 +45,7 @@ pub struct FileRange {
 }
 
 impl Queue {
-    pub(in crate::engine::store) fn new(topic: TopicName, id: QueueId) -> Self {
+    pub(crate) fn new(topic: TopicName, id: QueueId) -> Self {
         static UID: AtomicU64 = AtomicU64::new(0);
         // A topic whose name no folder can have never gets files.
         let retired = AtomicBool::new(!layout::is_folder_name(&topic));
@@ -75,7 +76,7 @@ impl Queue {
     }
 
     /// A number that is unique among all handles of this process.
-    pub(in crate::engine::store) fn uid(&self) -> u64 {
+    pub(crate) fn uid(&self) -> u64 {
         self.uid
     }
 
@@ -90,11 +91,13 @@ impl Queue {
     }
 
     /// Offset of the first message that readers get: [`Queue::min`], or a later one after a purge.
-    pub(crate) fn start(&self) -> QueueOffset {
+    #[doc(hidden)]
+    pub fn start(&self) -> QueueOffset {
         self.min().max(self.purged_to())
     }
 
-    pub(crate) fn purged_to(&self) -> QueueOffset {
+    #[doc(hidden)]
+    pub fn purged_to(&self) -> QueueOffset {
         QueueOffset(self.purged.load(Ordering::Acquire)).min(self.max())
     }
 
@@ -104,67 +107,67 @@ impl Queue {
     }
 
     /// End of the newest record that has a unit in this queue.
-    pub(in crate::engine::store) fn physical_end(&self) -> PhysicalOffset {
+    pub(crate) fn physical_end(&self) -> PhysicalOffset {
         PhysicalOffset(self.physical_end.load(Ordering::Acquire))
     }
 
     /// Assigns the next queue offset. Only for the append thread.
-    pub(in crate::engine::store) fn take_next(&self) -> QueueOffset {
+    pub(crate) fn take_next(&self) -> QueueOffset {
         let next = self.next.load(Ordering::Relaxed);
         self.next.store(next + 1, Ordering::Relaxed);
         QueueOffset(next)
     }
 
     /// Releases the queue offset assigned last. Only for the append thread.
-    pub(in crate::engine::store) fn return_last(&self) {
+    pub(crate) fn return_last(&self) {
         let next = self.next.load(Ordering::Relaxed);
         self.next.store(next - 1, Ordering::Relaxed);
     }
 
     /// Makes the next message follow the last unit. From now on, [`Queue::is_maybe_cold`] returns
     /// true for all existing units.
-    pub(in crate::engine::store) fn resume_at_max(&self) {
+    pub(crate) fn resume_at_max(&self) {
         self.next.store(self.max().0, Ordering::Relaxed);
         self.cold_end.store(self.max().0, Ordering::Relaxed);
     }
 
     /// Whether reading the unit at `offset` may block on disk I/O.
-    pub(in crate::engine::store) fn is_maybe_cold(&self, offset: QueueOffset) -> bool {
+    pub(crate) fn is_maybe_cold(&self, offset: QueueOffset) -> bool {
         offset < self.max()
             && offset.0 < self.cold_end.load(Ordering::Relaxed)
             && !self.loaded.lock().contains(&offset)
     }
 
     /// Records that the units at `offsets` are in the page cache. Replaces the previous range.
-    pub(in crate::engine::store) fn set_loaded(&self, offsets: Range<QueueOffset>) {
+    pub(crate) fn set_loaded(&self, offsets: Range<QueueOffset>) {
         *self.loaded.lock() = offsets;
     }
 
     /// Index of the queue in the current dispatch round; `u32::MAX` if it is not part of it. Only
     /// for the dispatcher.
-    pub(in crate::engine::store) fn round_place(&self) -> &AtomicU32 {
+    pub(crate) fn round_place(&self) -> &AtomicU32 {
         &self.round_place
     }
 
     /// Marks the queue as unflushed. Returns whether it was flushed before.
-    pub(in crate::engine::store) fn mark_dirty(&self) -> bool {
+    pub(crate) fn mark_dirty(&self) -> bool {
         !self.dirty.swap(true, Ordering::AcqRel)
     }
 
     /// Makes the units before `max` readable. `physical_end` is the end of the newest record.
-    pub(in crate::engine::store) fn publish(&self, max: QueueOffset, physical_end: PhysicalOffset) {
+    pub(crate) fn publish(&self, max: QueueOffset, physical_end: PhysicalOffset) {
         self.physical_end.store(physical_end.0, Ordering::Release);
         self.max.store(max.0, Ordering::Release);
     }
 
     /// Whether the topic was deleted, or has a name that no folder can have. Writes to such a queue
     /// do nothing.
-    pub(in crate::engine::store) fn is_retired(&self) -> bool {
+    pub(crate) fn is_retired(&self) -> bool {
         self.retired.load(Ordering::Acquire)
     }
 
     /// Makes all later writes to the queue do nothing.
-    pub(in crate::engine::store) fn set_retired(&self) {
+    pub(crate) fn set_retired(&self) {
         self.retired.store(true, Ordering::Release);
     }
 

@@ -7,7 +7,7 @@
 use parking_lot::{Condvar, Mutex};
 
 use super::queue::Queue;
-use crate::engine::protocol::names::TopicName;
+use rmq_protocol::names::TopicName;
 
 /// The topic that is being removed, if any.
 #[derive(Default)]

@@ -6,10 +6,10 @@ use std::sync::atomic::Ordering;
 
 use super::queue::Queue;
 use super::{QueueFiles, bytes, units};
-use crate::engine::protocol::names::QueueOffset;
-use crate::engine::store::disk::{DiskFile, restore_file};
-use crate::engine::store::error::{IoContext, StoreError};
-use crate::engine::store::layout::{UNIT_LEN, Unit};
+use crate::disk::{DiskFile, restore_file};
+use crate::error::{IoContext, StoreError};
+use crate::layout::{UNIT_LEN, Unit};
+use rmq_protocol::names::QueueOffset;
 
 impl QueueFiles {
     /// The units at `offsets`. Those in a missing, short or unreadable file are zeros.

@@ -25,7 +25,7 @@ use windows_sys::Win32::System::Threading::{
     SEMAPHORE_MODIFY_STATE, TerminateProcess, WaitForSingleObject,
 };
 
-use crate::engine::util::platform::VolumeSpace;
+use crate::platform::VolumeSpace;
 
 fn checked(result: i32) -> io::Result<()> {
     if result == 0 { Err(io::Error::last_os_error()) } else { Ok(()) }

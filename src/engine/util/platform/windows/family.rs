@@ -19,11 +19,11 @@ use windows_sys::Win32::System::Threading::{
 };
 
 use super::calls;
-pub(crate) use super::folder_names::{folder_for, name_of_folder};
-pub(crate) use super::signals::{Signal, SignalListener, has_reached_children, send_signal};
-use crate::engine::util::platform::{Interface, ScriptKind, UserFolder, VolumeSpace};
+pub use super::folder_names::{folder_for, name_of_folder};
+pub use super::signals::{Signal, SignalListener, has_reached_children, send_signal};
+use crate::platform::{Interface, ScriptKind, UserFolder, VolumeSpace};
 
-pub(crate) const SCRIPT_KIND: ScriptKind = ScriptKind::Batch;
+pub const SCRIPT_KIND: ScriptKind = ScriptKind::Batch;
 
 pub(crate) const HAS_DRIVES: bool = true;
 
@@ -33,7 +33,7 @@ pub(crate) const REUSES_ADDRESSES: bool = false;
 /// A process can have millions of handles, so this only bounds the caches of open files.
 const OPEN_FILES: u64 = 65_536;
 
-pub(crate) fn read_exact_at(file: &File, mut out: &mut [u8], mut at: u64) -> io::Result<()> {
+pub fn read_exact_at(file: &File, mut out: &mut [u8], mut at: u64) -> io::Result<()> {
     while !out.is_empty() {
         let len = file.seek_read(out, at)?;
         if len == 0 {
@@ -45,7 +45,7 @@ pub(crate) fn read_exact_at(file: &File, mut out: &mut [u8], mut at: u64) -> io:
     Ok(())
 }
 
-pub(crate) fn write_all_at(file: &File, mut bytes: &[u8], mut at: u64) -> io::Result<()> {
+pub fn write_all_at(file: &File, mut bytes: &[u8], mut at: u64) -> io::Result<()> {
     while !bytes.is_empty() {
         let len = file.seek_write(bytes, at)?;
         if len == 0 {
@@ -57,20 +57,20 @@ pub(crate) fn write_all_at(file: &File, mut bytes: &[u8], mut at: u64) -> io::Re
     Ok(())
 }
 
-pub(crate) fn write_parts_at(file: &File, parts: &mut [IoSlice<'_>], at: u64) -> io::Result<()> {
+pub fn write_parts_at(file: &File, parts: &mut [IoSlice<'_>], at: u64) -> io::Result<()> {
     match parts {
         [only] => write_all_at(file, only, at),
         _ => write_all_at(file, &Vec::from_iter(parts.iter().map(|part| &**part)).concat(), at),
     }
 }
 
-pub(crate) fn make_sparse(file: &File) {
+pub fn make_sparse(file: &File) {
     // On a file system without sparse files, the file takes its whole size.
     drop(calls::set_sparse(file));
 }
 
 /// Not every file system replaces an open file, but all can rename it. Between the two steps, `to` is missing.
-pub(crate) fn rename_over(from: &Path, to: &Path) -> io::Result<()> {
+pub fn rename_over(from: &Path, to: &Path) -> io::Result<()> {
     match fs::rename(from, to) {
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied && to.is_file() => {}
         renamed => return renamed,
@@ -88,7 +88,7 @@ pub(crate) fn rename_over(from: &Path, to: &Path) -> io::Result<()> {
 }
 
 /// Windows cannot flush a folder. NTFS writes changes of names to its journal, in their order.
-pub(crate) fn sync_directory(path: &Path) -> io::Result<()> {
+pub fn sync_directory(path: &Path) -> io::Result<()> {
     fs::metadata(path).map(drop)
 }
 
@@ -96,55 +96,55 @@ pub(crate) fn is_same_file(file: &File, path: &Path) -> io::Result<bool> {
     Ok(Handle::from_file(file.try_clone()?)? == Handle::from_path(path)?)
 }
 
-pub(crate) fn real_path(path: &Path) -> io::Result<PathBuf> {
+pub fn real_path(path: &Path) -> io::Result<PathBuf> {
     let real = fs::canonicalize(path)?;
     // `cmd` does not understand this prefix.
     let on_drive = real.to_str().and_then(|text| text.strip_prefix(r"\\?\"));
     Ok(on_drive.filter(|text| !text.starts_with("UNC")).map_or_else(|| real.clone(), PathBuf::from))
 }
 
-pub(crate) fn volume_space(path: &Path) -> io::Result<VolumeSpace> {
+pub fn volume_space(path: &Path) -> io::Result<VolumeSpace> {
     let folder = if path.is_file() { path.parent().unwrap_or(path) } else { path };
     calls::volume_space(&std::path::absolute(folder)?)
 }
 
-pub(crate) fn device_error() -> io::Error {
+pub fn device_error() -> io::Error {
     io::Error::from_raw_os_error(ERROR_IO_DEVICE as i32)
 }
 
-pub(crate) fn is_device_error(error: &io::Error) -> bool {
+pub fn is_device_error(error: &io::Error) -> bool {
     error.raw_os_error().is_some_and(|code| matches!(code as u32, ERROR_CRC | ERROR_IO_DEVICE))
 }
 
-pub(crate) fn is_out_of_descriptors(error: &io::Error) -> bool {
+pub fn is_out_of_descriptors(error: &io::Error) -> bool {
     error.raw_os_error() == Some(ERROR_TOO_MANY_OPEN_FILES as i32)
 }
 
-pub(crate) fn private_file_options() -> OpenOptions {
+pub fn private_file_options() -> OpenOptions {
     OpenOptions::new()
 }
 
-pub(crate) fn private_folder_builder() -> DirBuilder {
+pub fn private_folder_builder() -> DirBuilder {
     DirBuilder::new()
 }
 
-pub(crate) fn restrict_file(_: &File) -> io::Result<()> {
+pub fn restrict_file(_: &File) -> io::Result<()> {
     Ok(())
 }
 
-pub(crate) fn restrict_path(_: &Path) -> io::Result<()> {
+pub fn restrict_path(_: &Path) -> io::Result<()> {
     Ok(())
 }
 
-pub(crate) fn make_executable(_: &Path) -> io::Result<()> {
+pub fn make_executable(_: &Path) -> io::Result<()> {
     Ok(())
 }
 
-pub(crate) fn home_folder() -> Option<PathBuf> {
+pub fn home_folder() -> Option<PathBuf> {
     env::home_dir()
 }
 
-pub(crate) fn user_folder(purpose: UserFolder) -> Option<PathBuf> {
+pub fn user_folder(purpose: UserFolder) -> Option<PathBuf> {
     let (variable, below) = match purpose {
         UserFolder::Config => ("APPDATA", "rmq"),
         UserFolder::State => ("LOCALAPPDATA", "rmq"),
@@ -155,15 +155,15 @@ pub(crate) fn user_folder(purpose: UserFolder) -> Option<PathBuf> {
 }
 
 /// Each user has a temporary folder of their own.
-pub(crate) fn temporary_state_folder() -> PathBuf {
+pub fn temporary_state_folder() -> PathBuf {
     env::temp_dir().join("rmq")
 }
 
-pub(crate) fn host_name() -> Option<String> {
+pub fn host_name() -> Option<String> {
     env::var("COMPUTERNAME").ok()
 }
 
-pub(crate) fn interfaces() -> Vec<Interface> {
+pub fn interfaces() -> Vec<Interface> {
     let all = if_addrs::get_if_addrs().unwrap_or_default().into_iter();
     // An adapter without a cable keeps an address that nobody can reach.
     let connected = all.filter(if_addrs::Interface::is_oper_up);
@@ -175,35 +175,35 @@ pub(crate) fn cpu_time() -> Option<Duration> {
     Some(Duration::from_micros(calls::process_times(&own).ok()?.cpu / 10))
 }
 
-pub(crate) fn open_files_limit() -> Option<u64> {
+pub fn open_files_limit() -> Option<u64> {
     Some(OPEN_FILES)
 }
 
-pub(crate) fn raise_open_files_limit() -> io::Result<()> {
+pub fn raise_open_files_limit() -> io::Result<()> {
     Ok(())
 }
 
-pub(crate) fn prepare_terminal() {
+pub fn prepare_terminal() {
     calls::enable_escape_sequences();
 }
 
-pub(crate) fn detach(command: &mut Command) -> &mut Command {
+pub fn detach(command: &mut Command) -> &mut Command {
     // Otherwise a script that reads the output of this process would wait until the child has ended.
     calls::stop_inheritance_of_streams();
     command.creation_flags(DETACHED_PROCESS | CREATE_NEW_PROCESS_GROUP)
 }
 
 /// The first argument is always the path of the program.
-pub(crate) fn set_program_name(_: &mut Command, _: impl AsRef<OsStr>) {}
+pub fn set_program_name(_: &mut Command, _: impl AsRef<OsStr>) {}
 
 /// Runs the command as a child, and exits with its code.
-pub(crate) fn replace_process(command: &mut Command) -> io::Error {
+pub fn replace_process(command: &mut Command) -> io::Error {
     match command.status() {
         Ok(status) => std::process::exit(exit_code(status)),
         Err(error) => error,
     }
 }
 
-pub(crate) fn exit_code(status: ExitStatus) -> i32 {
+pub fn exit_code(status: ExitStatus) -> i32 {
     status.code().unwrap_or(1)
 }

@@ -11,7 +11,7 @@ const DEVICES: [&str; 4] = ["CON", "PRN", "AUX", "NUL"];
 /// These are followed by a digit.
 const NUMBERED_DEVICES: [&str; 2] = ["COM", "LPT"];
 
-pub(crate) fn folder_for(parent: &Path, name: &str) -> PathBuf {
+pub fn folder_for(parent: &Path, name: &str) -> PathBuf {
     let mut folder = String::new();
     for (at, letter) in name.char_indices() {
         if letter.is_ascii_control() || FORBIDDEN.contains(letter) || (at == 0 && is_device(name)) {
@@ -30,7 +30,7 @@ fn is_device(name: &str) -> bool {
         || without_digit.is_some_and(|stem| NUMBERED_DEVICES.contains(&stem))
 }
 
-pub(crate) fn name_of_folder(folder: &str) -> Cow<'_, str> {
+pub fn name_of_folder(folder: &str) -> Cow<'_, str> {
     let Some((first, rest)) = folder.split_once('#') else { return folder.into() };
     let mut name = first.to_owned();
     for part in rest.split('#') {

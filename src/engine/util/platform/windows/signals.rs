@@ -55,7 +55,7 @@ fn semaphore_name(pid: u32, signal: Signal) -> String {
 }
 
 /// Returns false if there is no such process.
-pub(crate) fn send_signal(pid: u32, signal: Signal) -> io::Result<bool> {
+pub fn send_signal(pid: u32, signal: Signal) -> io::Result<bool> {
     match signal {
         Signal::SIGCONT => Ok(true),
         Signal::SIGSTOP => {
@@ -86,7 +86,7 @@ fn terminate(pid: u32, signal: Signal) -> io::Result<bool> {
 }
 
 /// Whether the children of this process have got `signal` too, as they do from a console.
-pub(crate) fn has_reached_children(signal: Signal) -> bool {
+pub fn has_reached_children(signal: Signal) -> bool {
     signal == Signal::SIGINT
 }
 
@@ -112,19 +112,19 @@ fn subscribe(signal: Signal) -> io::Result<watch::Receiver<()>> {
 
 /// Receives one kind of signal. From its creation on, that signal does not end the process.
 #[derive(Debug)]
-pub(crate) struct SignalListener {
+pub struct SignalListener {
     sent: watch::Receiver<()>,
     console: Option<CtrlC>,
 }
 
 impl SignalListener {
-    pub(crate) fn new(signal: Signal) -> io::Result<Self> {
+    pub fn new(signal: Signal) -> io::Result<Self> {
         let console = (signal == Signal::SIGINT).then(ctrl_c).transpose()?;
         Ok(Self { sent: subscribe(signal)?, console })
     }
 
     /// Returns `None` if no more signals can arrive. If the future is dropped, no signal is lost.
-    pub(crate) async fn recv(&mut self) -> Option<()> {
+    pub async fn recv(&mut self) -> Option<()> {
         let Some(console) = &mut self.console else { return self.sent.changed().await.ok() };
         tokio::select! {
             sent = self.sent.changed() => sent.ok(),

@@ -15,12 +15,12 @@ use windows_sys::Win32::System::Threading::{
 };
 
 use super::calls;
-pub use crate::engine::util::platform::substitutes::{
+pub use crate::platform::substitutes::{
     command, exchange, listener, next_data, opener, own_memory, reserve, resident_memory,
     sync_file_system, total_memory, will_need, zero,
 };
-pub(crate) use crate::engine::util::platform::substitutes::{memory_limit, overwrites_in_place};
-use crate::engine::util::platform::{FoundLock, LockMode};
+pub use crate::platform::substitutes::{memory_limit, overwrites_in_place};
+use crate::platform::{FoundLock, LockMode};
 
 /// Names the owner of a port or lock in error messages.
 pub const UNKNOWN_PROCESS: &str = "another process";
@@ -36,7 +36,7 @@ pub const MAX_OPEN_FILES: Option<u64> = None;
 
 pub(crate) const SHARES_PORTS: bool = true;
 
-pub(crate) const PROCESS_CHECK_PAUSE: Duration = Duration::from_millis(3);
+pub const PROCESS_CHECK_PAUSE: Duration = Duration::from_millis(3);
 
 const FAR_BYTE: u64 = 1 << 62;
 const JAVA_BYTE: u64 = 0;
@@ -75,11 +75,11 @@ pub fn unlock(file: &File) -> io::Result<()> {
     calls::unlock_byte(file, FAR_BYTE)
 }
 
-pub(crate) fn try_lock_store(file: &File, mode: LockMode) -> io::Result<bool> {
+pub fn try_lock_store(file: &File, mode: LockMode) -> io::Result<bool> {
     try_lock_byte(file, JAVA_BYTE, mode)
 }
 
-pub(crate) fn unlock_store(file: &File) -> io::Result<()> {
+pub fn unlock_store(file: &File) -> io::Result<()> {
     calls::unlock_byte(file, JAVA_BYTE)
 }
 
@@ -94,11 +94,11 @@ pub fn find_lock(file: &File) -> io::Result<Option<FoundLock>> {
     Ok(None)
 }
 
-pub(crate) fn write_to_device(file: &File) -> io::Result<()> {
+pub fn write_to_device(file: &File) -> io::Result<()> {
     file.sync_data()
 }
 
-pub(crate) fn flush_device(_: &Path) -> io::Result<()> {
+pub fn flush_device(_: &Path) -> io::Result<()> {
     Ok(())
 }
 
@@ -114,7 +114,7 @@ pub fn process_start(pid: u32) -> Option<u64> {
     Some(calls::process_times(&process).ok()?.created / 10_000)
 }
 
-pub(crate) fn is_frozen(_: u32) -> bool {
+pub fn is_frozen(_: u32) -> bool {
     false
 }
 

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use crate::engine::broker::Broker;
-use crate::engine::broker::operations::caller::Caller;
-use crate::engine::protocol::bodies::policy::{
+use crate::Broker;
+use crate::operations::caller::Caller;
+use rmq_protocol::bodies::policy::{
     self, Attributes, Owner, OwnerKind, RETENTION, is_policy, parse_retention,
 };
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::frame::Reply;
+use rmq_protocol::frame::Reply;
+use rmq_protocol::request::responses::ResponseCode;
 
 /// An attribute with its new value; `None` removes it.
 pub(super) type Change<'a> = (&'a str, Option<&'a str>);

@@ -8,25 +8,23 @@ use std::sync::Arc;
 use self::checks::{Change, check, invalid};
 use super::check_master;
 use super::survey::page_of;
-use crate::engine::broker::Broker;
-use crate::engine::broker::doors::failover::settings::confirm;
-use crate::engine::broker::operations::caller::Caller;
-use crate::engine::broker::operations::journals;
-use crate::engine::broker::operations::policies::keeping::{hold, kept_topics};
-use crate::engine::broker::operations::policies::limits::{
-    all_policies, attribute_of_account, report,
-};
-use crate::engine::broker::operations::policies::purge::retention;
-use crate::engine::broker::operations::progress::is_of_users;
-use crate::engine::broker::operations::send::checks::group_not_exist;
-use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
-use crate::engine::protocol::bodies::policy::{
+use crate::Broker;
+use crate::doors::failover::settings::confirm;
+use crate::operations::caller::Caller;
+use crate::operations::journals;
+use crate::operations::policies::keeping::{hold, kept_topics};
+use crate::operations::policies::limits::{all_policies, attribute_of_account, report};
+use crate::operations::policies::purge::retention;
+use crate::operations::progress::is_of_users;
+use crate::operations::send::checks::group_not_exist;
+use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use rmq_protocol::bodies::policy::{
     ACCOUNT_LIMITS, Attributes, OwnerKind, PoliciesOnBroker, RETENTION, Rate, is_policy,
 };
-use crate::engine::protocol::headers::own::SetPolicyHeader;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::connection::Connection;
-use crate::engine::remoting::frame::{Frame, Reply};
+use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::headers::own::SetPolicyHeader;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_remoting::connection::Connection;
 
 fn parse(change: &str) -> Result<Change<'_>, Reply> {
     let set = change

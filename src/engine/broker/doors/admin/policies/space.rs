@@ -4,25 +4,23 @@ use std::sync::Arc;
 use std::sync::mpsc::sync_channel;
 use std::time::Duration;
 
-use crate::engine::broker::Broker;
-use crate::engine::broker::config::BrokerRole;
-use crate::engine::broker::doors::admin::check_master;
-use crate::engine::broker::doors::admin::survey::page_of;
-use crate::engine::broker::doors::admin::topics::check_name;
-use crate::engine::broker::doors::failover::settings::confirm;
-use crate::engine::broker::doors::pull::query::await_dispatch;
-use crate::engine::broker::operations::policies::keeping::{
-    Kept, keepers_of, kept_topics, oldest_kept,
-};
-use crate::engine::broker::operations::policies::purge;
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::policy::RETENTION;
-use crate::engine::protocol::bodies::policy::space::TopicSpace;
-use crate::engine::protocol::headers::own::PurgeHeader;
-use crate::engine::protocol::names::TopicName;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::connection::Connection;
-use crate::engine::remoting::frame::{Frame, Reply};
+use crate::Broker;
+use crate::config::BrokerRole;
+use crate::doors::admin::check_master;
+use crate::doors::admin::survey::page_of;
+use crate::doors::admin::topics::check_name;
+use crate::doors::failover::settings::confirm;
+use crate::doors::pull::query::await_dispatch;
+use crate::operations::policies::keeping::{Kept, keepers_of, kept_topics, oldest_kept};
+use crate::operations::policies::purge;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::policy::RETENTION;
+use rmq_protocol::bodies::policy::space::TopicSpace;
+use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::headers::own::PurgeHeader;
+use rmq_protocol::names::TopicName;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_remoting::connection::Connection;
 
 fn asked(broker: &Broker, request: &Frame) -> Result<PurgeHeader, Reply> {
     let header: PurgeHeader = request.header()?;

@@ -4,8 +4,8 @@
 //! supports it, and a broker that supports another never founds one. Brokers that do not see each other,
 //! because they name different controllers, both wait.
 
-use crate::engine::broker::parts::failover::controllers::Answer;
-use crate::engine::protocol::bodies::pair::{Announcement, Rank, Standing};
+use crate::parts::failover::controllers::Answer;
+use rmq_protocol::bodies::pair::{Announcement, Rank, Standing};
 
 pub struct Candidate {
     pub address: String,
@@ -85,7 +85,7 @@ pub fn next_step(own: &Candidate, answers: &[Answer]) -> Step {
 #[cfg(test)]
 mod tests {
     use super::{Announcement, Answer, Awaited, Candidate, Rank, Standing, Step, next_step};
-    use crate::engine::protocol::bodies::pair::{AnnouncementReply, WitnessOf};
+    use rmq_protocol::bodies::pair::{AnnouncementReply, WitnessOf};
 
     fn rank(epoch: i32, log_end: i64) -> Option<Rank> {
         Some(Rank { epoch, log_end, ..Rank::default() })

@@ -6,20 +6,20 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use super::recovery::left_behind;
-use crate::engine::broker::Broker;
-use crate::engine::broker::config::addresses;
-use crate::engine::broker::parts::failover::GroupPlace;
-use crate::engine::broker::parts::failover::keys::SigningDial;
-use crate::engine::broker::parts::failover::pair::Pair;
-use crate::engine::consensus::peers::{Dial, Peer, Request, Response};
-use crate::engine::consensus::types::MemberId;
-use crate::engine::protocol::bodies::pair::{
+use crate::Broker;
+use crate::config::addresses;
+use crate::parts::failover::GroupPlace;
+use crate::parts::failover::keys::SigningDial;
+use crate::parts::failover::pair::Pair;
+use rmq_consensus::peers::{Dial, Peer, Request, Response};
+use rmq_consensus::types::MemberId;
+use rmq_protocol::bodies::pair::{
     self, Caller, INTRODUCE, Introduction, MOST_MEMBERS, Welcome, is_recovery_of,
 };
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::connection::{Connection, Router};
-use crate::engine::remoting::frame::{Frame, Reply};
-use crate::engine::util::generics::spawn;
+use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_remoting::connection::{Connection, Router};
+use rmq_util::tasks::spawn;
 
 /// Timeout for the question whether a member still runs at its former address.
 const TIMEOUT: Duration = Duration::from_millis(500);

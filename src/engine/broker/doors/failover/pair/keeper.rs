@@ -11,14 +11,14 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::{JoinError, announcement, introduce};
-use crate::engine::broker::Broker;
-use crate::engine::broker::parts::failover::GroupPlace;
-use crate::engine::broker::parts::failover::controllers::{Answer, Controllers};
-use crate::engine::broker::parts::failover::pair::{Offer, Pair};
-use crate::engine::consensus::doubt::Doubt;
-use crate::engine::consensus::pair::WitnessAt;
-use crate::engine::protocol::bodies::pair::{Caller, Leading, OperatorRequest, Standing};
-use crate::engine::util::generics::join_all;
+use crate::Broker;
+use crate::parts::failover::GroupPlace;
+use crate::parts::failover::controllers::{Answer, Controllers};
+use crate::parts::failover::pair::{Offer, Pair};
+use rmq_consensus::doubt::Doubt;
+use rmq_consensus::pair::WitnessAt;
+use rmq_protocol::bodies::pair::{Caller, Leading, OperatorRequest, Standing};
+use rmq_util::tasks::join_all;
 
 /// Pause between two checks whether there is news for the others.
 const CHECK: Duration = Duration::from_millis(50);

@@ -14,20 +14,17 @@ use super::founding::{Awaited, Candidate, Step, next_step};
 use super::recovery::left_behind;
 use super::waiting::WaitNotice;
 use super::{JoinError, announcement, introduce};
-use crate::engine::broker::Broker;
-use crate::engine::broker::config::rules::GroupMember;
-use crate::engine::broker::parts::failover::apache_epochs;
-use crate::engine::broker::parts::failover::controllers::{Answer, Controllers};
-use crate::engine::broker::parts::failover::keys::MemberKeys;
-use crate::engine::broker::parts::failover::pair::Pair;
-use crate::engine::consensus::journal::{Journal, PairIdentity};
-use crate::engine::consensus::member::Member;
-use crate::engine::protocol::bodies::five::controller::Epoch;
-use crate::engine::protocol::bodies::pair::{
-    Caller, MOST_MEMBERS, Rank, Standing, Welcome, is_recovery_of,
-};
-use crate::engine::store::{GROUP_DIR, GroupLog};
-use crate::engine::util::generics::CollectSorted;
+use crate::Broker;
+use crate::config::rules::GroupMember;
+use crate::parts::failover::apache_epochs;
+use crate::parts::failover::controllers::{Answer, Controllers};
+use crate::parts::failover::keys::MemberKeys;
+use crate::parts::failover::pair::Pair;
+use rmq_consensus::journal::{Journal, PairIdentity};
+use rmq_consensus::member::Member;
+use rmq_protocol::bodies::five::controller::Epoch;
+use rmq_protocol::bodies::pair::{Caller, MOST_MEMBERS, Rank, Standing, Welcome, is_recovery_of};
+use rmq_store::{GROUP_DIR, GroupLog};
 
 /// Shortest and longest pause between two announcements of a broker that waits.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(10);
@@ -278,7 +275,7 @@ impl<'b> Newcomer<'b> {
         Welcome {
             group: rand::random(),
             member,
-            members: [(member, self.candidate.address.clone())].collect_sorted(),
+            members: [(member, self.candidate.address.clone())].into_iter().collect(),
             epochs: self.epochs.clone(),
             term: None,
         }

@@ -6,21 +6,21 @@
 mod founding;
 pub(super) mod introductions;
 pub(super) mod keeper;
-pub(in crate::engine::broker) mod meeting;
+pub(crate) mod meeting;
 pub(super) mod recovery;
-pub(in crate::engine::broker) mod reports;
+pub(crate) mod reports;
 mod waiting;
 
 use std::time::Duration;
 
-use crate::engine::broker::Broker;
-use crate::engine::protocol::bodies::pair::{
+use crate::Broker;
+use rmq_protocol::bodies::pair::{
     self, Announcement, Caller, INTRODUCE, Introduction, Standing, Welcome,
 };
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::client::Client;
-use crate::engine::remoting::frame::Request;
+use rmq_protocol::frame::Request;
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_remoting::client::Client;
 
 /// Timeout for an introduction, which can change the members.
 const TIMEOUT: Duration = Duration::from_secs(2);

@@ -8,12 +8,12 @@ use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 
-use crate::engine::broker::parts::failover::GroupPlace;
-use crate::engine::broker::parts::failover::pair::Pair;
-use crate::engine::consensus::journal::PairIdentity;
-use crate::engine::consensus::member::Member;
-use crate::engine::consensus::types::MemberId;
-use crate::engine::protocol::bodies::pair::recovered_group;
+use crate::parts::failover::GroupPlace;
+use crate::parts::failover::pair::Pair;
+use rmq_consensus::journal::PairIdentity;
+use rmq_consensus::member::Member;
+use rmq_consensus::types::MemberId;
+use rmq_protocol::bodies::pair::recovered_group;
 
 /// Lets the group continue without the members `lost`.
 pub fn recover(place: &GroupPlace, lost: BTreeSet<MemberId>) -> io::Result<()> {

@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
-use crate::engine::broker::Broker;
-use crate::engine::consensus::pair::Contact;
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::five::controller::{Epoch, Epochs};
-use crate::engine::protocol::bodies::health::{Alone, PairHealth};
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::connection::Connection;
-use crate::engine::remoting::frame::{Frame, Reply};
-use crate::engine::util::monitor::Metrics;
+use crate::Broker;
+use rmq_consensus::pair::Contact;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::five::controller::{Epoch, Epochs};
+use rmq_protocol::bodies::health::{Alone, PairHealth};
+use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_remoting::connection::Connection;
+use rmq_util::monitor::Metrics;
 
 /// Most terms in the answer with the epochs.
 const MOST_TERMS: usize = 100;

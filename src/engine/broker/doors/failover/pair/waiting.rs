@@ -10,22 +10,22 @@ use hyper::body::Incoming;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
-use crate::engine::broker::Broker;
-use crate::engine::broker::config::keys::BrokerConfig;
-use crate::engine::broker::config::start_error::{listen_address, not_bound};
-use crate::engine::broker::parts::registration::name_lookup::NameLookup;
-use crate::engine::broker::parts::registration::name_server_list::NameServerList;
-use crate::engine::protocol::bodies::pair::{self, WaitingBroker};
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::client::Client;
-use crate::engine::remoting::connection::{Connection, Router};
-use crate::engine::remoting::frame::{Frame, Reply, Request};
-use crate::engine::remoting::http::{self, Answering, HttpService};
-use crate::engine::remoting::server::Server;
-use crate::engine::util::addresses::Ends;
-use crate::engine::util::generics::{boxed, join_all};
-use crate::engine::util::monitor::{Labels, Metrics, Monitor, Monitored};
+use crate::Broker;
+use crate::config::keys::BrokerConfig;
+use crate::config::start_error::{listen_address, not_bound};
+use crate::parts::registration::name_lookup::NameLookup;
+use crate::parts::registration::name_server_list::NameServerList;
+use rmq_protocol::bodies::pair::{self, WaitingBroker};
+use rmq_protocol::frame::{Frame, Reply, Request};
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_remoting::client::Client;
+use rmq_remoting::connection::{Connection, Router};
+use rmq_remoting::http::{self, Answering, HttpService};
+use rmq_remoting::server::Server;
+use rmq_util::addresses::Ends;
+use rmq_util::monitor::{Labels, Metrics, Monitor, Monitored};
+use rmq_util::tasks::{boxed, join_all};
 
 /// Pause between two reports to the name servers, and the timeout of a report.
 const PERIOD: Duration = Duration::from_millis(500);

@@ -14,8 +14,8 @@ use hyper::{HeaderMap, Response};
 use prost::Message;
 use tonic::Status;
 
-use crate::engine::remoting::http::{HttpBody, boxed};
-use crate::engine::remoting::passing::link::MAX_LEN;
+use rmq_remoting::http::{HttpBody, boxed};
+use rmq_remoting::passing::link::MAX_LEN;
 
 const PREFIX: usize = 5;
 

@@ -21,11 +21,11 @@ use super::caller::{Call, identify};
 use super::sessions::Sessions;
 use super::status::Answer;
 use super::{acknowledge, lite, receive, routes, send, settings, telemetry, transaction};
-use crate::engine::broker::stats::requests::{Exchange, RequestTimes};
-use crate::engine::protocol::grpc::shared::{Code, Status};
-use crate::engine::remoting::http::{Answering, Arrival, Lifeline, boxed, is_grpc};
-use crate::engine::remoting::passing::link::{MAX_LEN, SERVICE};
-use crate::engine::util::addresses::Ends;
+use crate::stats::requests::{Exchange, RequestTimes};
+use rmq_protocol::grpc::shared::{Code, Status};
+use rmq_remoting::http::{Answering, Arrival, Lifeline, boxed, is_grpc};
+use rmq_remoting::passing::link::{MAX_LEN, SERVICE};
+use rmq_util::addresses::Ends;
 
 /// Initial size in bytes of the buffers of a stream of commands, which every client keeps open.
 const FIRST_BUFFER: usize = 1000;

@@ -17,11 +17,11 @@ use prost::Message;
 use self::search::{PATIENCE, Search};
 use super::caller::Call;
 use super::status::{Answer, status};
-use crate::engine::protocol::grpc::calls::StatusResponse;
-use crate::engine::protocol::grpc::shared::{Code, Status};
-use crate::engine::remoting::passing::link::Link;
-use crate::engine::remoting::passing::origin::MAX_HOPS;
-use crate::engine::util::generics::{join_all, spawn};
+use rmq_protocol::grpc::calls::StatusResponse;
+use rmq_protocol::grpc::shared::{Code, Status};
+use rmq_remoting::passing::link::Link;
+use rmq_remoting::passing::origin::MAX_HOPS;
+use rmq_util::tasks::{join_all, spawn};
 
 pub use self::search::{Target, is_master};
 

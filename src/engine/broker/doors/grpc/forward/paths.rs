@@ -7,11 +7,11 @@
 
 use std::net::SocketAddr;
 
-use crate::engine::broker::parts::online::consumers::{Consumers, Presence};
-use crate::engine::protocol::names::ClientId;
-use crate::engine::remoting::http::Lifeline;
-use crate::engine::remoting::passing::origin::Origin;
-use crate::engine::util::clock::TimestampMs;
+use crate::parts::online::consumers::{Consumers, Presence};
+use rmq_protocol::names::ClientId;
+use rmq_remoting::http::Lifeline;
+use rmq_remoting::passing::origin::Origin;
+use rmq_util::clock::TimestampMs;
 
 /// A path through another node has ended if the client uses only others for this long. The broker cannot
 /// see the connection of the client, but clients send a heartbeat on it every 10 s.

@@ -8,15 +8,15 @@ use std::sync::Arc;
 
 use super::rule::{self, Rule};
 use super::search::Target;
-use crate::engine::broker::doors::grpc::caller::Call;
-use crate::engine::broker::doors::grpc::status::{refused, status};
-use crate::engine::protocol::bodies::route::TopicRouteData;
-use crate::engine::protocol::bodies::topic_config::{PERM_WRITE, TopicConfig};
-use crate::engine::protocol::grpc::shared::{Code, Status};
-use crate::engine::protocol::message::properties::push_property;
-use crate::engine::protocol::names::BrokerName;
-use crate::engine::remoting::passing::origin::Entrance;
-use crate::engine::util::java_hash::{jump_hash, string_hash};
+use crate::doors::grpc::caller::Call;
+use crate::doors::grpc::status::{refused, status};
+use rmq_protocol::bodies::route::TopicRouteData;
+use rmq_protocol::bodies::topic_config::{PERM_WRITE, TopicConfig};
+use rmq_protocol::grpc::shared::{Code, Status};
+use rmq_protocol::message::properties::push_property;
+use rmq_protocol::names::BrokerName;
+use rmq_remoting::passing::origin::Entrance;
+use rmq_util::java_hash::{jump_hash, string_hash};
 
 /// How the messages of one call are placed.
 #[derive(Default)]

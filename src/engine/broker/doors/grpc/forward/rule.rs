@@ -8,19 +8,19 @@ use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 
-use crate::engine::broker::Broker;
-use crate::engine::broker::doors::failover::settings::confirm;
-use crate::engine::broker::operations::blocking::blocking;
-use crate::engine::broker::operations::caller::Refusal;
-use crate::engine::broker::parts::appends::hidden_messages::INDEXING;
-use crate::engine::broker::parts::catalog::offsets::Offsets;
-use crate::engine::protocol::bodies::route::TopicRouteData;
-use crate::engine::protocol::bodies::topic_config::TopicConfig;
-use crate::engine::protocol::message::properties::{PLACED_BY_TOOL, property, property_values};
-use crate::engine::protocol::message::record::Record;
-use crate::engine::protocol::names::{GroupName, QueueId, QueueOffset, TopicName};
-use crate::engine::remoting::passing::last_known::NoAnswer;
-use crate::engine::store::{Store, StoreError};
+use crate::Broker;
+use crate::doors::failover::settings::confirm;
+use crate::operations::blocking::blocking;
+use crate::operations::caller::Refusal;
+use crate::parts::appends::hidden_messages::INDEXING;
+use crate::parts::catalog::offsets::Offsets;
+use rmq_protocol::bodies::route::TopicRouteData;
+use rmq_protocol::bodies::topic_config::TopicConfig;
+use rmq_protocol::message::properties::{PLACED_BY_TOOL, property, property_values};
+use rmq_protocol::message::record::Record;
+use rmq_protocol::names::{GroupName, QueueId, QueueOffset, TopicName};
+use rmq_remoting::passing::last_known::NoAnswer;
+use rmq_store::{Store, StoreError};
 
 /// Apache's proxy gives this property to every message, and version 0.1.0 only to those of transactions.
 pub const MARK: &str = property::PRODUCER_GROUP;

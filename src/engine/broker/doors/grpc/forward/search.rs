@@ -9,16 +9,16 @@ use hyper::HeaderMap;
 use rand::seq::IndexedRandom;
 use tokio::sync::watch;
 
-use crate::engine::broker::Broker;
-use crate::engine::broker::doors::grpc::caller::Call;
-use crate::engine::broker::doors::grpc::status::status;
-use crate::engine::broker::parts::failover::{GroupPlace, Master};
-use crate::engine::protocol::bodies::route::{BrokerData, TopicRouteData};
-use crate::engine::protocol::grpc::shared::{Code, Status};
-use crate::engine::remoting::passing::deadline::set_deadline;
-use crate::engine::remoting::passing::link::Link;
-use crate::engine::remoting::passing::liveness::{Liveness, NodeAddress};
-use crate::engine::remoting::passing::origin::MAX_HOPS;
+use crate::Broker;
+use crate::doors::grpc::caller::Call;
+use crate::doors::grpc::status::status;
+use crate::parts::failover::{GroupPlace, Master};
+use rmq_protocol::bodies::route::{BrokerData, TopicRouteData};
+use rmq_protocol::grpc::shared::{Code, Status};
+use rmq_remoting::passing::deadline::set_deadline;
+use rmq_remoting::passing::link::Link;
+use rmq_remoting::passing::liveness::{Liveness, NodeAddress};
+use rmq_remoting::passing::origin::MAX_HOPS;
 
 /// How long a call without a deadline waits for a master.
 pub const PATIENCE: Duration = Duration::from_secs(5);

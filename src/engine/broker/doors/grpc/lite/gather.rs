@@ -9,13 +9,13 @@ use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 
-use crate::engine::broker::doors::grpc::caller::Call;
-use crate::engine::broker::doors::grpc::status::{Answer, is_temporary};
-use crate::engine::protocol::bodies::route::TopicRouteData;
-use crate::engine::protocol::bodies::topic_config::PERM_READ;
-use crate::engine::protocol::grpc::calls::{ReceiveMessageResponse, Received};
-use crate::engine::protocol::grpc::shared::{Code, Status};
-use crate::engine::protocol::names::BrokerName;
+use crate::doors::grpc::caller::Call;
+use crate::doors::grpc::status::{Answer, is_temporary};
+use rmq_protocol::bodies::route::TopicRouteData;
+use rmq_protocol::bodies::topic_config::PERM_READ;
+use rmq_protocol::grpc::calls::{ReceiveMessageResponse, Received};
+use rmq_protocol::grpc::shared::{Code, Status};
+use rmq_protocol::names::BrokerName;
 
 /// Header of a receive that takes nothing, and answers with `OK` when messages are deliverable.
 pub const WAIT_ONLY: &str = "x-rmq-wait-only";

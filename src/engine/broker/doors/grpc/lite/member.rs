@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use crate::engine::broker::doors::grpc::caller::Call;
-use crate::engine::broker::doors::grpc::status::status;
-use crate::engine::broker::operations::send::light::not_a_parent;
-use crate::engine::broker::parts::lite::members::Client;
-use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
-use crate::engine::protocol::grpc::calls::{Command, NotifyUnsubscribeLiteCommand};
-use crate::engine::protocol::grpc::shared::{Code, Status};
+use crate::doors::grpc::caller::Call;
+use crate::doors::grpc::status::status;
+use crate::operations::send::light::not_a_parent;
+use crate::parts::lite::members::Client;
+use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use rmq_protocol::grpc::calls::{Command, NotifyUnsubscribeLiteCommand};
+use rmq_protocol::grpc::shared::{Code, Status};
 
 /// The caller as a member of a lite group.
 pub fn client(call: &Call) -> Client {

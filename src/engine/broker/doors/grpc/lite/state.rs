@@ -10,11 +10,10 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use hyper::header::HeaderValue;
 use parking_lot::Mutex;
 
-use crate::engine::broker::operations::lite::subscribe::{Change, Start};
-use crate::engine::protocol::names::BrokerName;
-use crate::engine::util::addresses::Ends;
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::CollectSorted;
+use crate::operations::lite::subscribe::{Change, Start};
+use rmq_protocol::names::BrokerName;
+use rmq_util::addresses::Ends;
+use rmq_util::clock::TimestampMs;
 
 /// Milliseconds for which a start is remembered, unless it is the end. A later copy only repeats messages.
 const COPIES_WITHIN_MS: i64 = 30_000;
@@ -138,10 +137,7 @@ impl LiteSession {
         if groups.contains_key(group) {
             return false;
         }
-        groups.insert(
-            group.to_owned(),
-            others.iter().map(|name| (name.clone(), None)).collect_sorted(),
-        );
+        groups.insert(group.to_owned(), others.iter().map(|name| (name.clone(), None)).collect());
         true
     }
 

@@ -11,23 +11,23 @@ use std::time::{Duration, Instant};
 
 use super::member::{bound_group, client};
 use super::state::{MoveCall, Names};
-use crate::engine::broker::Phase;
-use crate::engine::broker::doors::grpc::caller::Call;
-use crate::engine::broker::doors::grpc::forward::{self, Passed, Target};
-use crate::engine::broker::doors::grpc::routes::names::topic_and_group;
-use crate::engine::broker::doors::grpc::status::{is_temporary, ok, refused, status};
-use crate::engine::broker::operations::blocking::blocking;
-use crate::engine::broker::operations::lite::subscribe::{Change, Start, Subscriber};
-use crate::engine::protocol::bodies::route::TopicRouteData;
-use crate::engine::protocol::bodies::topic_config::PERM_READ;
-use crate::engine::protocol::grpc::calls::{
+use crate::Phase;
+use crate::doors::grpc::caller::Call;
+use crate::doors::grpc::forward::{self, Passed, Target};
+use crate::doors::grpc::routes::names::topic_and_group;
+use crate::doors::grpc::status::{is_temporary, ok, refused, status};
+use crate::operations::blocking::blocking;
+use crate::operations::lite::subscribe::{Change, Start, Subscriber};
+use rmq_protocol::bodies::route::TopicRouteData;
+use rmq_protocol::bodies::topic_config::PERM_READ;
+use rmq_protocol::grpc::calls::{
     OffsetChoice, OffsetPolicy, StatusResponse, SubscriptionAction, SyncLiteSubscriptionRequest,
 };
-use crate::engine::protocol::grpc::shared::{Code, Status};
-use crate::engine::protocol::light::check_lite_name;
-use crate::engine::protocol::names::{BrokerName, QueueOffset, TopicName};
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::{CollectSorted, join_all, spawn};
+use rmq_protocol::grpc::shared::{Code, Status};
+use rmq_protocol::light::check_lite_name;
+use rmq_protocol::names::{BrokerName, QueueOffset, TopicName};
+use rmq_util::clock::TimestampMs;
+use rmq_util::tasks::{join_all, spawn};
 
 const CALL: &str = "SyncLiteSubscription";
 /// How long a call waits for another broker before that broker counts as behind.
@@ -154,7 +154,7 @@ impl LiteConsumer {
 
     fn other_brokers(&self, route: &TopicRouteData) -> BTreeSet<BrokerName> {
         let names = route.broker_datas.iter().map(|broker| broker.broker_name.clone());
-        names.filter(|name| **name != *self.call.broker.settings().broker_name).collect_sorted()
+        names.filter(|name| **name != *self.call.broker.settings().broker_name).collect()
     }
 
     /// The subscriptions of the client on this master.

@@ -1,11 +1,10 @@
 //! Chooses the addresses of a broker in a route. SDKs fetch routes every 30 s, and with a second address
 //! they go on at once when the first one fails.
 
-use crate::engine::broker::doors::grpc::session::Session;
-use crate::engine::protocol::bodies::route::{BrokerData, TopicRouteData};
-use crate::engine::protocol::grpc::shared::{AddressScheme, Endpoints};
-use crate::engine::protocol::version::Language;
-use crate::engine::util::generics::SortIndirect;
+use crate::doors::grpc::session::Session;
+use rmq_protocol::bodies::route::{BrokerData, TopicRouteData};
+use rmq_protocol::grpc::shared::{AddressScheme, Endpoints};
+use rmq_protocol::version::Language;
 
 /// Whether the client can use several addresses for one broker. The other SDKs would send the whole list
 /// as the name of the server, which is invalid in TLS and in HTTP/2.
@@ -25,7 +24,7 @@ pub fn members(broker: &BrokerData, all: bool) -> Option<Endpoints> {
     let others = members.filter(|other| other.scheme == scheme);
     first.addresses.extend(others.flat_map(|other| other.addresses));
     // Clients treat another order as another broker.
-    first.addresses.order_by(|a, b| (&a.host, a.port).cmp(&(&b.host, b.port)));
+    first.addresses.sort_by(|a, b| (&a.host, a.port).cmp(&(&b.host, b.port)));
     Some(first)
 }
 

@@ -10,23 +10,21 @@ use self::names::{topic_and_group, topic_name};
 use super::caller::Call;
 use super::forward::rule::Rule;
 use super::status::{ok, refused, status};
-use crate::engine::broker::acl::Actions;
-use crate::engine::broker::parts::registration::routes::own_route;
-use crate::engine::protocol::bodies::route::{QueueData, TopicRouteData};
-use crate::engine::protocol::bodies::topic_config::{
-    PERM_READ, PERM_WRITE, TopicConfig, TopicType,
-};
-use crate::engine::protocol::grpc::calls::{
+use crate::acl::Actions;
+use crate::parts::registration::routes::own_route;
+use rmq_protocol::bodies::route::{QueueData, TopicRouteData};
+use rmq_protocol::bodies::topic_config::{PERM_READ, PERM_WRITE, TopicConfig, TopicType};
+use rmq_protocol::grpc::calls::{
     QueryAssignmentRequest, QueryAssignmentResponse, QueryRouteRequest, QueryRouteResponse,
 };
-use crate::engine::protocol::grpc::shared::{
+use rmq_protocol::grpc::shared::{
     Address, Assignment, Broker as BrokerPlace, Code, Endpoints, MessageQueue, MessageType,
     Permission, Resource, Status,
 };
-use crate::engine::protocol::headers::messages::pop::ALL_QUEUES;
-use crate::engine::protocol::name_rules::check_topic;
-use crate::engine::protocol::names::retry_topic;
-use crate::engine::util::generics::join_all;
+use rmq_protocol::headers::messages::pop::ALL_QUEUES;
+use rmq_protocol::name_rules::check_topic;
+use rmq_protocol::names::retry_topic;
+use rmq_util::tasks::join_all;
 
 /// QueryRoute.
 pub async fn query_route(

@@ -3,8 +3,8 @@
 //! A topic in a namespace is `NAMESPACE%NAME`, as clients of RocketMQ 4 write it. If only the plain
 //! topic exists, the call means that one, as with Apache's proxy. The group then has its plain name too.
 
-use crate::engine::broker::doors::grpc::caller::Call;
-use crate::engine::protocol::grpc::shared::Resource;
+use crate::doors::grpc::caller::Call;
+use rmq_protocol::grpc::shared::Resource;
 
 /// The name of a topic or group with its namespace.
 pub fn full_name(resource: Option<&Resource>) -> String {

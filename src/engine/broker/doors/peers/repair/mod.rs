@@ -14,18 +14,18 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::engine::broker::Broker;
-use crate::engine::consensus::transport::for_broker;
-use crate::engine::protocol::headers::messages::query::ViewMessageHeader;
-use crate::engine::protocol::headers::own::ReadLogHeader;
-use crate::engine::protocol::names::PhysicalOffset;
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::client::Client;
-use crate::engine::remoting::connection::{CallError, NoRequests};
-use crate::engine::remoting::frame::{Frame, Request};
-use crate::engine::store::{History, Store, StoreError};
-use crate::engine::util::generics::spawn_blocking;
+use crate::Broker;
+use rmq_consensus::transport::for_broker;
+use rmq_protocol::frame::{Frame, Request};
+use rmq_protocol::headers::messages::query::ViewMessageHeader;
+use rmq_protocol::headers::own::ReadLogHeader;
+use rmq_protocol::names::PhysicalOffset;
+use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_remoting::client::Client;
+use rmq_remoting::connection::{CallError, NoRequests};
+use rmq_store::{History, Store, StoreError};
+use rmq_util::tasks::spawn_blocking;
 
 /// Pause between two looks for damage.
 const PERIOD: Duration = Duration::from_millis(500);

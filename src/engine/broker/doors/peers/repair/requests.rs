@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use crate::engine::broker::Broker;
-use crate::engine::protocol::headers::own::ReadLogHeader;
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::connection::Connection;
-use crate::engine::remoting::frame::{Frame, Reply};
-use crate::engine::store::Health;
-use crate::engine::util::monitor::Metrics;
+use crate::Broker;
+use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::headers::own::ReadLogHeader;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_remoting::connection::Connection;
+use rmq_store::Health;
+use rmq_util::monitor::Metrics;
 
 /// Most bytes in an answer to READ_LOG, which must arrive in time over a slow link.
 const MOST_BYTES: i64 = 512 << 10;

@@ -6,16 +6,16 @@
 
 use std::sync::Arc;
 
-use crate::engine::broker::Broker;
-use crate::engine::broker::operations::pop::receive::Message;
-use crate::engine::broker::operations::retry::{bury, put_again};
-use crate::engine::broker::parts::appends::NotPut;
-use crate::engine::broker::parts::pop::Progress;
-use crate::engine::broker::parts::pop::cursor::{Cursor, Open};
-use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
-use crate::engine::protocol::message::record::Record;
-use crate::engine::protocol::names::{ClientId, QueueId, QueueOffset, retry_topic};
-use crate::engine::util::clock::TimestampMs;
+use crate::Broker;
+use crate::operations::pop::receive::Message;
+use crate::operations::retry::{bury, put_again};
+use crate::parts::appends::NotPut;
+use crate::parts::pop::Progress;
+use crate::parts::pop::cursor::{Cursor, Open};
+use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use rmq_protocol::message::record::Record;
+use rmq_protocol::names::{ClientId, QueueId, QueueOffset, retry_topic};
+use rmq_util::clock::TimestampMs;
 
 /// Milliseconds for which a message can be visible before it counts as abandoned. A group that is at
 /// work takes it sooner, and so keeps its order.

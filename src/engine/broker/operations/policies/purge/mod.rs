@@ -10,22 +10,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use self::retries::{DueRetries, due_retries, retry_queues};
-use crate::engine::broker::Broker;
-use crate::engine::broker::operations::policies::keeping::{keepers_of, kept_topics, readers_of};
-use crate::engine::broker::operations::progress::lag::Lag;
-use crate::engine::broker::operations::progress::waiting_offsets;
-use crate::engine::broker::operations::rescue::hidden_queues;
-use crate::engine::broker::parts::appends::NotPut;
-use crate::engine::broker::parts::timers::schedule::Delivered;
-use crate::engine::protocol::bodies::policy::space::{PurgeEffect, Unread};
-use crate::engine::protocol::bodies::topic_config::TopicConfig;
-use crate::engine::protocol::headers::own::PurgeHeader;
-use crate::engine::protocol::name_rules::PURGE_TOPIC;
-use crate::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset, retry_topic};
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::frame::Reply;
-use crate::engine::store::{Purge, Purger, StoreError, topics_behind};
-use crate::engine::util::clock::TimestampMs;
+use crate::Broker;
+use crate::operations::policies::keeping::{keepers_of, kept_topics, readers_of};
+use crate::operations::progress::lag::Lag;
+use crate::operations::progress::waiting_offsets;
+use crate::operations::rescue::hidden_queues;
+use crate::parts::appends::NotPut;
+use crate::parts::timers::schedule::Delivered;
+use rmq_protocol::bodies::policy::space::{PurgeEffect, Unread};
+use rmq_protocol::bodies::topic_config::TopicConfig;
+use rmq_protocol::frame::Reply;
+use rmq_protocol::headers::own::PurgeHeader;
+use rmq_protocol::name_rules::PURGE_TOPIC;
+use rmq_protocol::names::{PhysicalOffset, QueueId, QueueOffset, retry_topic};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_store::{Purge, Purger, StoreError, topics_behind};
+use rmq_util::clock::TimestampMs;
 
 /// Longest wait until the whole log is in the consume queues.
 const DISPATCH: Duration = Duration::from_secs(3);

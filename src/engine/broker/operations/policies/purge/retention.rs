@@ -4,17 +4,17 @@ use std::sync::Arc;
 
 use super::failed::first_awaited;
 use super::{follow_or_warn, notes, purge_up_to, store_notes};
-use crate::engine::broker::Broker;
-use crate::engine::broker::operations::policies::keeping::{
+use crate::Broker;
+use crate::operations::policies::keeping::{
     Kept, keepers_of, kept_offsets, kept_topics, marks_are_lost,
 };
-use crate::engine::broker::parts::appends::NotPut;
-use crate::engine::protocol::bodies::policy::{RETENTION, retention_of};
-use crate::engine::protocol::bodies::topic_config::TopicConfig;
-use crate::engine::protocol::name_rules::PURGE_TOPIC;
-use crate::engine::protocol::names::{QueueId, QueueOffset};
-use crate::engine::store::{Purge, Purger, RETENTION_NOTES, Store, StoreError};
-use crate::engine::util::clock::TimestampMs;
+use crate::parts::appends::NotPut;
+use rmq_protocol::bodies::policy::{RETENTION, retention_of};
+use rmq_protocol::bodies::topic_config::TopicConfig;
+use rmq_protocol::name_rules::PURGE_TOPIC;
+use rmq_protocol::names::{QueueId, QueueOffset};
+use rmq_store::{Purge, Purger, RETENTION_NOTES, Store, StoreError};
+use rmq_util::clock::TimestampMs;
 
 /// Purges the messages that have outlived the retention of their topics. After a failure, the next call tries
 /// again. Blocks.

@@ -4,12 +4,12 @@
 
 use std::collections::BTreeMap;
 
-use crate::engine::broker::Broker;
-use crate::engine::broker::operations::progress::{is_of_users, waiting_offsets};
-use crate::engine::broker::parts::appends::hidden_messages::units_from;
-use crate::engine::protocol::message::record::Record;
-use crate::engine::protocol::names::{GroupName, QueueId, RETRY_TOPIC_PREFIX, TopicName};
-use crate::engine::store::{Purge, Store, StoreError, topics_behind};
+use crate::Broker;
+use crate::operations::progress::{is_of_users, waiting_offsets};
+use crate::parts::appends::hidden_messages::units_from;
+use rmq_protocol::message::record::Record;
+use rmq_protocol::names::{GroupName, QueueId, RETRY_TOPIC_PREFIX, TopicName};
+use rmq_store::{Purge, Store, StoreError, topics_behind};
 
 /// The number of retries that are due and not consumed, for each group that has some.
 pub type DueRetries = BTreeMap<GroupName, i64>;

@@ -15,39 +15,37 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use self::take::{Take, Taken};
-use crate::engine::broker::Broker;
-use crate::engine::broker::filter::message_filter::MessageFilter;
-use crate::engine::broker::operations::journals::cursors;
-use crate::engine::broker::operations::policies::limits;
-use crate::engine::broker::operations::pop::roster::roster;
-use crate::engine::broker::operations::presence::note_mode;
-use crate::engine::broker::operations::progress::begins_at_first;
-use crate::engine::broker::operations::read_checks::{NotServed, check, create_group, read_limits};
-use crate::engine::broker::operations::retry::bury;
-use crate::engine::broker::parts::catalog::reading_modes::ReadingMode;
-use crate::engine::broker::parts::pop::cursor::{
-    Cursor, Delivery, LONGEST_ATTEMPT, Recipient, Selection,
-};
-use crate::engine::broker::parts::pop::member_filters::{Asking, OpenRequest, Roster};
-use crate::engine::broker::parts::pop::{Pops, Progress};
-use crate::engine::broker::parts::waiting::busy::{OVERLOAD, busy};
-use crate::engine::broker::parts::waiting::gathering::Arriving;
-use crate::engine::broker::stats::counter::Count;
-use crate::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
-use crate::engine::protocol::bodies::topic_config::TopicType;
-use crate::engine::protocol::headers::messages::pull::PullMessageHeader;
-use crate::engine::protocol::light::is_light_queue;
-use crate::engine::protocol::message::sys_flag;
-use crate::engine::protocol::names::{
+use crate::Broker;
+use crate::filter::message_filter::MessageFilter;
+use crate::operations::journals::cursors;
+use crate::operations::policies::limits;
+use crate::operations::pop::roster::roster;
+use crate::operations::presence::note_mode;
+use crate::operations::progress::begins_at_first;
+use crate::operations::read_checks::{NotServed, check, create_group, read_limits};
+use crate::operations::retry::bury;
+use crate::parts::catalog::reading_modes::ReadingMode;
+use crate::parts::pop::cursor::{Cursor, Delivery, LONGEST_ATTEMPT, Recipient, Selection};
+use crate::parts::pop::member_filters::{Asking, OpenRequest, Roster};
+use crate::parts::pop::{Pops, Progress};
+use crate::parts::waiting::busy::{OVERLOAD, busy};
+use crate::parts::waiting::gathering::Arriving;
+use crate::stats::counter::Count;
+use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use rmq_protocol::bodies::topic_config::TopicType;
+use rmq_protocol::frame::Reply;
+use rmq_protocol::headers::messages::pull::PullMessageHeader;
+use rmq_protocol::light::is_light_queue;
+use rmq_protocol::message::sys_flag;
+use rmq_protocol::names::{
     ClientId, QueueId, QueueOffset, TopicName, pop_retry_topics, retry_topic, topic_of_pop_retries,
 };
-use crate::engine::protocol::request::responses::ResponseCode;
-use crate::engine::remoting::connection::Connection;
-use crate::engine::remoting::frame::Reply;
-use crate::engine::store::Store;
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::{spawn, spawn_blocking};
-use crate::engine::util::java_hash::string_hash;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_remoting::connection::Connection;
+use rmq_store::Store;
+use rmq_util::clock::TimestampMs;
+use rmq_util::java_hash::string_hash;
+use rmq_util::tasks::{spawn, spawn_blocking};
 
 pub use self::take::{BURIAL_MS, Message};
 

@@ -8,21 +8,19 @@ use std::collections::HashSet;
 
 use bytes::Bytes;
 
-use crate::engine::broker::filter::message_filter::MessageFilter;
-use crate::engine::broker::operations::losses::Bookkeeper;
-use crate::engine::broker::parts::catalog::offsets::Offsets;
-use crate::engine::broker::parts::pop::Progress;
-use crate::engine::broker::parts::pop::cursor::{
-    Asker, Cursor, FilterPlace, Plan, Recipient, Selection, Takers,
-};
-use crate::engine::broker::parts::pop::member_filters::Roster;
-use crate::engine::broker::stats::by_topic::TopicCounters;
-use crate::engine::protocol::message::properties::{property, property_values};
-use crate::engine::protocol::message::record::Record;
-use crate::engine::protocol::names::{ClientId, QueueId, QueueOffset};
-use crate::engine::store::{ReadLimits, ReadResult, ReadStatus, Store};
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::java_hash::string_hash;
+use crate::filter::message_filter::MessageFilter;
+use crate::operations::losses::Bookkeeper;
+use crate::parts::catalog::offsets::Offsets;
+use crate::parts::pop::Progress;
+use crate::parts::pop::cursor::{Asker, Cursor, FilterPlace, Plan, Recipient, Selection, Takers};
+use crate::parts::pop::member_filters::Roster;
+use crate::stats::by_topic::TopicCounters;
+use rmq_protocol::message::properties::{property, property_values};
+use rmq_protocol::message::record::Record;
+use rmq_protocol::names::{ClientId, QueueId, QueueOffset};
+use rmq_store::{ReadLimits, ReadResult, ReadStatus, Store};
+use rmq_util::clock::TimestampMs;
+use rmq_util::java_hash::string_hash;
 
 /// Milliseconds for which a message is invisible while it is moved to the dead-letter topic.
 pub const BURIAL_MS: i64 = 10_000;

@@ -3,18 +3,16 @@
 
 use bytes::Bytes;
 
-use crate::engine::broker::acl::{Acl, Users};
-use crate::engine::broker::parts::catalog::table_file::TableFile;
-use crate::engine::broker::parts::tables::entry::{Entry, Selection};
-use crate::engine::broker::parts::tables::master_copy::{Copying, MasterCopy};
-use crate::engine::broker::parts::tables::returned::Returned;
-use crate::engine::broker::parts::tables::sharing::Watcher;
-use crate::engine::broker::parts::tables::{
-    FlushLog, Follower, Kind, NotApplied, Presence, Rules, Table,
-};
-use crate::engine::protocol::bodies::users::UserTable;
-use crate::engine::protocol::bodies::{Body, BodyError};
-use crate::engine::protocol::request::kinds::RequestKind;
+use crate::acl::{Acl, Users};
+use crate::parts::catalog::table_file::TableFile;
+use crate::parts::tables::entry::{Entry, Selection};
+use crate::parts::tables::master_copy::{Copying, MasterCopy};
+use crate::parts::tables::returned::Returned;
+use crate::parts::tables::sharing::Watcher;
+use crate::parts::tables::{FlushLog, Follower, Kind, NotApplied, Presence, Rules, Table};
+use rmq_protocol::bodies::users::UserTable;
+use rmq_protocol::bodies::{Body, BodyError};
+use rmq_protocol::request::kinds::RequestKind;
 
 impl Table for Users {
     fn file(&self) -> &TableFile {

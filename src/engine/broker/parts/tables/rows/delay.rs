@@ -1,17 +1,15 @@
 //! The progress of the delay levels as a row of the registry. Its loss only repeats deliveries.
 
-use crate::engine::broker::parts::catalog::table_file::TableFile;
-use crate::engine::broker::parts::tables::entry::{Entry, Selection};
-use crate::engine::broker::parts::tables::master_copy::{Copying, MasterCopy};
-use crate::engine::broker::parts::tables::returned::Returned;
-use crate::engine::broker::parts::tables::sharing::Watcher;
-use crate::engine::broker::parts::tables::{
-    FlushLog, Follower, Kind, NotApplied, Presence, Rules, Table, Tables,
-};
-use crate::engine::broker::parts::timers::levels::Delay;
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::groups::offsets::DelayOffsetTable;
-use crate::engine::protocol::request::kinds::RequestKind;
+use crate::parts::catalog::table_file::TableFile;
+use crate::parts::tables::entry::{Entry, Selection};
+use crate::parts::tables::master_copy::{Copying, MasterCopy};
+use crate::parts::tables::returned::Returned;
+use crate::parts::tables::sharing::Watcher;
+use crate::parts::tables::{FlushLog, Follower, Kind, NotApplied, Presence, Rules, Table, Tables};
+use crate::parts::timers::levels::Delay;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::groups::offsets::DelayOffsetTable;
+use rmq_protocol::request::kinds::RequestKind;
 
 impl Table for Delay {
     fn file(&self) -> &TableFile {

@@ -1,15 +1,13 @@
 //! The SQL92 filters as a row of the registry. Consumers send them to each broker with each heartbeat, so
 //! brokers do not exchange them.
 
-use crate::engine::broker::filter::filters::Filters;
-use crate::engine::broker::parts::catalog::table_file::TableFile;
-use crate::engine::broker::parts::tables::entry::{Entry, Selection};
-use crate::engine::broker::parts::tables::master_copy::Copying;
-use crate::engine::broker::parts::tables::returned::Returned;
-use crate::engine::broker::parts::tables::sharing::Watcher;
-use crate::engine::broker::parts::tables::{
-    FlushLog, Follower, Kind, NotApplied, Presence, Rules, Table,
-};
+use crate::filter::filters::Filters;
+use crate::parts::catalog::table_file::TableFile;
+use crate::parts::tables::entry::{Entry, Selection};
+use crate::parts::tables::master_copy::Copying;
+use crate::parts::tables::returned::Returned;
+use crate::parts::tables::sharing::Watcher;
+use crate::parts::tables::{FlushLog, Follower, Kind, NotApplied, Presence, Rules, Table};
 
 impl Table for Filters {
     fn file(&self) -> &TableFile {

@@ -7,25 +7,22 @@ use std::mem;
 
 use bytes::Bytes;
 
-use crate::engine::broker::parts::catalog::losses::VersionedLosses;
-use crate::engine::broker::parts::catalog::move_guards::SavedGuards;
-use crate::engine::broker::parts::catalog::offset_table::MarkedTable;
-use crate::engine::broker::parts::catalog::offsets::{Offsets, key_of};
-use crate::engine::broker::parts::catalog::table_file::TableFile;
-use crate::engine::broker::parts::failover::changes::Changes;
-use crate::engine::broker::parts::tables::entry::{Entry, Selection};
-use crate::engine::broker::parts::tables::master_copy::{Copying, MasterCopy};
-use crate::engine::broker::parts::tables::returned::Returned;
-use crate::engine::broker::parts::tables::sharing::Watcher;
-use crate::engine::broker::parts::tables::{
-    FlushLog, Follower, Kind, NotApplied, Presence, Rules, Table, Tables,
-};
-use crate::engine::broker::parts::transactions::CHECK_GROUP;
-use crate::engine::protocol::bodies::groups::offsets::ConsumerOffsetTable;
-use crate::engine::protocol::bodies::{Body, BodyError};
-use crate::engine::protocol::name_rules::{HALF_TOPIC, OP_HALF_TOPIC};
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::util::generics::CollectSorted;
+use crate::parts::catalog::losses::VersionedLosses;
+use crate::parts::catalog::move_guards::SavedGuards;
+use crate::parts::catalog::offset_table::MarkedTable;
+use crate::parts::catalog::offsets::{Offsets, key_of};
+use crate::parts::catalog::table_file::TableFile;
+use crate::parts::failover::changes::Changes;
+use crate::parts::tables::entry::{Entry, Selection};
+use crate::parts::tables::master_copy::{Copying, MasterCopy};
+use crate::parts::tables::returned::Returned;
+use crate::parts::tables::sharing::Watcher;
+use crate::parts::tables::{FlushLog, Follower, Kind, NotApplied, Presence, Rules, Table, Tables};
+use crate::parts::transactions::CHECK_GROUP;
+use rmq_protocol::bodies::groups::offsets::ConsumerOffsetTable;
+use rmq_protocol::bodies::{Body, BodyError};
+use rmq_protocol::name_rules::{HALF_TOPIC, OP_HALF_TOPIC};
+use rmq_protocol::request::kinds::RequestKind;
 
 impl Table for Offsets {
     fn file(&self) -> &TableFile {
@@ -137,7 +134,7 @@ fn decode_copy(answers: &[Bytes]) -> Result<MasterCopy, BodyError> {
     // The checks of transactions count half messages as copied, which the log may lack yet.
     let keys = [HALF_TOPIC, OP_HALF_TOPIC].map(|topic| key_of(topic, CHECK_GROUP));
     let checks = keys.iter().filter_map(|key| table.offset_table.remove_entry(key));
-    let checks = ConsumerOffsetTable { offset_table: checks.collect_sorted() };
+    let checks = ConsumerOffsetTable { offset_table: checks.collect() };
     let copy = MasterCopy::at_once(|tables| {
         adopt_copy(tables, table);
         Ok(())
@@ -163,7 +160,7 @@ fn adopt_copy(Tables { topics, groups, offsets, .. }: Tables<'_>, mut table: Mar
         offset_table, agrees_with_cursors, losses, losses_version, master_moves, ..
     } = table;
     offsets.adopt_losses(losses, losses_version);
-    let listed_before = offsets.replace_master_keys(offset_table.keys().cloned().collect_sorted());
+    let listed_before = offsets.replace_master_keys(offset_table.keys().cloned().collect());
     offsets.retain(&|topic, group| {
         let key = key_of(topic, group);
         let exists = topics.get(topic).is_some() && groups.get(group).is_some();

@@ -5,28 +5,25 @@ use std::borrow::Borrow;
 use std::collections::BTreeSet;
 use std::mem;
 
-use crate::engine::broker::parts::catalog::Topics;
-use crate::engine::broker::parts::catalog::groups::Groups;
-use crate::engine::broker::parts::catalog::settings::{Settings, Snapshot};
-use crate::engine::broker::parts::catalog::table_file::TableFile;
-use crate::engine::broker::parts::catalog::topic_ages::TopicsWithAges;
-use crate::engine::broker::parts::catalog::versioned_table::{ChangeListener, VersionedTable};
-use crate::engine::broker::parts::failover::changes::Changed;
-use crate::engine::broker::parts::tables::entry::{Entry, Selection, TablePart};
-use crate::engine::broker::parts::tables::master_copy::{Copying, MasterCopy, Version};
-use crate::engine::broker::parts::tables::returned::Returned;
-use crate::engine::broker::parts::tables::sharing::Watcher;
-use crate::engine::broker::parts::tables::{
-    FlushLog, Follower, Kind, NotApplied, Presence, Rules, Table,
-};
-use crate::engine::consensus::local::Scope;
-use crate::engine::protocol::bodies::Body;
-use crate::engine::protocol::bodies::groups::subscription_group::{
+use crate::parts::catalog::Topics;
+use crate::parts::catalog::groups::Groups;
+use crate::parts::catalog::settings::{Settings, Snapshot};
+use crate::parts::catalog::table_file::TableFile;
+use crate::parts::catalog::topic_ages::TopicsWithAges;
+use crate::parts::catalog::versioned_table::{ChangeListener, VersionedTable};
+use crate::parts::failover::changes::Changed;
+use crate::parts::tables::entry::{Entry, Selection, TablePart};
+use crate::parts::tables::master_copy::{Copying, MasterCopy, Version};
+use crate::parts::tables::returned::Returned;
+use crate::parts::tables::sharing::Watcher;
+use crate::parts::tables::{FlushLog, Follower, Kind, NotApplied, Presence, Rules, Table};
+use rmq_consensus::local::Scope;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::groups::subscription_group::{
     SubscriptionGroupConfig, SubscriptionGroupTable,
 };
-use crate::engine::protocol::bodies::topic_config::{TopicConfig, TopicConfigTable};
-use crate::engine::protocol::request::kinds::RequestKind;
-use crate::engine::util::generics::CollectSorted;
+use rmq_protocol::bodies::topic_config::{TopicConfig, TopicConfigTable};
+use rmq_protocol::request::kinds::RequestKind;
 
 const RULES: Rules = Rules { kind: Kind::Settings, is_confirmed: true, presence: Presence::Always };
 
@@ -197,7 +194,7 @@ fn apply<V: Settings>(part: &TablePart, table: &VersionedTable<V>) -> Result<(),
     let (_, entries) = V::from_file(Body::decode(&part.entries)?);
     // A removal copies the whole table, and most parts only add entries.
     if part.names.as_ref().is_none_or(|names| names.len() > entries.len()) {
-        let kept: BTreeSet<&str> = entries.iter().map(|(name, _)| name.borrow()).collect_sorted();
+        let kept: BTreeSet<&str> = entries.iter().map(|(name, _)| name.borrow()).collect();
         table.retain(|name| kept.contains(name) || !part.covers(name));
     }
     table.put_all(entries);

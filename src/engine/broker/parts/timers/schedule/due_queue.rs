@@ -13,9 +13,8 @@ use std::path::PathBuf;
 
 use bytes::{Buf, BufMut};
 
-use crate::engine::protocol::names::PhysicalOffset;
-use crate::engine::util::clock::TimestampMs;
-use crate::engine::util::generics::SortIndirect;
+use rmq_protocol::names::PhysicalOffset;
+use rmq_util::clock::TimestampMs;
 
 /// Most entries in memory.
 const MAX_NEAR: usize = 1 << 18;
@@ -158,7 +157,7 @@ impl DueQueue {
 
     /// Merges the shorter half of the files into one.
     fn merge(&mut self) -> io::Result<()> {
-        self.runs.order_by_key(|run| Reverse(run.left));
+        self.runs.sort_by_key(|run| Reverse(run.left));
         let runs = self.runs.split_off(self.runs.len() / 2);
         let path = self.path.clone();
         let mut merged = Self { near: BinaryHeap::new(), runs, path, max_near: 0 };
@@ -169,8 +168,8 @@ impl DueQueue {
 #[cfg(test)]
 mod tests {
     use super::{DueQueue, Entry, MAX_RUNS};
-    use crate::engine::protocol::names::PhysicalOffset;
-    use crate::engine::util::clock::TimestampMs;
+    use rmq_protocol::names::PhysicalOffset;
+    use rmq_util::clock::TimestampMs;
 
     /// Far more entries than fit into memory, in a scattered order, while some are removed.
     #[test]

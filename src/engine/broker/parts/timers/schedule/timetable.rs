@@ -13,8 +13,8 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 
 use super::due_queue::{DueQueue, Entry};
-use crate::engine::protocol::names::PhysicalOffset;
-use crate::engine::util::clock::TimestampMs;
+use rmq_protocol::names::PhysicalOffset;
+use rmq_util::clock::TimestampMs;
 
 /// Most marks that are remembered. Without the oldest ones, a restart repeats messages.
 const MAX_MARKS: usize = 16;
@@ -256,8 +256,8 @@ impl Timetable {
 #[cfg(test)]
 mod tests {
     use super::{Delivered, Entry, Timetable};
-    use crate::engine::protocol::names::PhysicalOffset;
-    use crate::engine::util::clock::TimestampMs;
+    use rmq_protocol::names::PhysicalOffset;
+    use rmq_util::clock::TimestampMs;
 
     fn entry(number: usize, due: i64) -> Entry {
         let offset = PhysicalOffset(100 * number as i64);

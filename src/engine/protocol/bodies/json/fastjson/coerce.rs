@@ -238,7 +238,7 @@ impl<'de> Deserializer<'de> for Coerce {
 mod tests {
     use std::collections::BTreeMap;
 
-    use crate::engine::protocol::bodies::json::fastjson::read;
+    use crate::bodies::json::fastjson::read;
 
     #[derive(Debug, Default, PartialEq, serde::Deserialize)]
     #[serde(default)]

@@ -1,6 +1,6 @@
 //! Converts fastjson text to standard JSON text.
 
-use crate::engine::protocol::bodies::json::text::{Escapes, push_string};
+use crate::bodies::json::text::{Escapes, push_string};
 
 /// Deepest nesting of objects and arrays.
 const MAX_DEPTH: usize = 64;

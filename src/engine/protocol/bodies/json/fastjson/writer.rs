@@ -5,7 +5,7 @@ use serde::ser::{
 };
 
 use super::{Form, WriteError};
-use crate::engine::protocol::bodies::json::text::{Escapes, push_double, push_string};
+use crate::bodies::json::text::{Escapes, push_double, push_string};
 
 pub struct Writer {
     out: Vec<u8>,
@@ -361,8 +361,8 @@ impl SerializeStruct for Open<'_> {
 mod tests {
     use std::collections::BTreeMap;
 
-    use crate::engine::protocol::bodies::json::fastjson::{Form, write};
-    use crate::engine::protocol::names::{BrokerName, MessageQueue, QueueId, TopicName};
+    use crate::bodies::json::fastjson::{Form, write};
+    use crate::names::{BrokerName, MessageQueue, QueueId, TopicName};
 
     #[derive(serde::Serialize)]
     struct Sample {

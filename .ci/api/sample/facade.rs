@@ -1,0 +1,3 @@
+//! The promised library of `.ci/library sample`.
+
+pub use internal::{FrozenEnum, FrozenStruct, Queue};

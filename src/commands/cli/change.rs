@@ -1,0 +1,197 @@
+//! The steps that all commands share which change brokers: name the scope, ask, apply, and end.
+//!
+//! A command selects its brokers, reads their own state, and makes a plan. The client reads each change back.
+//! A master that has missed the change ends the command with exit code 4, and gets a note for the doctor.
+
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+
+use crate::error::{CommandError, CommandResult, Kind};
+use crate::invocation::Cli;
+use crate::output::changes::{ChangeRow, Way, carry_out};
+use rmq_admin::Admin;
+use rmq_admin::servers::BrokerAt;
+use rmq_admin::servers::cluster_view::ClusterView;
+use rmq_admin::servers::outcome::Outcome;
+use rmq_admin::toolkit::masters::missed::Missed;
+use rmq_protocol::names::BrokerName;
+use rmq_util::text::escaping::quoted;
+
+/// One run of a command that changes brokers.
+pub struct ChangeRun<'c> {
+    pub cli: &'c Cli,
+    pub admin: Admin,
+    pub is_preview: bool,
+    /// The registered brokers in the scope.
+    selected: RefCell<Vec<BrokerAt>>,
+    /// What an absent master misses.
+    subjects: RefCell<Vec<Missed>>,
+}
+
+#[doc(hidden)]
+impl Cli {
+    /// Asks `question` before a change of `brokers`. If they belong to several clusters, the user has to confirm
+    /// that, also without a question.
+    pub fn confirm_on(&self, brokers: &[BrokerAt], question: Option<&str>) -> CommandResult {
+        let Some(warning) = several_clusters(brokers) else {
+            return question.map_or(Ok(()), |question| self.confirm(question));
+        };
+        self.out.warn(&warning);
+        self.confirm(question.unwrap_or("Change all these clusters?"))
+    }
+
+    /// Like [`Cli::confirm_on`], but a script gets only the warning. That is for work which changes no setting and no
+    /// message, and for `rmq mqadmin`, whose scripts have no way to confirm.
+    pub fn warn_of_clusters(&self, brokers: &[BrokerAt]) -> CommandResult {
+        match several_clusters(brokers) {
+            Some(warning) => self.confirm_disturbance("changes several clusters", &[warning]),
+            None => Ok(()),
+        }
+    }
+
+    /// Runs `work`, which changes brokers unless it `is_preview`.
+    pub fn change(
+        &self,
+        is_preview: bool,
+        work: impl AsyncFnOnce(&ChangeRun<'_>) -> CommandResult,
+    ) -> CommandResult {
+        self.block_on(ChangeRun::with(self, &self.admin()?, is_preview, work))
+    }
+}
+
+impl<'c> ChangeRun<'c> {
+    /// Like [`Cli::change`], for a caller that has a client.
+    pub async fn with(
+        cli: &'c Cli,
+        admin: &Admin,
+        is_preview: bool,
+        work: impl AsyncFnOnce(&Self) -> CommandResult,
+    ) -> CommandResult {
+        let admin = admin.reporting_to(cli.out.gaps.clone());
+        let run = Self {
+            cli,
+            admin,
+            is_preview,
+            selected: RefCell::default(),
+            subjects: RefCell::default(),
+        };
+        let ending = work(&run).await;
+        run.end(ending).await
+    }
+
+    /// Adds the brokers of `view` to the scope, and returns those that are registered.
+    pub fn select(&self, view: ClusterView) -> Vec<BrokerAt> {
+        let brokers = view.present();
+        self.selected.borrow_mut().extend(brokers.clone());
+        brokers
+    }
+
+    /// Names what the command changes, for the notes about absent masters.
+    pub fn concerns(&self, subjects: impl IntoIterator<Item = Missed>) {
+        self.subjects.borrow_mut().extend(subjects);
+    }
+
+    /// Calls [`Cli::confirm_on`] for the selected brokers with these names.
+    pub fn confirm(&self, brokers: &[&str], question: Option<&str>) -> CommandResult {
+        let selected = self.selected.borrow();
+        let changed = selected.iter().filter(|broker| brokers.contains(&broker.name.as_str()));
+        self.cli.confirm_on(&Vec::from_iter(changed.cloned()), question)
+    }
+
+    /// Shows `plan` if this is a preview or nothing changes. Otherwise asks, runs `act`, and shows its outcomes.
+    pub async fn carry_out(
+        &self,
+        plan: Vec<ChangeRow>,
+        question: Option<&str>,
+        act: impl Future<Output = Vec<Outcome>>,
+    ) -> CommandResult {
+        let way = Way { dry_run: self.is_preview, question: None };
+        if !way.is_only_shown(&plan) {
+            self.confirm(&servers_of(&plan), question)?;
+        }
+        carry_out(self.cli, plan, way, async { Ok(act.await) }).await
+    }
+
+    async fn end(&self, ending: CommandResult) -> CommandResult {
+        match &ending {
+            Ok(()) if self.is_preview => {
+                let absent = std::mem::take(&mut self.cli.out.gaps.lock().absent);
+                for master in absent {
+                    self.cli.out.warn(&format!("{master}, and would miss this change"));
+                }
+                self.cli.out.only_warn_of_gaps();
+                return ending;
+            }
+            Err(error) if self.is_preview || error.kind != Kind::Partial => return ending,
+            Ok(()) if self.cli.out.gaps.lock().gaps.is_empty() => self.settle_notes().await,
+            _ => self.add_departed_masters().await,
+        }
+        let absent = Vec::from_iter(
+            self.cli.out.gaps.lock().absent.iter().map(|master| master.name.clone()),
+        );
+        if absent.is_empty() {
+            return ending;
+        }
+        for master in &absent {
+            self.keep_note(master).await;
+        }
+        let headline = format!("the change has not reached {}", absent.join(", "));
+        let hint = format!(
+            "after its return, run the command again or `rmq cluster align`; if it will not return, `rmq broker forget {}`",
+            quoted(&absent[0])
+        );
+        ending.and(Err(CommandError::new(Kind::Partial, headline).hint(hint)))
+    }
+
+    fn selected_masters(&self) -> Vec<BrokerName> {
+        self.selected
+            .borrow()
+            .iter()
+            .filter(|broker| broker.is_master())
+            .map(|master| master.name.clone())
+            .collect()
+    }
+
+    /// A master that has failed can have stopped while the command ran.
+    async fn add_departed_masters(&self) {
+        let selected = self.selected_masters();
+        if let Some(view) = self.admin.or_gap(self.admin.view().await) {
+            view.affected_by(&|master| selected.contains(&master.name)).note_gaps();
+        }
+    }
+
+    /// Removes the notes about earlier changes that this one has replaced.
+    async fn settle_notes(&self) {
+        let subjects = self.subjects.borrow().clone();
+        if subjects.is_empty() {
+            return;
+        }
+        // A note that stays is harmless: the doctor compares it with the master.
+        if let Err(error) = self.admin.note_made(&self.selected_masters(), &subjects).await {
+            tracing::debug!(%error, "the notes about missed changes are not updated");
+        }
+    }
+
+    async fn keep_note(&self, master: &BrokerName) {
+        let subjects = self.subjects.borrow().clone();
+        let failure = match self.admin.note_missed(master, &subjects).await {
+            Ok(outcomes) => outcomes.into_iter().find_map(|outcome| outcome.error),
+            Err(error) => Some(error.into()),
+        };
+        if let Some(failure) = failure {
+            self.admin.note_gap(&format!("no note is kept: {}", failure.message));
+        }
+    }
+}
+
+/// The names of the servers in `plan`, for [`ChangeRun::confirm`].
+pub fn servers_of(plan: &[ChangeRow]) -> Vec<&str> {
+    plan.iter().map(|row| row.server.as_str()).collect()
+}
+
+/// The warning for a change of `brokers`; `None` if they belong to one cluster.
+fn several_clusters(brokers: &[BrokerAt]) -> Option<String> {
+    let clusters: BTreeSet<&str> = brokers.iter().map(|broker| broker.cluster.as_str()).collect();
+    (clusters.len() > 1)
+        .then(|| format!("this changes several clusters: {}", Vec::from_iter(clusters).join(", ")))
+}

@@ -1,0 +1,34 @@
+//! The languages of the web console.
+
+pub mod chinese;
+
+use std::borrow::Cow;
+
+/// Language of a page.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Language {
+    #[default]
+    English,
+    Chinese,
+}
+
+impl Language {
+    /// The value of the attribute `lang`.
+    pub fn code(self) -> &'static str {
+        match self {
+            Self::English => "en",
+            Self::Chinese => "zh",
+        }
+    }
+
+    /// Returns `english` in this language; unchanged if there is no translation.
+    pub fn say(self, english: &'static str) -> &'static str {
+        chinese::TEXTS.get(english).filter(|_| self == Self::Chinese).unwrap_or(&english)
+    }
+
+    /// Like [`Language::say`], for the finished text of a command, with its names and figures.
+    #[doc(hidden)]
+    pub fn translate(self, english: &str) -> Cow<'_, str> {
+        if self == Self::Chinese { chinese::translated(english, 0) } else { english.into() }
+    }
+}

@@ -1,0 +1,106 @@
+//! What a command has found out, before it is printed. Pages of the console get the same from the same function.
+
+use super::Printer;
+use super::view::View;
+use crate::error::{CommandError, CommandResult, Kind};
+use rmq_admin::Answers;
+use rmq_util::text::escaping::quoted;
+
+pub struct Report<T> {
+    pub found: T,
+    /// An error if `found` is incomplete ([`Answers::conclude`]), or shows a problem.
+    pub ending: CommandResult,
+}
+
+/// Rows, or the error because of which there are none.
+pub type Rows<T> = CommandResult<Report<Vec<T>>>;
+
+impl<T> Report<T> {
+    pub fn map<U>(self, change: impl FnOnce(T) -> U) -> Report<U> {
+        Report { found: change(self.found), ending: self.ending }
+    }
+
+    pub fn whole(found: T) -> Self {
+        Self { found, ending: Ok(()) }
+    }
+}
+
+/// Joins the first of many lines.
+pub fn abridged(mut lines: Vec<String>) -> String {
+    const MOST: usize = 10;
+    if let rest @ 2.. = lines.len().saturating_sub(MOST) {
+        lines.truncate(MOST);
+        lines.push(format!("and {rest} more"));
+    }
+    lines.join("\n")
+}
+
+#[doc(hidden)]
+impl Printer {
+    pub(crate) fn print_noted_warnings(&self) {
+        let warnings = std::mem::take(&mut self.gaps.lock().warnings);
+        warnings.iter().for_each(|warning| self.warn(warning));
+    }
+
+    fn take_gaps(&self) -> Answers {
+        self.print_noted_warnings();
+        std::mem::take(&mut *self.gaps.lock())
+    }
+
+    /// Turns the gaps so far into warnings, for a preview and for a result that does not depend on them.
+    pub fn only_warn_of_gaps(&self) {
+        self.take_gaps().causes().iter().for_each(|cause| self.warn(cause));
+    }
+
+    /// How a command ends that would have this `ending` without the noted gaps.
+    pub fn ending_with_gaps(&self, ending: CommandResult) -> CommandResult {
+        let gaps = self.take_gaps();
+        let mut causes = gaps.causes();
+        let mut error = match ending {
+            Ok(()) if causes.is_empty() => return Ok(()),
+            Ok(()) => CommandError::new(Kind::Partial, "the result is incomplete"),
+            Err(error) => match error.kind {
+                Kind::OutputClosed | Kind::Interrupted | Kind::Usage => return Err(error),
+                // An absent master can have what was not found.
+                Kind::NotFound if gaps.lacks_a_broker() => {
+                    CommandError { kind: Kind::Partial, hint: None, ..error }
+                }
+                Kind::NotFound if !causes.is_empty() => {
+                    error.hint("not all servers were searched; `rmq doctor` says why")
+                }
+                Kind::Refused if !gaps.lacks_a_broker() => return Err(error),
+                _ => error,
+            },
+        };
+        if !causes.is_empty() {
+            error.hint.get_or_insert_with(|| hint_for(&gaps));
+        }
+        if let Some(known) = error.cause.take() {
+            causes.retain(|cause| !known.contains(cause));
+            causes.insert(0, known);
+        }
+        if matches!(error.kind, Kind::Partial | Kind::Unreachable) {
+            causes.extend(gaps.names_for(&format!("{}\n{}", error.headline, causes.join("\n"))));
+        }
+        Err(if causes.is_empty() { error } else { error.because(abridged(causes)) })
+    }
+
+    /// Prints the rows, and ends as the report does.
+    pub fn report<T: View>(&self, report: Report<Vec<T>>) -> CommandResult {
+        self.list(&report.found).and(report.ending)
+    }
+}
+
+fn hint_for(gaps: &Answers) -> String {
+    match gaps.absent.first() {
+        Some(master) => format!(
+            "run the command again when {} is back; if it is gone for good, `rmq broker forget {}`",
+            master.name,
+            quoted(&master.name)
+        ),
+        None if gaps.gaps.iter().all(|gap| gap.failure.is_unsupported()) => {
+            "--allow-partial accepts this result".to_owned()
+        }
+        None => "rmq doctor".to_owned(),
+    }
+}

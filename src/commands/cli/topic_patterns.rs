@@ -1,0 +1,50 @@
+//! Finds the topics that the names and patterns of a command line stand for.
+
+use crate::error::{CommandError, CommandResult};
+use rmq_admin::Admin;
+use rmq_admin::toolkit::copy::catalog::matches;
+use rmq_admin::topics::kind::TopicKind;
+use rmq_protocol::names::TopicName;
+
+pub fn is_pattern(word: &str) -> bool {
+    word.contains('*')
+}
+
+/// Returns the topics that `words` name, sorted and each once. A pattern matches only topics of users,
+/// and with a `cluster` only those in it.
+pub async fn expand(
+    admin: &Admin,
+    words: &[String],
+    cluster: Option<&str>,
+) -> CommandResult<Vec<TopicName>> {
+    let mut existing = Vec::new();
+    if words.iter().any(|word| is_pattern(word)) {
+        let mut view = admin.view().await?;
+        if let Some(cluster) = cluster {
+            view = view.in_cluster(cluster)?;
+        }
+        let is_named = |topic: &str| words.iter().any(|word| matches(word, topic));
+        let brokers = view.affected_by(&|master| master.may_have(&is_named)).present();
+        existing = match cluster {
+            Some(cluster) => admin.topics_in(cluster).await?,
+            None => admin.for_side_question().topic_names().await?,
+        };
+        existing.retain(|topic| TopicKind::of(topic, &brokers) == TopicKind::User);
+    }
+    let mut topics = Vec::new();
+    for word in words {
+        if !is_pattern(word) {
+            topics.push(TopicName::from(word.as_str()));
+            continue;
+        }
+        let before = topics.len();
+        topics.extend(existing.iter().filter(|topic| matches(word, topic)).cloned());
+        if topics.len() == before {
+            let headline = format!("no topic of users matches `{word}`");
+            return Err(CommandError::not_found(headline).hint("rmq topic list"));
+        }
+    }
+    topics.sort();
+    topics.dedup();
+    Ok(topics)
+}

@@ -1,0 +1,325 @@
+//! `rmq console`: the web console of a cluster.
+//!
+//! Pages (`views/`) call the same functions as commands (`data/sources.rs`), so the console has no requests
+//! to brokers of its own. `pages/` lists the addresses and the changes; `api/` answers programs.
+//!
+//! This is an internal crate of rmq, and any release can change its items. Programs use the crate
+//! `rmq`. It may use `rmq-administration`, `rmq-diagnosis`, `rmq-messages` and the crates that
+//! those use.
+
+mod access;
+pub mod api;
+mod changing;
+pub mod data;
+mod entrance;
+pub mod journal;
+mod live;
+pub mod pages;
+mod scene;
+mod server;
+mod site;
+mod ui;
+mod views;
+
+#[cfg(test)]
+#[path = "../../../tests/support/isolation.rs"]
+mod isolation;
+
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::body::Body;
+use axum::extract::ConnectInfo;
+use http_body_util::BodyExt;
+use hyper::Request;
+use hyper::body::Incoming;
+use tokio::net::TcpListener;
+use tokio::sync::Semaphore;
+use tower::ServiceExt;
+
+use self::access::{Access, Passwords, has_account, password_file};
+use self::data::clusters::Clusters;
+use self::data::history::{PERIOD_S, Sample};
+use self::site::{MOST_LIVE_PAGES, Site};
+use rmq_cli::common_args::GlobalArgs;
+use rmq_cli::error::{CommandError, CommandResult, Kind};
+use rmq_cli::invocation::Cli;
+use rmq_cli::parser::Table;
+use rmq_cli::stopping::Stopping;
+use rmq_node::host::allocator;
+use rmq_node::{CONSOLE_PORT, state_dir};
+use rmq_remoting::http::{
+    Answering, Arrival, HttpService, boxed, is_grpc, misdirected_grpc, serve_port,
+};
+use rmq_util::addresses::Ends;
+use rmq_util::addresses::listening::{bindable, listen};
+use rmq_util::clock::TimestampMs;
+use rmq_util::monitor::Metrics;
+use rmq_util::tasks::{join_all, spawn_blocking};
+
+/// Seconds before each of the first samples, so that a new cluster has charts at once.
+const FIRST_PAUSES: [u64; 7] = [2, 2, 2, 4, 5, 5, 10];
+/// Connections that the kernel queues.
+const BACKLOG: u32 = 1024;
+/// Number of samples after which the history is saved.
+const SAVED_EVERY: u64 = 20;
+
+/// The options of `rmq console`.
+#[derive(Debug, clap::Args)]
+pub struct ConsoleArgs {
+    /// Port to listen on
+    #[arg(long, value_name = "PORT", default_value_t = CONSOLE_PORT)]
+    port: u16,
+    /// Address to listen on. Other addresses than 127.0.0.1 require a login
+    #[arg(long, value_name = "ADDRESS", default_value_t = IpAddr::V4(Ipv4Addr::LOCALHOST))]
+    bind: IpAddr,
+    /// Host name that browsers use; can be repeated
+    #[arg(long = "host", value_name = "NAME")]
+    hosts: Vec<String>,
+    /// Offer no changes
+    #[arg(long)]
+    read_only: bool,
+    /// Replace the passwords, and print the new ones
+    #[arg(long)]
+    new_passwords: bool,
+    /// Do not serve /metrics, /healthz and /readyz, which need no login
+    #[arg(long)]
+    no_metrics: bool,
+    /// Offer all contexts to admin and viewer; needs a login
+    #[arg(long)]
+    all_contexts: bool,
+    /// .proto file with types, to show bodies as JSON
+    #[arg(long, value_name = "FILE")]
+    proto: Option<String>,
+}
+
+impl ConsoleArgs {
+    /// Serves the console until a signal stops it. Its pages show results of the commands in `table`.
+    pub fn serve(&self, table: &'static Table, cli: &Cli) -> CommandResult {
+        // Reports wrong options now, not on each page.
+        let config = cli.client_config()?;
+        // The console stays with its cluster if the current context is changed or removed.
+        let mut global = cli.global.clone();
+        match cli.context()? {
+            Some((name, _)) => global.context = Some(name),
+            None => global.namesrv = Some(config.namesrv.to_string()),
+        }
+        if let Some(file) = &self.proto {
+            std::fs::metadata(file).map_err(|e| CommandError::io(format!("reading {file}"), &e))?;
+        }
+        let is_public = !self.bind.is_loopback() || self.all_contexts;
+        let needs_passwords = is_public
+            || config.credentials.is_some()
+            || !self.hosts.is_empty()
+            || self.new_passwords;
+        cli.serve(async {
+            let mut stopping = Stopping::listen()?;
+            let address = SocketAddr::new(bindable(self.bind), self.port);
+            let listener = listen(address, BACKLOG).map_err(|error| {
+                CommandError::new(Kind::Failed, format!("cannot listen on {address}"))
+                    .because(error)
+                    .hint("choose another port with --port; a local cluster has a console already")
+            })?;
+            let address = listener.local_addr().unwrap_or(address);
+            cli.out.text(&format!("Console of {}: http://{address}", config.namesrv))?;
+            if needs_passwords {
+                cli.out.text(&new_passwords(self.new_passwords)?)?;
+            }
+            let site = site(table, &global, config.namesrv.to_string(), address.port());
+            let site = Site {
+                access: site.access.restricted(is_public, self.read_only),
+                hosts: self.hosts.clone(),
+                is_monitored: !self.no_metrics,
+                has_all_contexts: self.all_contexts,
+                proto: self.proto.clone(),
+                ..site
+            };
+            run(site, listener, stopping.asked()).await;
+            Ok(())
+        })
+    }
+}
+
+/// Creates the passwords of this user's consoles if there are none yet, or if `renew` is true. Returns the
+/// text that tells them to the user; it is empty if the old passwords stay.
+fn new_passwords(renew: bool) -> CommandResult<String> {
+    let Some([admin, viewer]) = Passwords::create(&password_file(&directory()), renew)? else {
+        return Ok(String::new());
+    };
+    Ok(format!(
+        "Sign in as admin with {admin}, or as viewer, who cannot change anything, with {viewer}\n\
+         These passwords are not shown again; `rmq console --new-passwords` replaces them."
+    ))
+}
+
+/// Creates the passwords for the console of a name server, if it has an account and they are missing.
+/// Returns the text that tells them to the user, or an empty text.
+pub fn passwords_beside() -> CommandResult<String> {
+    // With an address, no context applies, as in the console of a name server.
+    let namesrv = Some(format!("{}:9876", Ipv4Addr::LOCALHOST));
+    let global = GlobalArgs { namesrv, ..GlobalArgs::without_options() };
+    if has_account(&global) { new_passwords(false) } else { Ok(String::new()) }
+}
+
+/// Directory with the files of the consoles of this user.
+fn directory() -> PathBuf {
+    state_dir::state_dir().join("console")
+}
+
+fn site(table: &'static Table, global: &GlobalArgs, name_servers: String, port: u16) -> Site {
+    Site {
+        table,
+        clusters: Clusters::new(global.clone(), name_servers, directory()),
+        access: Access::new(global.clone(), port, password_file(&directory())),
+        cache: Arc::default(),
+        meters: parking_lot::Mutex::default(),
+        proto: None,
+        has_all_contexts: false,
+        context_cookie: format!("rmq-context-{port}"),
+        hosts: Vec::new(),
+        is_monitored: true,
+        live_pages: Arc::new(Semaphore::new(MOST_LIVE_PAGES)),
+    }
+}
+
+/// Serves the console of the cluster behind the name server in `global`, which runs in this process, until
+/// `stopped` ends.
+pub async fn serve_beside(
+    table: &'static Table,
+    global: GlobalArgs,
+    listener: TcpListener,
+    stopped: impl Future<Output = ()>,
+) {
+    let port = listener.local_addr().map_or(0, |address| address.port());
+    let name_servers = global.namesrv.clone().unwrap_or_default();
+    run(site(table, &global, name_servers, port), listener, stopped).await;
+}
+
+/// The console on the port of a standalone server. Browsers on other machines always have to sign in.
+pub struct SharedConsole {
+    site: Arc<Site>,
+    pages: Router,
+}
+
+impl SharedConsole {
+    /// The console of the cluster behind the name server in `global`, which is at `port` of this process.
+    pub fn new(
+        table: &'static Table,
+        global: GlobalArgs,
+        port: u16,
+        cli: &Cli,
+    ) -> CommandResult<Self> {
+        cli.out.text(&new_passwords(false)?)?;
+        let site = Arc::new(site(table, &global, global.namesrv.clone().unwrap_or_default(), port));
+        Ok(Self { pages: server::router(site.clone()), site })
+    }
+
+    /// Answers requests of browsers.
+    pub fn service(&self) -> Arc<dyn HttpService> {
+        Arc::new(Pages { router: self.pages.clone(), site: self.site.clone() })
+    }
+
+    /// Records figures for the charts until `stopped` ends.
+    pub async fn record(self, stopped: impl Future<Output = ()>) {
+        tokio::select! {
+            () = record(&self.site) => {}
+            () = stopped => save(&self.site),
+        }
+    }
+}
+
+struct Pages {
+    router: Router,
+    site: Arc<Site>,
+}
+
+impl HttpService for Pages {
+    fn answer(&self, request: Request<Incoming>, connection: Ends) -> Answering {
+        if is_grpc(&request) {
+            return misdirected_grpc("the web console");
+        }
+        // Connections with a login that is not checked yet stay within the limits for stalled ones.
+        let arrival = (request.uri().path() != server::SIGN_IN).then(|| Arrival::of(&request));
+        // A page drops the body when it has read it.
+        let mut request = request.map(|body| {
+            Body::new(body.map_frame(move |frame| {
+                let _ = &arrival;
+                frame
+            }))
+        });
+        request.extensions_mut().insert(ConnectInfo(connection.peer));
+        let answer = self.router.clone().oneshot(request);
+        Box::pin(async {
+            match answer.await {
+                Ok(answer) => boxed(answer),
+                Err(never) => match never {},
+            }
+        })
+    }
+
+    fn collect(&self, metrics: &mut Metrics) {
+        self.site.clusters.own.lookout.collect(metrics);
+    }
+}
+
+/// Serves `site`, and records figures for its charts.
+async fn run(site: Site, listener: TcpListener, stopped: impl Future<Output = ()>) {
+    let site = Arc::new(site);
+    let pages = Arc::new(Pages { router: server::router(site.clone()), site: site.clone() });
+    tokio::select! {
+        () = serve_port(listener, pages) => {}
+        () = record(&site) => {}
+        () = stopped => {}
+    }
+    save(&site);
+}
+
+fn save(site: &Site) {
+    site.clusters.all().iter().for_each(|cluster| cluster.history.save());
+}
+
+async fn record(site: &Site) {
+    tokio::join!(sample(site), examine(site));
+}
+
+async fn examine(site: &Site) {
+    const PAUSE: Duration = Duration::from_secs(10);
+
+    loop {
+        tokio::time::sleep(PAUSE).await;
+        let examined = site.clusters.all().into_iter().map(|cluster| {
+            spawn_blocking(move || {
+                cluster.lookout.examine(&cluster.global);
+                allocator::release();
+            })
+        });
+        // A panic was reported, and the age of the last findings shows it.
+        drop(join_all(examined).await);
+    }
+}
+
+async fn sample(site: &Site) {
+    let pauses = FIRST_PAUSES.into_iter().chain(std::iter::repeat(PERIOD_S));
+    for (number, pause) in (1_u64..).zip(pauses) {
+        tokio::time::sleep(Duration::from_secs(pause)).await;
+        site.cache.sweep();
+
+        let sampled = site.clusters.all().into_iter().map(|cluster| {
+            spawn_blocking(move || {
+                cluster.history.add(
+                    TimestampMs::now(),
+                    Sample::take(&cluster.global, &cluster.lookout.census),
+                );
+                if number.is_multiple_of(SAVED_EVERY) {
+                    cluster.history.save();
+                }
+                allocator::release();
+            })
+        });
+        // A panic was reported. The next sample may succeed.
+        drop(join_all(sampled).await);
+    }
+}

@@ -1,0 +1,146 @@
+//! `consumer.sh`: replaces Apache's `benchmark.Consumer`.
+
+use std::time::{Duration, Instant};
+
+use super::options::BenchmarkOptions;
+use super::running::Benchmark;
+use rmq_cli::error::{CommandError, CommandResult};
+use rmq_cli::invocation::Cli;
+use rmq_cli::stopping::Stopping;
+use rmq_client::consume::push::PushConsumer;
+use rmq_client::consume::push_config::PushConfig;
+use rmq_client::consume::subscription::Filter;
+use rmq_compat::options::value;
+use rmq_protocol::message::received::ReceivedMessage;
+use rmq_util::clock::TimestampMs;
+use rmq_util::text::reading::{MAX_FILE_LEN, read_text};
+
+/// Time between two lines of output.
+const EVERY: Duration = Duration::from_secs(10);
+
+/// Figures of the messages received since the last line.
+#[derive(Default)]
+struct Received {
+    count: u64,
+    failed: u64,
+    /// Milliseconds from the creation of the messages to their arrival: sum and maximum.
+    born: (i64, i64),
+    /// Milliseconds from the storing of the messages to their arrival: sum and maximum.
+    stored: (i64, i64),
+}
+
+impl Received {
+    fn add(&mut self, message: &ReceivedMessage) {
+        let now = TimestampMs::now();
+        self.count += 1;
+        for (figures, since) in
+            [(&mut self.born, message.born_timestamp), (&mut self.stored, message.store_timestamp)]
+        {
+            let age = now.since(since);
+            *figures = (figures.0.saturating_add(age), figures.1.max(age));
+        }
+    }
+
+    fn line(&self, took: Duration) -> String {
+        let average = |total: i64| total as f64 / self.count as f64;
+        format!(
+            "Current Time: {} TPS: {:.0} FAIL: {} AVG(B2C) RT(ms): {:7.3} AVG(S2C) RT(ms): {:7.3} MAX(B2C) RT(ms): {} MAX(S2C) RT(ms): {}",
+            TimestampMs::now().0,
+            self.count as f64 / took.as_secs_f64(),
+            self.failed,
+            average(self.born.0),
+            average(self.stored.0),
+            self.born.1,
+            self.stored.1,
+        )
+    }
+}
+
+/// Runs `consumer.sh`.
+pub fn consumer(cli: &Cli, words: &[String]) -> CommandResult {
+    let own = [
+        value('w', "threadCount", "Threads, 20 by default, which have no effect here"),
+        value('g', "group", "Consumer group, benchmark_consumer by default"),
+        value(
+            'p',
+            "group prefix enable",
+            "Whether the group gets a number behind it, false by default",
+        ),
+        value('f', "filterType", "TAG or SQL92"),
+        value('e', "expression", "File with the expression"),
+        value('r', "fail rate", "Share of the messages that are to come again, 0 by default"),
+    ];
+    let Some(options) = BenchmarkOptions::parse(cli, "benchmarkConsumer", &own, words)? else {
+        return Ok(());
+    };
+    let _record = Benchmark::Consumer.record(cli);
+    let (prefix, numbered) = (options.text('g', "benchmark_consumer"), options.is('p'));
+    let group = match numbered {
+        true => format!("{prefix}_{}", TimestampMs::now().0.rem_euclid(100)),
+        false => prefix.to_owned(),
+    };
+    let topic = options.topic();
+    cli.out.text(&format!(
+        "topic: {topic}, threadCount {}, group: {group}, suffix: {numbered}, filterType: {}, expression: {}, msgTraceEnable: {}, aclEnable: {}",
+        options.text('w', "20"),
+        options.text('f', "null"),
+        options.text('e', "null"),
+        options.is('m'),
+        options.is('a'),
+    ))?;
+    let filter = filter(cli, &options)?;
+    let fail_rate = options.number('r', 0.0)?;
+    let mut config = PushConfig::new(options.client(cli)?, group.as_str());
+    config.trace = options.trace();
+    let config = config.subscribe(topic, filter);
+    cli.serve(consume(cli, config, fail_rate))
+}
+
+fn filter(cli: &Cli, options: &BenchmarkOptions) -> CommandResult<Filter> {
+    let (Some(kind), Some(path)) = (options.get('f'), options.get('e')) else {
+        return Ok(Filter::All);
+    };
+    let expression = read_text(path.as_ref(), MAX_FILE_LEN)
+        .map_err(|error| CommandError::io(format!("reading {path}"), &error))?;
+    let expression = expression.trim();
+    let filter = match kind {
+        "TAG" => Filter::tags(expression)?,
+        "SQL92" => Filter::Sql(expression.to_owned()),
+        _ => return Err(CommandError::usage(format!("-f must be TAG or SQL92, found `{kind}`"))),
+    };
+    cli.out.text(&format!("Expression: {expression}"))?;
+    Ok(filter)
+}
+
+async fn consume(cli: &Cli, config: PushConfig, fail_rate: f64) -> CommandResult {
+    let mut stopping = Stopping::listen()?;
+    let mut consumer = PushConsumer::start(config).await?;
+    cli.out.text("Consumer Started.")?;
+    let (mut received, mut since) = (Received::default(), Instant::now());
+    let mut tick = tokio::time::interval_at((since + EVERY).into(), EVERY);
+    let mut outcome = Ok(());
+    while outcome.is_ok() {
+        tokio::select! {
+            biased;
+            () = stopping.asked() => break,
+            _ = tick.tick() => {
+                outcome = cli.out.text(&received.line(since.elapsed()));
+                (received, since) = (Received::default(), Instant::now());
+            }
+            delivery = consumer.next() => {
+                let Some(delivery) = delivery else { break };
+                received.add(&delivery.message);
+                if rand::random::<f64>() < fail_rate {
+                    received.failed += 1;
+                    if let Err(error) = delivery.retry(0).await {
+                        tracing::warn!(%error, "it comes again after a restart");
+                    }
+                } else {
+                    delivery.ack();
+                }
+            }
+        }
+    }
+    consumer.shutdown().await;
+    outcome
+}

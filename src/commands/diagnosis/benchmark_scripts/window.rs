@@ -1,0 +1,102 @@
+//! Computes the figures in an output line of a benchmark script, which cover the last ten seconds.
+
+use std::collections::VecDeque;
+use std::sync::atomic::Ordering;
+use std::time::Instant;
+
+use rmq_client::bench::measure::Live;
+
+/// Seconds between two lines of output.
+const EVERY: u64 = 10;
+/// Number of snapshots that are kept, one per second. They span the whole time between two lines.
+const KEPT: usize = EVERY as usize + 1;
+
+/// Snapshot of the figures since the start of the load.
+#[derive(Clone, Copy, Debug)]
+pub struct Snapshot {
+    at: Instant,
+    /// Requests that succeeded.
+    pub requests: u64,
+    /// Messages in the requests that succeeded.
+    pub messages: u64,
+    /// Requests that failed without an error code from a broker.
+    pub failed: u64,
+    /// Requests that a broker answered with an error code.
+    pub refused: u64,
+    took_ms: u64,
+}
+
+impl Snapshot {
+    /// Takes a snapshot of `live`.
+    pub fn at(live: &Live) -> Self {
+        let figure = |figure: &std::sync::atomic::AtomicU64| figure.load(Ordering::Relaxed);
+        Self {
+            at: Instant::now(),
+            requests: figure(&live.requests),
+            messages: figure(&live.messages),
+            failed: figure(&live.failed),
+            refused: figure(&live.refused),
+            took_ms: figure(&live.took_ms),
+        }
+    }
+}
+
+/// Figures between two snapshots.
+#[derive(Clone, Copy, Debug)]
+pub struct Figures {
+    /// Requests per second.
+    pub requests_a_second: u64,
+    /// Messages per second.
+    pub messages_a_second: u64,
+    /// Average time per request in milliseconds.
+    pub average_ms: f64,
+    /// Average time per message in milliseconds.
+    pub average_message_ms: f64,
+    /// The later snapshot.
+    pub end: Snapshot,
+    /// The earlier snapshot.
+    pub begin: Snapshot,
+}
+
+/// The latest snapshots.
+pub struct Window {
+    snapshots: VecDeque<Snapshot>,
+    seconds: u64,
+}
+
+impl Window {
+    /// Takes the first snapshot, before the load begins.
+    pub fn start(live: &Live) -> Self {
+        Self { snapshots: [Snapshot::at(live)].into(), seconds: 0 }
+    }
+
+    /// Takes a snapshot. Has to be called every second, and returns figures every ten seconds.
+    pub fn tick(&mut self, live: &Live) -> Option<Figures> {
+        self.snapshots.push_back(Snapshot::at(live));
+        if self.snapshots.len() > KEPT {
+            self.snapshots.pop_front();
+        }
+        self.seconds += 1;
+        self.seconds.is_multiple_of(EVERY).then(|| self.figures()).flatten()
+    }
+
+    /// Returns the figures between the first and the last snapshot that are kept. Returns `None` if
+    /// there are fewer than two.
+    pub fn figures(&self) -> Option<Figures> {
+        let (begin, end) = (*self.snapshots.front()?, *self.snapshots.back()?);
+        let seconds = end.at.duration_since(begin.at).as_secs_f64();
+        if seconds == 0.0 {
+            return None;
+        }
+        let (requests, messages) = (end.requests - begin.requests, end.messages - begin.messages);
+        let took_ms = (end.took_ms - begin.took_ms) as f64;
+        Some(Figures {
+            requests_a_second: (requests as f64 / seconds) as u64,
+            messages_a_second: (messages as f64 / seconds) as u64,
+            average_ms: took_ms / requests as f64,
+            average_message_ms: took_ms / messages as f64,
+            end,
+            begin,
+        })
+    }
+}

@@ -1,0 +1,234 @@
+//! Reads messages from JSON lines or a JSON array, as `rmq consume` and `rmq dlq export` write them.
+
+use std::collections::BTreeMap;
+use std::io::BufRead;
+
+use jaq_json::Val;
+use serde_json::Value;
+
+use super::expression::json_value;
+use crate::message_format::Record;
+use rmq_cli::lines::{MAX_LINE_LEN, is_fence, read_until};
+use rmq_protocol::message::properties::property;
+use rmq_protocol::message::record::from_hex;
+use rmq_protocol::names::{BrokerName, QueueId};
+
+/// Keys in the output of `rmq consume` that describe the stored message and not its content.
+pub(super) const OF_THE_ORIGINAL: [&str; 11] = [
+    "topic",
+    "queueOffset",
+    "msgId",
+    "offsetMsgId",
+    "bodySize",
+    "bornTimestamp",
+    "storeTimestamp",
+    "bornHost",
+    "storeHost",
+    "commitLogOffset",
+    "reconsumeTimes",
+];
+
+/// A message of the input, with the queue from which it was read.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct Incoming {
+    pub(crate) record: Record,
+    pub(crate) broker: Option<BrokerName>,
+    pub(crate) queue: Option<QueueId>,
+    /// Whether the input describes a stored message. `queue` is then not a choice of the user.
+    pub(crate) is_exported: bool,
+    /// Whether the body was given as hexadecimal digits, and is not encoded again.
+    pub(crate) is_binary: bool,
+}
+
+impl From<Record> for Incoming {
+    fn from(record: Record) -> Self {
+        Self { record, ..Self::default() }
+    }
+}
+
+impl Incoming {
+    /// Sets the field `key`. Returns false if a message has no such field.
+    pub(super) fn set(&mut self, key: &str, value: Value) -> Result<bool, String> {
+        let wrong = |expected: &str| format!("`{key}` must be {expected}");
+        let filled = |text: String| Some(text.trim().to_owned()).filter(|text| !text.is_empty());
+        match (key, value) {
+            ("body" | "bodyHex" | "tag" | "keys" | "properties", Value::Null) => {}
+            ("brokerName" | "queueId", Value::Null) => {}
+            ("body", value) => self.record.body = text_of(value).into_bytes(),
+            ("bodyHex", value) => {
+                let body = value.as_str().and_then(from_hex);
+                self.record.body = body.ok_or_else(|| wrong("hexadecimal digits"))?;
+                self.is_binary = true;
+            }
+            ("tag", value) => self.record.tag = filled(text_of(value)),
+            ("keys", Value::Array(keys)) => {
+                self.record.keys =
+                    filled(keys.into_iter().map(text_of).collect::<Vec<_>>().join(" "));
+            }
+            ("keys", value) => self.record.keys = filled(text_of(value)),
+            ("properties", Value::Object(properties)) => {
+                let properties = properties.into_iter().filter(|(_, value)| !value.is_null());
+                let mut own: BTreeMap<String, String> = BTreeMap::new();
+                own.extend(properties.map(|(name, value)| (name, text_of(value))));
+                // A timer message that was delivered is not delayed again.
+                if own.contains_key(property::TIMER_OUT_MS) {
+                    own.retain(|name, _| !name.starts_with("TIMER_"));
+                }
+                self.record.properties.extend(own);
+            }
+            ("properties", _) => return Err(wrong("an object")),
+            ("brokerName", value) => self.broker = Some(text_of(value).into()),
+            ("queueId", value) => {
+                let id = text_of(value).trim().parse().ok().filter(|id| *id >= 0);
+                self.queue = Some(QueueId(id.ok_or_else(|| wrong("a number from 0"))?));
+            }
+            _ => return Ok(false),
+        }
+        Ok(true)
+    }
+}
+
+fn text_of(value: Value) -> String {
+    if let Value::String(text) = value { text } else { value.to_string() }
+}
+
+/// Reads one object at a time, also from an array.
+#[derive(Default)]
+pub(crate) struct Objects {
+    is_in_array: bool,
+    line_ends: u64,
+}
+
+impl Objects {
+    /// Reads the next message. `line` is set to its first line.
+    pub(crate) fn read(
+        &mut self,
+        input: &mut impl BufRead,
+        line: &mut u64,
+    ) -> Result<Option<Incoming>, String> {
+        loop {
+            *line = self.line_ends + 1;
+            match (peek(input)?, self.is_in_array) {
+                (None, false) => return Ok(None),
+                (None, true) => return Err("the array is not closed".to_owned()),
+                (Some(b'\n'), _) => self.line_ends += 1,
+                (Some(b' ' | b'\t' | b'\r'), _) | (Some(b','), true) => {}
+                (Some(b'['), false) | (Some(b']'), true) => self.is_in_array ^= true,
+                (Some(b'{'), true) => return parse(&self.element(input)?).map(Some),
+                (Some(_), true) => {
+                    return Err("the array has a value that is no JSON object".to_owned());
+                }
+                (Some(_), false) => {
+                    let (text, _) = read_until(input, b"\n").map_err(|error| error.to_string())?;
+                    self.line_ends += 1;
+                    if is_fence(&text) {
+                        continue;
+                    }
+                    return parse(text.trim_ascii()).map(Some);
+                }
+            }
+            input.consume(1);
+        }
+    }
+
+    /// Reads up to the brace that closes an object.
+    fn element(&mut self, input: &mut impl BufRead) -> Result<Vec<u8>, String> {
+        let (mut text, mut depth, mut is_in_string, mut is_escaped) = (Vec::new(), 0, false, false);
+        while let Some(byte) = peek(input)?.filter(|_| text.len() < MAX_LINE_LEN) {
+            input.consume(1);
+            text.push(byte);
+            match byte {
+                _ if is_escaped => is_escaped = false,
+                b'\\' => is_escaped = true,
+                b'"' => is_in_string ^= true,
+                b'\n' => self.line_ends += 1,
+                b'{' if !is_in_string => depth += 1,
+                b'}' if !is_in_string => depth -= 1,
+                _ => {}
+            }
+            if depth == 0 {
+                return Ok(text);
+            }
+        }
+        Err(format!("the object is not closed, or is longer than {} MiB", MAX_LINE_LEN >> 20))
+    }
+}
+
+fn peek(input: &mut impl BufRead) -> Result<Option<u8>, String> {
+    Ok(input.fill_buf().map_err(|error| error.to_string())?.first().copied())
+}
+
+fn parse(text: &[u8]) -> Result<Incoming, String> {
+    const AS_BODY: &str = "--input lines sends each line as a body";
+    let fields: serde_json::Map<String, Value> = serde_json::from_slice(text)
+        .map_err(|error| format!("the line is no JSON object (column {})", error.column()))?;
+    let has_json_body = fields.get("body").is_some_and(|body| !body.is_string() && !body.is_null());
+    let is_exported = fields.contains_key("queueOffset");
+    let mut message = Incoming { is_exported, ..Incoming::default() };
+    for (key, value) in fields {
+        if !message.set(&key, value)? && !OF_THE_ORIGINAL.contains(&key.as_str()) {
+            return Err(format!("a message has no key `{key}`; {AS_BODY}"));
+        }
+    }
+    // `Value` rounds long numbers.
+    if has_json_body
+        && let Some(Val::Obj(fields)) = json_value(text)
+        && let Some(body) = fields.get(&Val::from("body".to_owned()))
+    {
+        message.record.body = body.to_string().into_bytes();
+    }
+    if message.record.body.is_empty() {
+        return Err(format!("the line has neither `body` nor `bodyHex`; {AS_BODY}"));
+    }
+    Ok(message)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Objects, parse};
+
+    #[test]
+    fn an_array_is_read_object_by_object() {
+        let mut input = &b"```json\n[{\"body\":\n\"}\\\"\"},\n{\"body\": {\"a\": [1]}}"[..];
+        let (mut objects, mut line) = (Objects::default(), 0);
+        let mut next =
+            || objects.read(&mut input, &mut line).map(|read| (line, read.unwrap().record.body));
+        assert_eq!(next(), Ok((2, b"}\"".to_vec())));
+        assert_eq!(next(), Ok((4, br#"{"a":[1]}"#.to_vec())));
+        assert_eq!(next(), Err("the array is not closed".to_owned()));
+    }
+
+    #[test]
+    fn bodies_can_be_text_json_or_bytes() {
+        for (line, body) in [
+            (r#"{"body":"a\nb","bodyHex":null}"#, &b"a\nb"[..]),
+            (r#"{"body":null,"bodyHex":"00fF"}"#, b"\0\xff"),
+            (
+                r#"{"body":{"id":123456789012345678901,"x":1.10}}"#,
+                br#"{"id":123456789012345678901,"x":1.10}"#,
+            ),
+        ] {
+            assert_eq!(parse(line.as_bytes()).expect(line).record.body, body);
+        }
+    }
+
+    #[test]
+    fn a_delivered_timer_message_is_not_delayed_again() {
+        let line = br#"{"body":"x","properties":{"TIMER_DELAY_MS":"5","TIMER_OUT_MS":"9","n":1}}"#;
+        assert_eq!(parse(line).expect("a message").record.properties, [("n".into(), "1".into())]);
+    }
+
+    #[test]
+    fn wrong_lines_name_their_fault() {
+        for (line, fault) in [
+            (r#"{"body":"x","tags":"A"}"#, "no key `tags`"),
+            (r#"{"tag":"A"}"#, "neither `body`"),
+            (r#"{"bodyHex":"abc"}"#, "hexadecimal"),
+            (r#"{"body":"x","queueId":-1}"#, "from 0"),
+            ("[1]", "no JSON object"),
+        ] {
+            let error = parse(line.as_bytes()).unwrap_err();
+            assert!(error.contains(fault), "{error}");
+        }
+    }
+}

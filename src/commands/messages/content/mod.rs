@@ -1,0 +1,218 @@
+//! Reads the content of messages: jq expressions, protobuf bodies, and the input formats of
+//! `rmq produce`.
+
+mod expression;
+pub(crate) mod jsonl;
+mod keys;
+pub(crate) mod layout;
+mod limits;
+pub mod protobuf;
+pub(crate) mod spreadsheet;
+
+use std::cell::RefCell;
+
+use jaq_json::Val;
+
+use self::expression::{Expression, json_value};
+use self::keys::{UnknownKey, unknown_key};
+use self::protobuf::{ProtoArgs, Schema};
+use crate::message_view::MessageView;
+use rmq_cli::error::{CommandError, CommandResult};
+use rmq_cli::invocation::Cli;
+use rmq_cli::output::Format;
+use rmq_cli::output::stream::Stream;
+use rmq_protocol::message::received::ReceivedMessage;
+use rmq_protocol::names::MessageQueue;
+
+/// Description of the expressions, for help texts.
+pub(crate) const JQ_HELP: &str = "\
+--where and --select take jq expressions. Their input has the keys of -o json, such as .tag, .keys \
+and .properties.NAME. A body that is JSON, or protobuf with --proto, is a value: .body.amount.";
+
+/// Options that select messages by their content.
+#[derive(Debug, Default, clap::Args)]
+pub struct FilterArgs {
+    /// jq expression that messages must match: '.body.amount > 100'
+    #[arg(long = "where", value_name = "EXPR")]
+    pub condition: Option<String>,
+    #[command(flatten)]
+    pub proto: ProtoArgs,
+}
+
+/// Options that select messages, and the parts of them that are printed.
+#[derive(Debug, Default, clap::Args)]
+pub(crate) struct ContentArgs {
+    #[command(flatten)]
+    filter: FilterArgs,
+    /// jq expression whose results to print instead of the messages
+    #[arg(long, value_name = "EXPR")]
+    select: Option<String>,
+}
+
+impl FilterArgs {
+    /// Compiles a condition that only selects what is shown. Warns of a key that no message has.
+    pub(crate) fn compile(&self, cli: &Cli) -> CommandResult<Content> {
+        let content = self.load()?;
+        warn_of_unknown_key(cli, "--where", self.condition.as_deref());
+        Ok(content)
+    }
+
+    /// Compiles a condition that decides what is changed. Refuses a key that no message has.
+    pub(crate) fn compile_for_change(&self) -> CommandResult<Content> {
+        let content = self.load()?;
+        if let Some(UnknownKey { name, hint }) = self.condition.as_deref().and_then(unknown_key) {
+            let headline = format!("--where reads the key `{name}`, which no message has");
+            return Err(CommandError::usage(headline).hint(hint));
+        }
+        Ok(content)
+    }
+
+    /// Compiles the expression and the `.proto` file.
+    fn load(&self) -> CommandResult<Content> {
+        let condition = self.condition.as_deref().map(|code| Expression::new("--where", code));
+        let (condition, schema) = (condition.transpose()?, self.proto.load()?);
+        Ok(Content { condition, schema, ..Content::default() })
+    }
+}
+
+fn warn_of_unknown_key(cli: &Cli, option: &str, code: Option<&str>) {
+    if let Some(UnknownKey { name, hint }) = code.and_then(unknown_key) {
+        cli.out.warn(&format!("{option} reads the key `{name}`, which no message has; {hint}"));
+    }
+}
+
+impl ContentArgs {
+    /// Like [`FilterArgs::compile`], with `--select`.
+    pub(crate) fn compile(&self, cli: &Cli) -> CommandResult<Content> {
+        self.add_select(cli, self.filter.compile(cli)?)
+    }
+
+    /// Like [`FilterArgs::compile_for_change`], with `--select`.
+    pub(crate) fn compile_for_change(&self, cli: &Cli) -> CommandResult<Content> {
+        self.add_select(cli, self.filter.compile_for_change()?)
+    }
+
+    fn add_select(&self, cli: &Cli, content: Content) -> CommandResult<Content> {
+        let select = self.select.as_deref().map(|code| Expression::new("--select", code));
+        let select = select.transpose()?;
+        if select.is_some() && matches!(cli.out.format(), Format::Csv | Format::Yaml | Format::Name)
+        {
+            return Err(CommandError::usage("--select prints only text, json or jsonl")
+                .hint("for CSV, select a row: --select '[.msgId, .body.amount] | @csv'"));
+        }
+        warn_of_unknown_key(cli, "--select", self.select.as_deref());
+        Ok(Content { select, ..content })
+    }
+}
+
+/// Decodes, filters and projects messages. The default accepts all of them unchanged.
+#[derive(Default)]
+pub(crate) struct Content {
+    condition: Option<Expression>,
+    select: Option<Expression>,
+    schema: Option<Schema>,
+    undecodable: Problems,
+    failed: Problems,
+}
+
+/// The number of messages with a problem, and the description of the first one.
+#[derive(Default)]
+struct Problems(RefCell<Option<(u64, String)>>);
+
+impl Problems {
+    fn add(&self, message: &ReceivedMessage, problem: &str) {
+        let first = || (0, format!("{}: {problem}", message.message_id()));
+        self.0.borrow_mut().get_or_insert_with(first).0 += 1;
+    }
+
+    fn report(&self, cli: &Cli, what: &str) {
+        if let Some((count, first)) = self.0.take() {
+            cli.out.warn(&format!("{what}: {count}; the first is {first}"));
+        }
+    }
+}
+
+impl Content {
+    pub(crate) fn has_condition(&self) -> bool {
+        self.condition.is_some()
+    }
+
+    pub(crate) fn has_select(&self) -> bool {
+        self.select.is_some()
+    }
+
+    /// Returns whether `message` matches. Replaces a protobuf body by its JSON; a body that does not
+    /// decode stays as it is.
+    pub(crate) fn accept(&self, message: &mut ReceivedMessage, queue: &MessageQueue) -> bool {
+        match self.schema.as_ref().map(|schema| schema.decode(&message.body)) {
+            Some(Ok(json)) => message.body = json.into(),
+            Some(Err(problem)) => self.undecodable.add(message, &problem),
+            None => {}
+        }
+        let Some(condition) = &self.condition else { return true };
+        condition.holds(document(message, queue)).unwrap_or_else(|problem| {
+            self.failed.add(message, &problem);
+            false
+        })
+    }
+
+    /// Prints the results of `--select`. As lines of text, strings have no quotes.
+    pub(crate) fn print_selected(
+        &self,
+        stream: &mut Stream<'_>,
+        message: &ReceivedMessage,
+        queue: &MessageQueue,
+    ) -> CommandResult {
+        let results = self.select.iter().flat_map(|select| select.run(document(message, queue)));
+        for result in results {
+            match result {
+                Ok(Val::TStr(text)) if stream.is_text() => stream.push_json(&text)?,
+                Ok(value) => stream.push_json(value.to_string().as_bytes())?,
+                Err(problem) => self.failed.add(message, &problem),
+            }
+        }
+        Ok(())
+    }
+
+    /// Prints messages as a list, or the results of `--select` for them.
+    pub(crate) fn print_all(
+        &self,
+        cli: &Cli,
+        found: &[(MessageQueue, ReceivedMessage)],
+    ) -> CommandResult {
+        if self.has_select() {
+            let mut stream = Stream::new(&cli.out);
+            for (queue, message) in found {
+                self.print_selected(&mut stream, message, queue)?;
+            }
+            stream.finish()?;
+        } else {
+            let views = found.iter().map(|(queue, message)| MessageView::new(message, queue));
+            cli.out.list(&views.collect::<Vec<_>>())?;
+        }
+        self.report(cli);
+        Ok(())
+    }
+
+    /// Forgets the problems so far, before messages are read again.
+    pub(crate) fn forget_problems(&self) {
+        self.undecodable.0.take();
+        self.failed.0.take();
+    }
+
+    /// Warns of the messages that had problems since the last call.
+    pub(crate) fn report(&self, cli: &Cli) {
+        self.undecodable.report(cli, "messages whose bodies do not decode and stay as they are");
+        self.failed.report(cli, "messages for which the jq expression failed");
+    }
+}
+
+/// The input of the expressions.
+fn document(message: &ReceivedMessage, queue: &MessageQueue) -> Val {
+    let view = serde_json::to_vec(&MessageView::new(message, queue)).unwrap_or_default();
+    let mut document = jaq_json::read::parse_single(&view).unwrap_or_default();
+    if let (Val::Obj(fields), Some(body)) = (&mut document, json_value(&message.body)) {
+        jaq_json::Rc::make_mut(fields).insert("body".to_owned().into(), body);
+    }
+    document
+}

@@ -1,0 +1,230 @@
+//! Operations on a running cluster. Each operation returns a view: a plain struct that a command
+//! can print.
+//!
+//! Requests to several servers are sent in parallel, each with the call timeout. If a server fails,
+//! its row in the result contains the [`outcome::Failure`]. The rows of the other servers are
+//! complete.
+//!
+//! This is an internal crate of rmq, and any release can change its items. Programs use the crate
+//! `rmq`. It may use `rmq-client` and the crates that the client uses, but no server and no store.
+
+pub mod access;
+pub mod broker;
+pub(crate) mod change;
+pub mod cluster;
+pub mod export;
+pub mod groups;
+pub mod health;
+pub mod members;
+pub mod messages;
+pub mod namesrv;
+mod released;
+pub mod servers;
+pub mod toolkit;
+pub mod topics;
+pub mod traffic;
+pub mod view;
+
+#[cfg(test)]
+#[path = "../../../tests/support/isolation.rs"]
+mod isolation;
+
+use std::future::Future;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
+use tokio::task::JoinSet;
+
+pub use self::servers::answers::{Answer, Answers, Gap, GapLog};
+use self::servers::pages::Paging;
+use rmq_client::error::{ClientError, Result, unreadable_body};
+use rmq_client::session::Session;
+use rmq_client::session::abilities::Abilities;
+use rmq_client::session::config::{ClientConfig, NamesrvAddrs};
+use rmq_protocol::bodies::Body;
+use rmq_protocol::frame::{Frame, Request};
+use rmq_protocol::names::{BrokerName, TopicName};
+use rmq_protocol::request::responses::ResponseCode;
+
+/// Default time to wait for an answer, as in Apache's admin client (`DefaultMQAdminExt`).
+pub const ADMIN_TIMEOUT: Duration = Duration::from_secs(5);
+/// Maximum number of items that [`for_all`] handles at the same time.
+const MAX_AT_ONCE: usize = 32;
+/// Maximum number of items that [`for_many`] handles at the same time.
+const MANY_AT_ONCE: usize = 256;
+
+/// Client for the administration of the cluster behind some name servers. It joins no group and has
+/// no background tasks.
+#[derive(Clone)]
+pub struct Admin {
+    session: Arc<Session>,
+    /// Set for a command. Without it, gaps are logged.
+    gaps: Option<GapLog>,
+    /// Set for a side question, whose gaps are kept apart.
+    side_gaps: Option<GapLog>,
+    /// The topics that a command names. Through a proxy, their routes are the only way to find brokers.
+    named_topics: Arc<[TopicName]>,
+}
+
+impl Admin {
+    /// Creates a client with Apache's timeout of 5 s for each answer.
+    pub fn new(namesrv: NamesrvAddrs) -> Self {
+        Self::with_config(ClientConfig {
+            call_timeout: ADMIN_TIMEOUT,
+            ..ClientConfig::new(namesrv)
+        })
+    }
+
+    /// Creates a client with other settings.
+    pub fn with_config(config: ClientConfig) -> Self {
+        Self::on_session(Session::new(config))
+    }
+
+    /// Creates a client that shares the connections and routes of a consumer.
+    #[doc(hidden)]
+    pub fn on_session(session: Arc<Session>) -> Self {
+        Self { session, gaps: None, side_gaps: None, named_topics: Arc::default() }
+    }
+
+    /// Returns the underlying session, for requests about single queues.
+    pub fn session(&self) -> &Arc<Session> {
+        &self.session
+    }
+
+    /// Closes the connections.
+    pub async fn shutdown(self) {
+        self.session.client.close().await;
+    }
+
+    /// Sends a request to one of the name servers. Returns the answer and the address of the name
+    /// server. A response code other than success is an error.
+    fn ask_namesrv<'a>(&'a self, request: &'a Request) -> BoxFuture<'a, Result<(Frame, String)>> {
+        Box::pin(async move {
+            let (answer, address) = self.session.namesrv.call(request).await?;
+            match answer.response_code() {
+                ResponseCode::Success => Ok((answer, address)),
+                _ => Err(ClientError::refused(request.kind(), &answer, &address, None)),
+            }
+        })
+    }
+
+    /// Sends a request to one of the name servers, and decodes the body of the answer.
+    async fn body_of_namesrv<B: Body>(&self, request: &Request) -> Result<B> {
+        let (answer, address) = self.ask_namesrv(request).await?;
+        B::decode(answer.body()).map_err(unreadable_body(request.kind(), &address))
+    }
+
+    /// Sends a request to a broker, and decodes the body of the answer.
+    async fn body_of<B: Body>(
+        &self,
+        address: &str,
+        broker: Option<&BrokerName>,
+        request: &Request,
+        timeout: Duration,
+    ) -> Result<B> {
+        let body = Box::pin(self.whole_body(address, broker, request, timeout)).await?;
+        B::decode(&body).map_err(unreadable_body(request.kind(), address))
+    }
+
+    fn whole_body<'a>(
+        &'a self,
+        address: &'a str,
+        broker: Option<&'a BrokerName>,
+        request: &'a Request,
+        timeout: Duration,
+    ) -> BoxFuture<'a, Result<Bytes>> {
+        Box::pin(async move {
+            if let Some(paging) = Paging::of(request.kind())
+                && self.session.config.credentials.is_some()
+                && self.abilities(address).await?.lists_in_pages()
+            {
+                return self.joined_pages(address, paging, timeout).await;
+            }
+            Ok(self.session.ask_within(address, broker, request, timeout).await?.body_bytes())
+        })
+    }
+
+    /// What the broker at `address` can do.
+    #[doc(hidden)]
+    pub async fn abilities(&self, address: &str) -> Result<Abilities> {
+        self.session.abilities(address).await
+    }
+
+    fn timeout(&self) -> Duration {
+        self.session.config.call_timeout
+    }
+}
+
+/// Runs `work` for every item, at most [`MAX_AT_ONCE`] at a time, and returns the results in the
+/// order of the items. A panic of `work` continues in the caller.
+pub async fn for_all<I, T, W, F>(items: impl IntoIterator<Item = I>, work: W) -> Vec<T>
+where
+    T: Send + 'static,
+    W: Fn(I) -> F,
+    F: Future<Output = T> + Send + 'static,
+{
+    run_up_to(MAX_AT_ONCE, items, work).await
+}
+
+/// Like [`for_all`], with [`MANY_AT_ONCE`] items at a time. For questions that cost a server little, and
+/// have short answers.
+async fn for_many<I, T, W, F>(items: impl IntoIterator<Item = I>, work: W) -> Vec<T>
+where
+    T: Send + 'static,
+    W: Fn(I) -> F,
+    F: Future<Output = T> + Send + 'static,
+{
+    run_up_to(MANY_AT_ONCE, items, work).await
+}
+
+async fn run_up_to<I, T, W, F>(
+    at_once: usize,
+    items: impl IntoIterator<Item = I>,
+    work: W,
+) -> Vec<T>
+where
+    T: Send + 'static,
+    W: Fn(I) -> F,
+    F: Future<Output = T> + Send + 'static,
+{
+    let (mut running, mut results) = (JoinSet::new(), Vec::new());
+    for item in items {
+        if running.len() >= at_once {
+            join_next(&mut running).await;
+        }
+        let (work, result) = (work(item), Arc::new(Mutex::new(None)));
+        results.push(result.clone());
+        // All tasks have the same type, so that their code is compiled once.
+        let task: BoxFuture<'static, ()> = Box::pin(async move {
+            let value = work.await;
+            *result.lock() = Some(value);
+        });
+        running.spawn(task);
+    }
+    while !running.is_empty() {
+        join_next(&mut running).await;
+    }
+    results.iter().filter_map(|result| result.lock().take()).collect()
+}
+
+async fn join_next(running: &mut JoinSet<()>) {
+    if let Some(Err(error)) = running.join_next().await {
+        match error.try_into_panic() {
+            Ok(panic) => std::panic::resume_unwind(panic),
+            // The runtime is shutting down, and drops the caller too.
+            Err(_) => std::future::pending().await,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[tokio::test]
+    #[should_panic = "the second"]
+    async fn a_panic_is_no_shorter_result() {
+        super::for_all(1..4, |number| async move { assert!(number != 2, "the second") }).await;
+    }
+}

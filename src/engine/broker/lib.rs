@@ -1,0 +1,227 @@
+//! The broker: stores messages, serves producers and consumers, and answers administrative
+//! requests.
+//!
+//! It has three floors, and imports point down only:
+//! - `doors` decode a request, call an operation and encode its result. `start` connects them to the ports.
+//! - `operations` combines several parts, once for all kinds of client.
+//! - `parts`, `acl`, `config`, `filter` and `stats` own the state, and know no [`Broker`].
+//!
+//! `timers`, `transactions`, `pop`, `lite` and `failover` have the same name on each floor that they use.
+//!
+//! This is an internal crate of rmq, and any release can change its items. Programs use the crate
+//! `rmq`. It may use `rmq-consensus`, `rmq-replication` and the crates that those use.
+
+pub mod acl;
+pub mod config;
+pub mod doors;
+
+pub mod filter;
+pub mod operations;
+pub mod parts;
+mod released;
+pub mod simulated;
+pub mod start;
+pub mod stats;
+
+#[cfg(test)]
+#[path = "../../../tests/support/isolation.rs"]
+mod isolation;
+
+pub use self::operations::light::apache::hand_over as hand_over_light_queues;
+
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
+use tokio::sync::watch;
+
+use self::acl::{Acl, Users};
+use self::config::live::LiveConfig;
+use self::filter::filters::Filters;
+use self::parts::appends::Appender;
+use self::parts::catalog::Topics;
+use self::parts::catalog::groups::Groups;
+use self::parts::catalog::new_topics::NewTopics;
+use self::parts::catalog::offsets::Offsets;
+use self::parts::failover::GroupPlace;
+use self::parts::journals::JournalStates;
+use self::parts::lite::Lite;
+use self::parts::marks::Marks;
+use self::parts::online::consumers::Consumers;
+use self::parts::online::order_locks::OrderLocks;
+use self::parts::online::producers::Producers;
+use self::parts::pop::Pops;
+use self::parts::registration::Registration;
+use self::parts::registration::announcer::Announcer;
+use self::parts::tables::Tables;
+use self::parts::timers::Timers;
+use self::parts::timers::levels::Delay;
+use self::parts::transactions::Transactions;
+use self::parts::waiting::lanes::BlockingLanes;
+use self::parts::waiting::long_poll::LongPolls;
+use self::parts::waiting::oneway::OnewayBacklogs;
+use self::stats::Stats;
+use crate::config::keys::BrokerConfig;
+use crate::parts::audit::Audit;
+use crate::parts::limiters::Limiters;
+use crate::stats::paces::Paces;
+use rmq_consensus::member::Member;
+use rmq_protocol::message::record::OffsetMessageIds;
+use rmq_protocol::names::QueueId;
+use rmq_remoting::http::HttpService;
+use rmq_remoting::limits::room::Room;
+use rmq_remoting::tls::ServerTls;
+use rmq_replication::acknowledged::Acknowledged;
+use rmq_store::Store;
+use rmq_util::config_keys::running::Current;
+
+/// A running broker: its store and its tables. Request handlers get a reference to it.
+pub struct Broker {
+    /// The configuration.
+    pub live_config: LiveConfig,
+    /// Topics.
+    pub topics: Topics,
+    /// Settings of consumer groups.
+    pub groups: Groups,
+    /// Committed offsets of consumer groups.
+    pub offsets: Offsets,
+    /// Levels and delivery progress of delayed messages.
+    pub delay: Arc<Delay>,
+    /// Messages that are delivered at a time that their producer has set.
+    pub timers: Arc<Timers>,
+    /// Progress of groups that acknowledge messages one by one.
+    pops: Arc<Pops>,
+    /// Which state the commit log has as notes.
+    journals: JournalStates,
+    /// Progress and members of the groups that consume lite topics.
+    lite: Lite,
+    /// Decided transactions, and copies of open ones.
+    transactions: Transactions,
+    /// Online consumer groups.
+    pub consumers: Consumers,
+    /// SQL92 filters of consumer groups.
+    pub filters: Arc<Filters>,
+    /// Access control; `None` if it is off.
+    pub acl: Option<Arc<Acl>>,
+    /// The users of ACL 2.0. They can be managed before it is switched on.
+    users: Option<Arc<Users>>,
+    /// Online producer groups.
+    pub producers: Producers,
+    /// Queues locked for ordered consumption.
+    pub order_locks: OrderLocks,
+    /// The message store.
+    pub store: Arc<Store>,
+    /// Appends to the store, and counts what is stored.
+    #[doc(hidden)]
+    pub appender: Appender,
+    /// Statistics.
+    pub stats: Arc<Stats>,
+    /// How fast the consumer groups finish messages.
+    paces: Paces,
+    /// A web console on the port of this broker, whose figures are served with those of the broker.
+    #[doc(hidden)]
+    pub console: OnceLock<Arc<dyn HttpService>>,
+    /// The marks of groups that keep their unread messages, as the log has them.
+    marks: Marks,
+    /// How much of each rate limit is used.
+    limiters: Limiters,
+    /// Who has changed what, and who was refused.
+    audit: Arc<Audit>,
+    tls: Arc<ServerTls>,
+    /// Registration with the name servers.
+    pub registration: Registration,
+    /// Replication progress of the slaves.
+    pub acknowledged: Arc<Acknowledged>,
+    /// The place of this broker in its group, if it belongs to one.
+    group: OnceLock<GroupPlace>,
+    /// On a slave: topics of the replicated messages.
+    new_topics: Arc<NewTopics>,
+    /// Pulls that wait for a message.
+    long_polls: Arc<LongPolls>,
+    keeping_up: parts::waiting::gathering::KeepingUp,
+    /// Memory for requests that wait for the answer of another client.
+    relayed: Room,
+    /// Memory for answers that wait for a rate limit.
+    held_answers: Room,
+    /// One-way sends that wait for a rate limit.
+    oneway_backlogs: OnewayBacklogs,
+    /// Requests that wait for a thread that may access files.
+    blocking: BlockingLanes,
+    /// Creates ids for the messages stored here. The ids contain the address of the broker.
+    message_ids: OffsetMessageIds,
+    phase: watch::Sender<Phase>,
+    /// Stops the ports and tasks when it is awaited. `None` if the broker does not serve.
+    stopping: Mutex<Option<BoxFuture<'static, ()>>>,
+}
+
+/// How far a broker is with its stop.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Phase {
+    Serving,
+    /// It sends the clients of `groupAddress` to other members, and is still ready. A balancer closes the
+    /// connections of a member that is not ready, with their requests open.
+    MovingClients,
+    /// It still serves, but wants no new clients.
+    Leaving,
+    /// Its ports accept no connections.
+    Closing,
+}
+
+/// Longest time for which a stop waits until the one-way sends in memory are stored.
+const LAST_ONEWAY_SENDS: Duration = Duration::from_secs(10);
+
+impl Broker {
+    /// Begins the stop with `phase`. Rate limits hold nothing back from now on.
+    async fn begin_to_leave(&self, phase: Phase) {
+        self.phase.send_replace(phase);
+        self.oneway_backlogs.until_stored(LAST_ONEWAY_SENDS).await;
+    }
+
+    /// Waits for `time`, or until the broker begins to stop.
+    fn pause_while_serving(&self, time: Duration) -> impl Future<Output = ()> + use<> {
+        let mut phase = self.phase.subscribe();
+        async move {
+            drop(
+                tokio::time::timeout(time, phase.wait_for(|phase| *phase != Phase::Serving)).await,
+            );
+        }
+    }
+
+    /// The current configuration.
+    #[doc(hidden)]
+    pub fn settings(&self) -> Current<BrokerConfig> {
+        self.live_config.in_use()
+    }
+
+    /// The member of a group that this broker is. Tests stop it to simulate a crash.
+    pub fn group_member(&self) -> Option<Arc<Member>> {
+        self.group.get().map(|group| group.member.clone())
+    }
+
+    /// The registry of the tables.
+    fn tables(&self) -> Tables<'_> {
+        Tables {
+            topics: &self.topics,
+            groups: &self.groups,
+            offsets: &self.offsets,
+            delay: &self.delay,
+            filters: &self.filters,
+            users: self.users.as_deref(),
+            accounts: self.acl.as_deref().filter(|acl| acl.confirmed_file().is_some()),
+            log: &*self.store,
+        }
+    }
+
+    fn announcer(&self) -> Announcer<'_> {
+        let Self { registration, live_config: config, topics, .. } = self;
+        Announcer { registration, config, topics }
+    }
+
+    /// Whether a new group should start at the first message of the queue: nothing was deleted, and
+    /// the first message still counts as in memory (`broker.md` 5.7). If the offsets are lost, no group
+    /// is known to be new, and all start there.
+    pub fn is_young(&self, topic: &str, queue: QueueId) -> bool {
+        self.offsets.file.is_lost() || self.store.is_young(topic, queue)
+    }
+}

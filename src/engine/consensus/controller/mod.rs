@@ -1,0 +1,242 @@
+//! The controller: lets the brokers of one name find each other, and is the witness of their group.
+//!
+//! It elects nobody, and controllers do not talk to each other. Every broker announces itself to all of
+//! them, and the leader of each group picks one as its witness (`consensus/pair/`). The announcements are
+//! kept in memory. The only files are those of the witnesses, with 64 bytes for each broker name.
+
+mod registry;
+mod tools;
+mod witnesses;
+
+use std::io;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use tokio::sync::Semaphore;
+
+use self::registry::BrokerRegistry;
+use self::witnesses::Witnesses;
+use crate::transport::{GROUP_REQUEST, reply_with};
+use rmq_protocol::bodies::pair::{
+    self, ANNOUNCE, Announcement, AnnouncementReply, Standing, is_recovery_of,
+};
+use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::request::controller::{
+    ELECT_MASTER, FORGET_BROKERS, GET_CONFIG, GET_CONTROLLERS, GET_SYNC_STATES, UPDATE_CONFIG,
+};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_remoting::connection::{Connection, Router};
+use rmq_remoting::server::Server;
+use rmq_remoting::tls::ServerTls;
+use rmq_util::addresses::AddressList;
+use rmq_util::tasks::{spawn, spawn_blocking};
+
+/// A connection without traffic for this long is closed.
+const IDLE: Duration = Duration::from_secs(120);
+/// Most requests that wait for the disk or for a broker. Further ones are refused as busy.
+const MOST_WAITING: usize = 256;
+/// Most bytes in a request.
+const LONGEST_REQUEST: usize = 64 << 10;
+
+#[derive(Clone, Debug)]
+pub struct ControllerSettings {
+    pub listen: SocketAddr,
+    /// The folder of the witnesses.
+    pub dir: PathBuf,
+    /// Who may send requests that change something; `None` for everybody.
+    pub writers: Option<AddressList>,
+    /// Tools show these four. The first is the name of all controllers together.
+    pub group: Option<String>,
+    pub own_id: String,
+    /// The ids and addresses of all controllers. Empty if the configuration lists none.
+    pub peers: Vec<(String, String)>,
+    pub config_text: String,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum StartError {
+    #[error(transparent)]
+    Folder(io::Error),
+    #[error(transparent)]
+    Listen(io::Error),
+}
+
+struct State {
+    settings: ControllerSettings,
+    registry: BrokerRegistry,
+    witnesses: Witnesses,
+    waiting: Arc<Semaphore>,
+}
+
+/// A controller that listens.
+pub struct Controller(Server);
+
+impl Controller {
+    pub fn start(
+        settings: ControllerSettings,
+        tls: Arc<ServerTls>,
+    ) -> BoxFuture<'static, Result<Self, StartError>> {
+        Box::pin(async move {
+            let witnesses = Witnesses::open(settings.dir.clone()).map_err(StartError::Folder)?;
+            let address = settings.listen;
+            let waiting = Arc::new(Semaphore::new(MOST_WAITING));
+            let state = Arc::new(State {
+                settings,
+                registry: BrokerRegistry::default(),
+                witnesses,
+                waiting,
+            });
+            let server =
+                Server::bind_with(address, Arc::new(ControllerRouter(state)), IDLE, tls).await;
+            server.map(Self).map_err(StartError::Listen)
+        })
+    }
+
+    pub fn local_addr(&self) -> SocketAddr {
+        self.0.local_addr()
+    }
+
+    pub async fn stop(self) {
+        self.0.stop().await;
+    }
+}
+
+struct ControllerRouter(Arc<State>);
+
+/// How a request is answered.
+enum Answering {
+    Now(Reply),
+    /// After a call to the disk.
+    Blocking(Box<dyn FnOnce() -> Reply + Send>),
+    /// When a broker has acted.
+    Later(BoxFuture<'static, Reply>),
+}
+
+impl Router for ControllerRouter {
+    fn handle(&self, connection: &Arc<Connection>, frames: &mut Vec<Frame>) {
+        connection.hand_over(
+            frames,
+            |_| true,
+            |request| {
+                let answering = self.0.begin(connection, &request).unwrap_or_else(Answering::Now);
+                self.0.finish(connection, &request, answering);
+            },
+        );
+    }
+}
+
+impl State {
+    fn begin(
+        self: &Arc<Self>,
+        connection: &Arc<Connection>,
+        request: &Frame,
+    ) -> Result<Answering, Reply> {
+        if request.wire_len() > LONGEST_REQUEST {
+            return Err(failed(format!("the request is longer than {LONGEST_REQUEST} bytes")));
+        }
+        let peer = connection.peer().ip().to_canonical();
+        let may_write = self.settings.writers.as_ref().is_none_or(|list| list.contains(peer));
+        match request.code {
+            GET_CONTROLLERS => Ok(Answering::Now(tools::controllers(&self.settings, connection))),
+            GET_SYNC_STATES => tools::sync_states(&self.registry, request).map(Answering::Now),
+            GET_CONFIG => Ok(Answering::Now(Reply::with_body(self.settings.config_text.clone()))),
+            UPDATE_CONFIG => Err(failed(
+                "a controller of rmq reads its settings at its start: edit its file, and restart it",
+            )),
+            GROUP_REQUEST | ANNOUNCE | ELECT_MASTER | FORGET_BROKERS if !may_write => {
+                let remark = format!("{peer} is not in writeAllowList of this controller");
+                Err(Reply::refuse(ResponseCode::NoPermission, remark))
+            }
+            GROUP_REQUEST => {
+                let asked = self.witnesses.ask(connection, request).map_err(failed)?;
+                Ok(match asked.answer_at_once() {
+                    Some(answer) => Answering::Now(reply_with(&answer)),
+                    None => Answering::Blocking(Box::new(move || reply_with(&asked.answer()))),
+                })
+            }
+            ANNOUNCE => Ok(self.announce(connection, pair::decode(request.body())?)),
+            ELECT_MASTER => {
+                let electing = tools::elect(self.clone(), request.header()?);
+                Ok(Answering::Later(Box::pin(async { electing.await.into() })))
+            }
+            FORGET_BROKERS => {
+                let forgetting = tools::forget(self.clone(), request.header()?);
+                Ok(Answering::Later(Box::pin(async { forgetting.await.into() })))
+            }
+            code => Err(Reply::not_supported(code)),
+        }
+    }
+
+    fn finish(&self, connection: &Arc<Connection>, request: &Frame, answering: Answering) {
+        let permit = self.waiting.clone().try_acquire_owned();
+        let (connection, request) = (connection.clone(), request.for_answer());
+        match (answering, permit) {
+            (Answering::Now(reply), _) => connection.reply(&request, &reply),
+            (_, Err(_)) => {
+                let busy = Reply::refuse(ResponseCode::SystemBusy, "too many requests wait");
+                connection.reply(&request, &busy);
+            }
+            (Answering::Blocking(answer), Ok(permit)) => {
+                spawn_blocking(move || {
+                    connection.reply(&request, &answer());
+                    drop(permit);
+                });
+            }
+            (Answering::Later(answer), Ok(permit)) => {
+                spawn(async move {
+                    connection.reply(&request, &answer.await);
+                    drop(permit);
+                });
+            }
+        }
+    }
+
+    /// The first announcement of a member creates the witness for its name. The first one after a recovery
+    /// replaces that witness, so the controller remembers the recovery.
+    fn announce(self: &Arc<Self>, connection: &Arc<Connection>, own: Announcement) -> Answering {
+        let name = own.broker_name.clone();
+        let witness = self.witnesses.of(&name);
+        let mut new_group = None;
+        if let Standing::Member { group, .. } = own.standing {
+            match witness {
+                None => new_group = Some(group),
+                Some(known) if is_recovery_of(group, known.group) => {
+                    self.registry.forget(&name);
+                    new_group = Some(group);
+                }
+                // The number of the witness tells this member that it was left behind.
+                Some(known) if is_recovery_of(known.group, group) => {
+                    let bulletin = AnnouncementReply { witness, ..AnnouncementReply::default() };
+                    return Answering::Now(Reply::with_body(pair::encode(&bulletin)));
+                }
+                Some(_) => {}
+            }
+        }
+        let mut bulletin = match self.registry.post(own, connection) {
+            Ok(bulletin) => bulletin,
+            Err(reason) => return Answering::Now(failed(reason)),
+        };
+        bulletin.witness = witness;
+        bulletin.controllers =
+            self.settings.peers.iter().map(|(_, address)| address.clone()).collect();
+        let Some(group) = new_group else {
+            return Answering::Now(Reply::with_body(pair::encode(&bulletin)));
+        };
+        let state = self.clone();
+        Answering::Blocking(Box::new(move || {
+            // The brokers need the addresses of each other even if this disk fails.
+            bulletin.witness = state.witnesses.create(&name, group);
+            Reply::with_body(pair::encode(&bulletin))
+        }))
+    }
+}
+
+fn failed(remark: impl Into<String>) -> Reply {
+    Reply::refuse(ResponseCode::SystemError, remark.into())
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,174 @@
+//! The latest announcement of each broker, and the wishes of operators that wait for a leader.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use rmq_protocol::bodies::pair::{
+    Announcement, AnnouncementReply, Leading, MOST_MEMBERS, OperatorRequest, Standing,
+};
+use rmq_remoting::connection::Connection;
+
+/// Most broker names of one controller.
+pub const MOST_NAMES: usize = 512;
+/// Most bytes in a broker name or an address.
+const LONGEST_TEXT: usize = 300;
+/// A broker that has not announced itself for this long counts as gone, as does one whose connection
+/// has closed.
+const SILENCE: Duration = Duration::from_secs(5);
+
+#[derive(Default)]
+pub struct BrokerRegistry(Mutex<BTreeMap<String, AnnouncedGroup>>);
+
+#[derive(Default)]
+struct AnnouncedGroup {
+    /// By the address for other members.
+    brokers: BTreeMap<String, AnnouncedBroker>,
+    /// With the time at which it is dropped.
+    wish: Option<(OperatorRequest, Instant)>,
+    /// Counts the changes of the leader and of the members that are in sync.
+    changes: i32,
+    last_leading: Option<Leading>,
+}
+
+struct AnnouncedBroker {
+    announcement: Announcement,
+    connection: Weak<Connection>,
+    at: Instant,
+}
+
+/// What a controller knows about the group of one name.
+pub struct GroupView {
+    pub leader: Option<u64>,
+    /// From the present or the last leader.
+    pub leading: Option<Leading>,
+    pub changes: i32,
+    pub members: BTreeMap<u64, MemberView>,
+}
+
+pub struct MemberView {
+    /// The address for clients, if the broker has announced it.
+    pub address: String,
+    pub is_running: bool,
+}
+
+impl AnnouncedBroker {
+    fn is_running(&self) -> bool {
+        let is_open = self.connection.upgrade().is_some_and(|connection| !connection.is_closed());
+        is_open && self.at.elapsed() < SILENCE
+    }
+}
+
+impl BrokerRegistry {
+    /// Returns what the broker should know, except for the witness. The error is the reason.
+    pub fn post(
+        &self,
+        own: Announcement,
+        connection: &Arc<Connection>,
+    ) -> Result<AnnouncementReply, String> {
+        check_size(&own)?;
+        let mut names = self.0.lock();
+        if !names.contains_key(&own.broker_name) && names.len() >= MOST_NAMES {
+            names.retain(|_, name| name.brokers.values().any(AnnouncedBroker::is_running));
+            if names.len() >= MOST_NAMES {
+                return Err(format!("a controller serves at most {MOST_NAMES} broker names"));
+            }
+        }
+        let name = names.entry(own.broker_name.clone()).or_default();
+        name.brokers.remove(&own.address);
+        if name.brokers.len() >= MOST_MEMBERS {
+            name.brokers.retain(|_, post| post.is_running());
+        }
+        if name.brokers.len() >= MOST_MEMBERS {
+            return Err(format!("{MOST_MEMBERS} other brokers have this name"));
+        }
+        let running = name.brokers.values().filter(|post| post.is_running());
+        let others = running.map(|post| post.announcement.clone()).collect();
+        let mut wish = None;
+        if let Standing::Member { leading: Some(leading), .. } = &own.standing {
+            name.note_leading(leading);
+            wish = name.wish.take().filter(|(_, end)| Instant::now() < *end).map(|(wish, _)| wish);
+        }
+        let connection = Arc::downgrade(connection);
+        let address = own.address.clone();
+        name.brokers
+            .insert(address, AnnouncedBroker { announcement: own, connection, at: Instant::now() });
+        Ok(AnnouncementReply { others, witness: None, wish, controllers: Vec::new() })
+    }
+
+    /// Passes `wish` on to the leader, if it announces itself before `end`.
+    pub fn wish(&self, name: &str, wish: OperatorRequest, end: Instant) {
+        if let Some(name) = self.0.lock().get_mut(name) {
+            name.wish = Some((wish, end));
+        }
+    }
+
+    pub fn forget(&self, name: &str) {
+        self.0.lock().remove(name);
+    }
+
+    pub fn view(&self, name: &str) -> Option<GroupView> {
+        let names = self.0.lock();
+        let name = names.get(name)?;
+        let mut view = GroupView {
+            leader: None,
+            leading: name.last_leading.clone(),
+            changes: name.changes,
+            members: BTreeMap::new(),
+        };
+        for (id, address) in name.last_leading.iter().flat_map(|leading| &leading.members) {
+            view.members.insert(*id, MemberView { address: address.clone(), is_running: false });
+        }
+        for post in name.brokers.values() {
+            let Standing::Member { member, leading, .. } = &post.announcement.standing else {
+                continue;
+            };
+            let is_running = post.is_running();
+            let counts = match view.members.get(member) {
+                // A broker that has moved has two posts.
+                Some(known) => !known.is_running,
+                None => view.leading.is_none(),
+            };
+            if counts {
+                let address = post.announcement.client_address.clone();
+                view.members.insert(*member, MemberView { address, is_running });
+            }
+            if is_running && leading.is_some() && *leading == view.leading {
+                view.leader = Some(*member);
+            }
+        }
+        Some(view)
+    }
+}
+
+impl AnnouncedGroup {
+    fn note_leading(&mut self, leading: &Leading) {
+        let is_news = |last: &Leading| last.epoch <= leading.epoch && last != leading;
+        if self.last_leading.as_ref().is_none_or(is_news) {
+            self.changes = self.changes.saturating_add(1);
+            self.last_leading = Some(leading.clone());
+        }
+    }
+}
+
+fn check_size(own: &Announcement) -> Result<(), String> {
+    let mut texts = vec![&own.broker_name, &own.address, &own.client_address];
+    let mut members = 0;
+    match &own.standing {
+        Standing::New { supports, .. } => texts.extend(supports),
+        Standing::Member { leading: Some(leading), .. } => {
+            texts.extend(leading.members.values());
+            members = leading.members.len().max(leading.in_sync.len());
+        }
+        Standing::Member { .. } => {}
+    }
+    if members > MOST_MEMBERS || texts.iter().any(|text| text.len() > LONGEST_TEXT) {
+        return Err(format!(
+            "a group has at most {MOST_MEMBERS} members, and a name or address at most {LONGEST_TEXT} bytes"
+        ));
+    }
+    Ok(())
+}

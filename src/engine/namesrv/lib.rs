@@ -1,0 +1,269 @@
+//! The name server: brokers register their topics here, and clients ask which brokers serve a
+//! topic.
+//!
+//! Routes are kept in memory only, because brokers register again every 30 s. The key-value
+//! configuration and changed settings are persisted. Name servers do not communicate with each
+//! other.
+//!
+//! This is an internal crate of rmq, and any release can change its items. Programs use the crate
+//! `rmq`. It may use `rmq-remoting`, `rmq-protocol` and `rmq-util`.
+
+mod absences;
+mod answers;
+mod claims;
+pub mod config;
+mod expiry;
+mod handlers;
+mod http;
+pub mod kv;
+mod pairs;
+mod router;
+pub mod routes;
+
+#[cfg(test)]
+#[path = "../../../tests/support/isolation.rs"]
+mod isolation;
+
+use std::collections::HashMap;
+use std::io;
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::{Duration, Instant};
+
+use answers::Answers;
+use bytes::Bytes;
+use http::NamesrvHttp;
+use kv::KvConfig;
+use parking_lot::{Mutex, RwLock};
+use router::NamesrvRouter;
+use routes::{ConnectionId, Routes};
+use tokio::sync::Semaphore;
+use tokio::task::JoinHandle;
+
+use crate::absences::{Absences, Leaving};
+use crate::config::keys::NamesrvConfig;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::json::fastjson::Form;
+use rmq_protocol::names::TopicName;
+use rmq_protocol::version::VERSION_5;
+use rmq_remoting::connection::{Connection, Router};
+use rmq_remoting::server::{Admission, Ending, Server};
+use rmq_remoting::tls::{ServerTls, TlsError};
+use rmq_util::addresses::Ends;
+use rmq_util::clock::TimestampMs;
+use rmq_util::config_keys::running::RunningConfig;
+use rmq_util::tasks::spawn;
+
+/// Maximum number of requests that access files at the same time. More are refused with
+/// SYSTEM_BUSY.
+const ADMIN_AT_ONCE: usize = 64;
+
+/// Why a name server did not start.
+#[derive(Debug, thiserror::Error)]
+pub enum StartError {
+    /// `bindAddress` is not an IP address.
+    #[error("bindAddress must be an IP address, found `{0}`")]
+    BindAddress(String),
+    /// The key-value configuration could not be read.
+    #[error("cannot read the key-value configuration: {0}")]
+    KvConfig(io::Error),
+    /// TLS cannot be set up as configured.
+    #[error(transparent)]
+    Tls(#[from] TlsError),
+    /// The name server cannot listen on the address.
+    #[error("cannot listen on {address}: {source}")]
+    Listen {
+        /// The address.
+        address: SocketAddr,
+        /// Error of the operating system.
+        source: io::Error,
+    },
+}
+
+/// The state of one name server, shared by all its connections.
+#[derive(Debug)]
+pub struct NameServer {
+    routes: RwLock<Routes>,
+    /// With the brokers sorted by name, and in Apache's order.
+    answers: [Answers; 2],
+    kv: KvConfig,
+    /// Locked after `routes`.
+    absences: Absences,
+    pairs: pairs::Pairs,
+    certificate: Certificate,
+    config: RunningConfig<NamesrvConfig>,
+
+    /// Number of registrations with long lists of topics.
+    long_registrations: AtomicU64,
+    /// Connections on which brokers have registered.
+    registered: Mutex<HashMap<ConnectionId, Weak<Connection>>>,
+    admin: Arc<Semaphore>,
+    started: Instant,
+}
+
+/// The TLS of the ports, once they are open.
+#[derive(Default)]
+struct Certificate(OnceLock<Arc<ServerTls>>);
+
+impl std::fmt::Debug for Certificate {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Certificate").finish_non_exhaustive()
+    }
+}
+
+/// A name server that listens.
+pub struct Running {
+    state: Arc<NameServer>,
+    /// Each listens on one port. The first one is that of `listenPort`.
+    servers: Vec<Server>,
+    expiry: JoinHandle<()>,
+}
+
+impl NameServer {
+    /// Creates a name server that does not listen yet.
+    #[doc(hidden)]
+    pub fn of(config: NamesrvConfig) -> io::Result<Arc<Self>> {
+        Ok(Arc::new(Self {
+            routes: RwLock::default(),
+            answers: Default::default(),
+
+            absences: Absences::load(&config),
+            pairs: pairs::Pairs::default(),
+            certificate: Certificate::default(),
+            kv: KvConfig::load(config.kv_config_path.clone())?,
+            config: RunningConfig::new(config),
+            long_registrations: AtomicU64::new(0),
+            registered: Mutex::default(),
+            admin: Arc::new(Semaphore::new(ADMIN_AT_ONCE)),
+            started: Instant::now(),
+        }))
+    }
+
+    /// The router for the connections of this name server.
+    pub fn router(self: &Arc<Self>) -> Arc<dyn Router> {
+        Arc::new(NamesrvRouter { server: self.clone(), http: Arc::new(NamesrvHttp::new(self)) })
+    }
+
+    /// Removes silent brokers periodically, until the task is aborted.
+    pub fn expire(self: &Arc<Self>) -> JoinHandle<()> {
+        spawn(expiry::run(self.clone()))
+    }
+
+    /// Starts a name server that listens on the addresses in `config`. Call it on a runtime.
+    #[doc(hidden)]
+    pub fn listen(config: NamesrvConfig) -> Result<Running, StartError> {
+        let addresses = config.addresses()?;
+        let idle = u64::try_from(config.server_channel_max_idle_time_seconds).unwrap_or(0).max(1);
+        let tls = ServerTls::open(config.tls.clone().with_file()?)?;
+        let balancers = config.trusted_balancers.clone().map(Arc::new);
+        let state = Self::of(config).map_err(StartError::KvConfig)?;
+        drop(state.certificate.0.set(tls.clone()));
+        let router = state.router();
+        let idle_limit = Duration::from_secs(idle);
+        let admission = Admission { idle_limit, tls, balancers, sends_away: None };
+        let mut servers = Vec::new();
+        for address in addresses {
+            let bound =
+                Server::bind_ending(address, router.clone(), admission.clone(), Ending::Orderly);
+            servers.push(bound.map_err(|source| StartError::Listen { address, source })?);
+        }
+        let expiry = state.expire();
+        Ok(Running { state, servers, expiry })
+    }
+
+    /// Whether routes are still withheld after the start, because brokers may be missing in them.
+    fn waits_for_brokers(&self) -> bool {
+        let keys = self.config.current();
+        let seconds = u64::try_from(keys.wait_seconds_for_service).unwrap_or(0);
+        keys.need_wait_for_service && self.started.elapsed() < Duration::from_secs(seconds)
+    }
+
+    /// The encoded route of `topic` for `caller`; `None` if no broker has the topic.
+    fn encoded_route(
+        &self,
+        topic: &TopicName,
+        form: Form,
+        caller: &Ends,
+        version: i32,
+    ) -> Option<Bytes> {
+        // Apache's local proxy passes the order on to SDKs, which place message groups by it.
+        let is_like_apache = version >= VERSION_5 || self.config.current().route_order_of_apache;
+        let answers = &self.answers[usize::from(is_like_apache)];
+        let (generation, mut route, is_for_caller) = {
+            let routes = self.routes.read();
+            let generation = routes.generation();
+            if let Some(body) = answers.get(generation, topic, form) {
+                return Some(body);
+            }
+            let mut route = routes.route(topic)?;
+            let is_for_caller = routes.adapt_all(&mut route.broker_datas, caller);
+            (generation, route, is_for_caller)
+        };
+        if self.config.current().order_message_enable {
+            route.order_topic_conf = self.kv.get(kv::ORDER_NAMESPACE, topic);
+        }
+        if is_like_apache {
+            route.order_like_apache();
+        }
+        let body = Bytes::from(route.encode_as(form));
+        if !is_for_caller {
+            answers.put(generation, topic.clone(), form, body.clone());
+        }
+        Some(body)
+    }
+
+    /// Remembers that a broker has registered on `connection`.
+    fn remember(&self, connection: &Arc<Connection>) {
+        let id = ConnectionId(connection.id());
+        self.registered.lock().insert(id, Arc::downgrade(connection));
+    }
+
+    /// Removes all brokers that have registered on `connection`, which is closed.
+    fn disconnected(&self, connection: ConnectionId) {
+        if self.registered.lock().remove(&connection).is_some() {
+            self.remove(Leaving::Vanished, |routes| routes.disconnected(connection));
+        }
+    }
+
+    /// Runs `removal`, and remembers the brokers that it takes out of the routes.
+    fn remove<T>(&self, how: Leaving, removal: impl FnOnce(&mut Routes) -> T) -> T {
+        let mut routes = self.routes.write();
+        let (before, result) = (routes.cluster_info(), removal(&mut routes));
+        self.absences.note(how, &before, &routes.cluster_info(), TimestampMs::now());
+        self.absences.note_topics(routes.take_removed_topics());
+        result
+    }
+
+    /// Closes a connection on which a broker has registered.
+    fn close(&self, connection: ConnectionId) {
+        let known = self.registered.lock().get(&connection).and_then(Weak::upgrade);
+        if let Some(known) = known {
+            known.close();
+        }
+    }
+}
+
+impl Running {
+    /// The address on which the name server listens.
+    pub fn local_addr(&self) -> SocketAddr {
+        self.servers[0].local_addr()
+    }
+
+    /// Grows when the name server has freed much memory: when it has removed brokers, or has read long
+    /// lists of topics.
+    pub fn times_freed(&self) -> u64 {
+        let removed = self.state.routes.read().brokers_removed();
+        removed + self.state.long_registrations.load(Ordering::Relaxed)
+    }
+
+    /// Stops listening, sends all answers that are ready, and closes every connection.
+    pub async fn stop(self) {
+        self.expiry.abort();
+        // Before the connections of the brokers end.
+        self.state.absences.save_or_warn();
+        for server in self.servers {
+            server.stop().await;
+        }
+    }
+}

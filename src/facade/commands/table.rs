@@ -1,0 +1,3 @@
+//! The released paths below `rmq::commands::table`.
+
+pub use rmq_commands::table::COMMANDS;
