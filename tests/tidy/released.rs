@@ -11,10 +11,6 @@ const VIEWS: &[&str] = &[
     "config::added",
     "config::BrokerConfig",
     "config::NamesrvConfig",
-    "config::ProxyConfig",
-    "doctor::rules",
-    "grpc::definition",
-    "grpc::service",
     "request::table",
     "broker.config()",
     "live_config.current()",
@@ -27,7 +23,9 @@ const VIEWS: &[&str] = &[
 const WITH_FROZEN_FIELDS: &[&str] = &[
     "src/engine/broker/simulated.rs",
     "src/engine/client/error.rs",
-    "src/engine/remoting/frame.rs",
+    "src/engine/protocol/frame.rs",
+    "src/engine/protocol/grpc/calls.rs",
+    "src/engine/protocol/grpc/shared.rs",
 ];
 
 #[test]

@@ -23,7 +23,7 @@ impl Source {
     }
 
     pub fn is_product(&self) -> bool {
-        self.is_rust() && self.path.starts_with("src/")
+        self.is_rust() && self.path.starts_with("src/") && !self.path.ends_with("/build.rs")
     }
 
     /// Returns the lines of code with their numbers, without comments and without the unit tests at

@@ -9,6 +9,7 @@ mod data;
 mod definitions;
 mod http;
 mod lite;
+mod log_targets;
 mod policies;
 mod users;
 

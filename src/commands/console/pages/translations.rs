@@ -59,7 +59,7 @@ fn every_rule_explanation_and_setting_is_translated() {
 #[test]
 fn every_detail_of_a_finding_is_translated() {
     let is_word = |word: &str| word.len() > 2 && word.bytes().all(|byte| byte.is_ascii_lowercase());
-    let mut missing = literals("src/engine/doctor/checks");
+    let mut missing = literals("../../engine/doctor/checks");
     missing.retain(|text| {
         let parts = fixed(&pieces(text));
         let is_prose = text.contains(' ') && parts.iter().any(|part| part.split(' ').any(is_word));

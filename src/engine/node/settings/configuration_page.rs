@@ -36,8 +36,8 @@ const COMPUTED: &[(&str, &str)] = &[
 /// With `RMQ_GENERATE=1`, the test writes the page first.
 #[test]
 fn the_page_is_fresh() {
-    let path =
-        &std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/configuration.md");
+    let repository = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../..");
+    let path = &repository.join("docs/configuration.md");
     let expected = text();
     if std::env::var_os("RMQ_GENERATE").is_some() {
         std::fs::write(path, &expected).expect("a writable file");
