@@ -5,13 +5,15 @@
 
 use std::fmt;
 
+use tracing::field::FieldSet;
 use tracing::level_filters::LevelFilter;
+use tracing::metadata::Kind;
 use tracing::subscriber::Interest;
 use tracing::{Event, Metadata, Subscriber};
-use tracing_subscriber::filter::{ParseError, Targets};
+use tracing_subscriber::filter::Targets;
 use tracing_subscriber::fmt::format::{Format, Writer};
 use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
-use tracing_subscriber::layer::{Context, Layer};
+use tracing_subscriber::layer::Layer;
 use tracing_subscriber::registry::LookupSpan;
 
 /// A module of an internal crate, and the released target of its events.
@@ -56,33 +58,34 @@ fn released_target(module: &str) -> Option<String> {
     })
 }
 
-/// The directives of `RMQ_LOG`, applied to the released targets.
-pub(crate) struct Filter(Targets);
-
-impl Filter {
-    pub(crate) fn parse(directives: &str) -> Result<Self, ParseError> {
-        directives.parse().map(Self)
-    }
-
-    fn selects(&self, event: &Metadata<'_>) -> bool {
-        let released = released_target(event.target());
-        self.0.would_enable(released.as_deref().unwrap_or(event.target()), event.level())
-    }
-}
+/// Applies the directives of `RMQ_LOG` to the released targets.
+pub(crate) struct Filter(pub(crate) Targets);
 
 impl<S: Subscriber> Layer<S> for Filter {
-    /// Decides once for each place in the code that logs.
-    fn register_callsite(&self, event: &'static Metadata<'static>) -> Interest {
-        if self.selects(event) { Interest::always() } else { Interest::never() }
-    }
-
-    fn enabled(&self, event: &Metadata<'_>, _: Context<'_, S>) -> bool {
-        self.selects(event)
+    /// Decides once, and for all its events, for each place in the code that logs.
+    fn register_callsite(&self, callsite: &'static Metadata<'static>) -> Interest {
+        Layer::<S>::register_callsite(&self.0, with_released_target(callsite))
     }
 
     fn max_level_hint(&self) -> Option<LevelFilter> {
         Layer::<S>::max_level_hint(&self.0)
     }
+}
+
+/// `Targets` takes only static metadata. The leak is limited by the number of places that log.
+fn with_released_target(callsite: &'static Metadata<'static>) -> &'static Metadata<'static> {
+    let Some(target) = released_target(callsite.target()) else { return callsite };
+    let field_names: Vec<&str> = callsite.fields().iter().map(|field| field.name()).collect();
+    Box::leak(Box::new(Metadata::new(
+        callsite.name(),
+        target.leak(),
+        *callsite.level(),
+        callsite.file(),
+        callsite.line(),
+        callsite.module_path(),
+        FieldSet::new(field_names.leak(), callsite.callsite()),
+        if callsite.is_span() { Kind::SPAN } else { Kind::EVENT },
+    )))
 }
 
 /// Writes the lines of a log with the released targets.

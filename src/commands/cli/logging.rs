@@ -4,6 +4,7 @@ use tracing::field::Field;
 use tracing::level_filters::LevelFilter;
 use tracing::{Event, Subscriber};
 use tracing_subscriber::field::MakeExt;
+use tracing_subscriber::filter::Targets;
 use tracing_subscriber::fmt::format::debug_fn;
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
@@ -45,11 +46,12 @@ pub fn start(cli: &Cli, is_node: bool) -> CommandResult {
     let input = if cli.global.quiet { "error" } else { "warn" };
     // The Raft library warns of each request that does not reach another broker.
     let directives = format!("openraft=error,{INPUT_LOG}={input},{directives}");
-    let filter = Filter::parse(&directives).map_err(|error| {
+    let targets: Targets = directives.parse().map_err(|error| {
         CommandError::usage(format!("{LOG_VARIABLE}=`{directives}` is no log level"))
             .because(error)
             .hint("write error, warn, info, debug or trace")
     })?;
+    let filter = Filter(targets);
     if !has_log {
         let out = cli.out.with_format(cli.out.format());
         tracing_subscriber::registry().with(Warnings(out)).with(filter).init();

@@ -1,5 +1,5 @@
 //! Producers, consumers and the session that they share: connections, routes and heartbeats.
-//! [`bench`] generates load with them.
+//! [`mod@bench`] generates load with them.
 //!
 //! This is an internal crate of rmq, and any release can change its items. Programs use the crate
 //! `rmq`. It may use `rmq-remoting`, `rmq-protocol` and `rmq-util`, but no server and no store.

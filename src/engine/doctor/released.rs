@@ -1,4 +1,5 @@
-//! The frozen public types of the doctor. The product uses `ClusterFacts` and `ClusterRule`.
+//! The frozen types in the released method [`Finding::new`]. The product uses `ClusterFacts` and
+//! `ClusterRule`.
 
 use super::facts::{Broker, Group, Known, NameServer, Told};
 use super::finding::Finding;

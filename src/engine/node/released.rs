@@ -1,4 +1,4 @@
-//! Frozen public types of nodes, and the public functions that take or return them. The product uses
+//! Frozen public types of nodes, and the public methods that take or return them. The product uses
 //! [`NodeKind`] and the complete configurations.
 
 use std::fmt;

@@ -35,3 +35,9 @@ fn the_longer_target_overrides_the_shorter_one() {
     assert!(!targets.is_empty());
     assert!(targets.iter().all(|target| !target.contains("store")), "{targets:?}");
 }
+
+#[test]
+fn a_field_selects_the_events_that_have_it() {
+    let targets = targets_with("rmq::engine[{log_end}]=info");
+    assert_eq!(Vec::from_iter(targets), ["rmq::engine::store::recovery::recover"]);
+}

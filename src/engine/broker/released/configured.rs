@@ -1,4 +1,4 @@
-//! Public functions that take or return the frozen view of the configuration.
+//! Released methods that take or return the frozen view of the configuration.
 
 use std::io;
 use std::path::PathBuf;

@@ -3,10 +3,8 @@
 
 use super::acl_rule::AclRule;
 use super::ext::Header;
-use super::kinds::RequestKind;
+use super::kinds::{Execution, RequestKind};
 use crate::frame::{Frame, Request};
-
-use super::kinds::Execution;
 
 /// Calls `$callback! { [$($head)*] rows }`. These rows are the variants of [`RequestCode`], which
 /// programs can match in full, so they are frozen.
