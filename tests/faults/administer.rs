@@ -15,7 +15,7 @@ use rmq::engine::client::produce::outgoing::Message;
 use rmq::engine::client::produce::producer::{Producer, ProducerConfig};
 use rmq::engine::protocol::bodies::acl::PlainAccessConfig;
 
-use crate::world::{World, seat_of};
+use crate::faults::world::{World, seat_of};
 
 /// Number of messages to a topic that is deleted meanwhile.
 const SENDS: usize = 60;

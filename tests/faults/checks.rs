@@ -3,9 +3,9 @@
 
 use std::collections::HashMap;
 
-use crate::history::{self, History};
-use crate::producers::{Acknowledged, Id, RETRIES};
-use crate::stored::{Queues, Stored};
+use crate::faults::history::{self, History};
+use crate::faults::producers::{Acknowledged, Id, RETRIES};
+use crate::faults::stored::{Queues, Stored};
 
 /// Asserts that every acknowledged message is stored at the acknowledged offset, and that no
 /// message is stored more often than it was sent.

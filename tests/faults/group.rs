@@ -11,8 +11,8 @@
 //! said, and no reader has ever seen another message there.
 //!
 //! ```text
-//! RMQ_FAULTS_GROUP_SECONDS=1800 cargo test --test faults group::   # half an hour instead of each fault once
-//! RMQ_FAULTS_SEED=7 cargo test --test faults group::               # the same faults
+//! RMQ_FAULTS_GROUP_SECONDS=1800 cargo test --test processes faults::group::   # half an hour instead of each fault once
+//! RMQ_FAULTS_SEED=7 cargo test --test processes faults::group::               # the same faults
 //! ```
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -36,14 +36,14 @@ use rmq::engine::remoting::client::Client;
 use rmq::engine::remoting::connection::NoRequests;
 use rmq::engine::remoting::frame::Request;
 
-use crate::extent::Extent;
-use crate::nodes::{ANY_DISK, Node};
-use crate::power::{self, Disk};
+use crate::faults::extent::Extent;
+use crate::faults::nodes::{ANY_DISK, Node};
+use crate::faults::power::{self, Disk};
+use crate::faults::world::POLL;
 use crate::support::connection::Peer;
 use crate::support::node_process::votes;
 use crate::support::ports::free_ports;
 use crate::support::waiting::Wait;
-use crate::world::POLL;
 
 const NAME: &str = "group";
 const TOPIC: &str = "Faults";

@@ -13,10 +13,10 @@ use rmq::engine::protocol::names::{GroupName, MessageQueue};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use crate::history::{self, History, Place};
-use crate::producers::{Acknowledged, Id};
+use crate::faults::history::{self, History, Place};
+use crate::faults::producers::{Acknowledged, Id};
+use crate::faults::world::{TOPIC, World, pair_of_broker};
 use crate::support::waiting::Wait;
-use crate::world::{TOPIC, World, pair_of_broker};
 
 /// How a group consumes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

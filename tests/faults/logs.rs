@@ -7,10 +7,10 @@ use std::process::Output;
 
 use serde_json::Value;
 
-use crate::nodes;
-use crate::producers::Id;
-use crate::stored::{Entry, Queues};
-use crate::world::{QUEUES, TOPIC, World, broker_name};
+use crate::faults::nodes;
+use crate::faults::producers::Id;
+use crate::faults::stored::{Entry, Queues};
+use crate::faults::world::{QUEUES, TOPIC, World, broker_name};
 
 /// Asserts that no node panicked, that every store is valid, that the master's log contains exactly
 /// the messages that were pulled from it, and that the slave's log is equal to it.

@@ -15,7 +15,7 @@ use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::task::JoinSet;
 
-use crate::nodes::{ANY_DISK, Node};
+use crate::faults::nodes::{ANY_DISK, Node};
 use crate::support::ports::free_ports;
 use crate::support::waiting::PATIENCE;
 use crate::support::waiting::Wait;
@@ -233,7 +233,7 @@ async fn broker_and_clients_find_name_servers_through_an_address_server() {
 
 /// Returns the output of `rmq topic route`.
 fn routes(home: &Path, namesrv: &str) -> String {
-    let mut command = crate::nodes::command(&home.join("client"));
+    let mut command = crate::faults::nodes::command(&home.join("client"));
     let output = command.args(["topic", "route", "Found", "-n", namesrv]).output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout).unwrap()

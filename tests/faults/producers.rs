@@ -16,10 +16,10 @@ use rmq::engine::protocol::message::record::parse_offset_message_id;
 use rmq::engine::protocol::request::responses::ResponseCode;
 use tokio::task::JoinSet;
 
-use crate::extent::Extent;
-use crate::history::{Outcome, Place};
+use crate::faults::extent::Extent;
+use crate::faults::history::{Outcome, Place};
+use crate::faults::world::{PAIRS, SYNC_FLUSH_PAIR, TOPIC, World, pair_of_broker};
 use crate::support::waiting::Wait;
-use crate::world::{PAIRS, SYNC_FLUSH_PAIR, TOPIC, World, pair_of_broker};
 
 const PRODUCERS: u16 = 8;
 /// Number of retries for a message. Each attempt may have been stored too.

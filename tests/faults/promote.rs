@@ -18,8 +18,8 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::MutexGuard;
 
-use crate::nodes::Node;
-use crate::world::{LOG_FILE_SIZE, POLL, World, broker_name};
+use crate::faults::nodes::Node;
+use crate::faults::world::{LOG_FILE_SIZE, POLL, World, broker_name};
 
 /// Longest wait for the slave. If a link is down for longer, the promotion is cancelled.
 const DRAIN: Duration = Duration::from_secs(12);

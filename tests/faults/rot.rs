@@ -16,15 +16,15 @@ use rmq::engine::protocol::names::{
     BrokerName, MessageQueue, PhysicalOffset, QueueId, QueueOffset,
 };
 
-use crate::groups::SeenByGroup;
-use crate::schedule::Kind;
-use crate::support::connection::Peer;
-use crate::support::requests::send;
-use crate::support::waiting::{PATIENCE, Wait};
-use crate::world::{
+use crate::faults::groups::SeenByGroup;
+use crate::faults::schedule::Kind;
+use crate::faults::world::{
     LOG_FILE_SIZE, PAIRS, QUEUE_FILE_SIZE, TOPIC, World, broker_name, other_of_pair, pair_of_seat,
     seat_of,
 };
+use crate::support::connection::Peer;
+use crate::support::requests::send;
+use crate::support::waiting::{PATIENCE, Wait};
 
 /// Bytes of an entry in a consume queue, and of its first part, which has offset and size of the
 /// message.

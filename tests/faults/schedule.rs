@@ -12,14 +12,14 @@ use rand::{RngExt, SeedableRng, rngs::StdRng};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use crate::administer;
-use crate::extent::{Extent, SHORT, USUAL_SEED};
-use crate::groups::SeenByGroup;
-use crate::nodes;
-use crate::promote::{fail_over, promote};
-use crate::rot::rot;
+use crate::faults::administer;
+use crate::faults::extent::{Extent, SHORT, USUAL_SEED};
+use crate::faults::groups::SeenByGroup;
+use crate::faults::nodes;
+use crate::faults::promote::{fail_over, promote};
+use crate::faults::rot::rot;
+use crate::faults::world::{Names, SYNC_FLUSH_PAIR, World, pair_of_seat, seat_of};
 use crate::support::link::Weather;
-use crate::world::{Names, SYNC_FLUSH_PAIR, World, pair_of_seat, seat_of};
 
 /// Mean time between the starts of two faults.
 const PAUSE: Duration = Duration::from_millis(500);

@@ -10,9 +10,9 @@ use rmq::engine::protocol::names::{GroupName, QueueId, QueueOffset};
 use rmq::engine::protocol::request::table::RequestCode;
 use rmq::engine::remoting::frame::Request;
 
-use crate::producers::Id;
+use crate::faults::producers::Id;
+use crate::faults::world::{PAIRS, QUEUES, TOPIC, World};
 use crate::support::connection::Peer;
-use crate::world::{PAIRS, QUEUES, TOPIC, World};
 
 /// A stored message. Its offset in the queue is its index in the list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -9,12 +9,12 @@ use rmq::engine::protocol::names::{BrokerName, GroupName, MessageQueue, QueueId}
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use crate::extent::Extent;
-use crate::groups::SeenByGroup;
-use crate::stored::Queues;
+use crate::faults::extent::Extent;
+use crate::faults::groups::SeenByGroup;
+use crate::faults::stored::Queues;
+use crate::faults::world::{PAIRS, QUEUES, TOPIC, World, broker_name};
 use crate::support::connection::Peer;
 use crate::support::waiting::Wait;
-use crate::world::{PAIRS, QUEUES, TOPIC, World, broker_name};
 
 /// Pause between two checks.
 const PERIOD: Duration = Duration::from_millis(100);

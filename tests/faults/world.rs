@@ -25,11 +25,11 @@ use rmq::engine::remoting::frame::{Frame, Request};
 use tempfile::TempDir;
 use tokio::sync::Mutex;
 
-use crate::addresses::Addresses;
-use crate::history::Recorder;
-use crate::nodes::{self, Node};
-use crate::power::Disk;
-use crate::producers::Promised;
+use crate::faults::addresses::Addresses;
+use crate::faults::history::Recorder;
+use crate::faults::nodes::{self, Node};
+use crate::faults::power::Disk;
+use crate::faults::producers::Promised;
 use crate::support::connection::Peer;
 use crate::support::link::Link;
 use crate::support::waiting::Wait;

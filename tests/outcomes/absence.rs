@@ -4,12 +4,12 @@
 
 use std::collections::HashMap;
 
-use crate::case::{Case, Dependence, batches};
-use crate::cluster::{Absence, Cluster, Outage, Setup};
-use crate::findings::{Findings, THREADS, Verdict, in_parallel};
-use crate::running::Ending;
+use crate::outcomes::case::{Case, Dependence, batches};
+use crate::outcomes::cluster::{Absence, Cluster, Outage, Setup};
+use crate::outcomes::findings::{Findings, THREADS, Verdict, in_parallel};
+use crate::outcomes::running::Ending;
+use crate::outcomes::table;
 use crate::support::runs::sized;
-use crate::table;
 
 const SAMPLE: &[&str] = &[
     "backup create",

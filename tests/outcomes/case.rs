@@ -1,7 +1,7 @@
 //! Defines a row of the table: a command line, the cluster that it needs, and its right result.
 
-use crate::cluster::{Extra, Setup};
-use crate::effects::{Effect, expand};
+use crate::outcomes::cluster::{Extra, Setup};
+use crate::outcomes::effects::{Effect, expand};
 
 /// What the master `broker-b` means for the result of a command.
 #[derive(Clone, Copy, PartialEq)]

@@ -20,15 +20,15 @@ use rmq::engine::protocol::request::table::RequestCode::{
 use rmq::engine::remoting::frame::Request;
 use tempfile::TempDir;
 
-use crate::contents;
-use crate::dump::{Dump, json};
-use crate::relay::{CurrentTraffic, Relay};
+use crate::outcomes::contents;
+use crate::outcomes::dump::{Dump, json};
+use crate::outcomes::relay::{CurrentTraffic, Relay};
+use crate::outcomes::undo::{self, Addressed};
 use crate::support::connection::Peer;
 use crate::support::node_process::{self, NodeProcess};
 use crate::support::ports::free_port;
 use crate::support::requests::{commit, request};
 use crate::support::waiting::until;
-use crate::undo::{self, Addressed};
 
 /// After two minutes, the name server drops a frozen broker. That must not happen during a run.
 const LONGEST_FREEZE: Duration = Duration::from_secs(45);

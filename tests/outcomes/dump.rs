@@ -19,7 +19,7 @@ use rmq::engine::protocol::request::table::RequestCode::{self, *};
 use rmq::engine::remoting::frame::Request;
 use serde_json::Value;
 
-use crate::effects::matches;
+use crate::outcomes::effects::matches;
 use crate::support::connection::Peer;
 use crate::support::requests::{field, pull, pulled, request};
 

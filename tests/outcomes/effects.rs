@@ -3,8 +3,8 @@
 //! A pattern names facts of a dump. In it, `*` is any text, and `{a,b}` makes one pattern for each
 //! alternative.
 
-use crate::dump::Dump;
-use crate::findings::Verdict;
+use crate::outcomes::dump::Dump;
+use crate::outcomes::findings::Verdict;
 
 /// Notes of commands for their later runs, such as the changes that a master has missed.
 const NOTES: &str = "* kv RMQ_*";

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use parking_lot::Mutex;
 
-use crate::case::Case;
+use crate::outcomes::case::Case;
 
 /// The error says what was wrong.
 pub type Verdict = Result<(), String>;

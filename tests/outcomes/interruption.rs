@@ -1,13 +1,13 @@
 //! Spoils one request in each run of a command that changes something. Exit code 0 means that the
 //! state is right. After any other ending, a second run makes it right, and no message is lost.
 
-use crate::case::{Case, Dependence, batches};
-use crate::cluster::Cluster;
+use crate::outcomes::case::{Case, Dependence, batches};
+use crate::outcomes::cluster::Cluster;
 
-use crate::findings::{Findings, THREADS, Verdict, in_parallel};
-use crate::relay::{Call, Exchange, Fault, Plan};
+use crate::outcomes::findings::{Findings, THREADS, Verdict, in_parallel};
+use crate::outcomes::relay::{Call, Exchange, Fault, Plan};
+use crate::outcomes::{scope, table};
 use crate::support::runs::sized;
-use crate::{scope, table};
 
 #[test]
 fn every_change_is_done_or_a_second_run_finishes_it() {

@@ -9,14 +9,14 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use rmq::engine::remoting::frame::Frame;
 
-use crate::case::Case;
-use crate::cluster::Cluster;
-use crate::effects::Effect;
-use crate::findings::Verdict;
-use crate::relay::{Call, Handling, Plan, Traffic};
+use crate::outcomes::case::Case;
+use crate::outcomes::cluster::Cluster;
+use crate::outcomes::effects::Effect;
+use crate::outcomes::findings::Verdict;
+use crate::outcomes::relay::{Call, Handling, Plan, Traffic};
+use crate::outcomes::{contents, effects};
 use crate::support::node_process::{self, NodeProcess};
 use crate::support::waiting::Wait;
-use crate::{contents, effects};
 
 /// Longest wait for one-way requests and registrations after a command. Only a finding takes so long.
 const SETTLING: Duration = Duration::from_secs(2);

@@ -1,12 +1,12 @@
 //! Compares dumps of both clusters before and after each command. They differ in all that the
 //! command names, and in nothing else.
 
-use crate::case::{Case, batches, names_its_place};
-use crate::cluster::Cluster;
+use crate::outcomes::case::{Case, batches, names_its_place};
+use crate::outcomes::cluster::Cluster;
 
-use crate::findings::{Findings, THREADS, Verdict, in_parallel};
+use crate::outcomes::findings::{Findings, THREADS, Verdict, in_parallel};
 
-use crate::table;
+use crate::outcomes::table;
 
 const SAMPLE: &[&str] = &["dlq list", "group delete", "offset skip", "topic create"];
 

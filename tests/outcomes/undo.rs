@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use rmq::engine::protocol::request::table::RequestCode::*;
 use rmq::engine::remoting::frame::Request;
 
-use crate::dump::Dump;
+use crate::outcomes::dump::Dump;
 use crate::support::requests::request;
 
 /// A request, and the name of its server.

@@ -1,13 +1,19 @@
 //! Tests brokers and name servers as separate processes. The processes are killed, run out of disk
 //! space, and receive invalid and extreme requests.
-#![allow(clippy::print_stdout, reason = "a run prints its seed and what it did")]
+//!
+//! Cargo runs one test binary at a time, and the last tests of each mostly wait. `faults` and `outcomes`
+//! are therefore modules of this binary.
+#![allow(clippy::print_stdout, reason = "a run prints its seed, what it did, and its findings")]
 
 mod cluster;
+mod cluster_shapes;
 mod copies;
 mod damage;
 #[cfg(target_os = "linux")]
 mod extreme_requests;
 mod failover;
+#[path = "../faults/mod.rs"]
+mod faults;
 mod full_disk;
 mod group_members;
 mod growing;
@@ -20,9 +26,10 @@ mod mutated_frames;
 mod online_consumers;
 #[cfg(target_os = "linux")]
 mod ordinary_client;
+#[path = "../outcomes/mod.rs"]
+mod outcomes;
 mod pairs;
 mod pops;
-mod shapes;
 mod stopping;
 #[path = "../support/mod.rs"]
 mod support;

@@ -11,11 +11,11 @@ use rmq::engine::protocol::request::table::RequestCode::{self, *};
 use rmq::engine::remoting::frame::{Frame, Reply, Request};
 use serde_json::json;
 
-use crate::cluster::{Cluster, Extra, Outage, Setup};
-use crate::contents::{account, group, message, own_topic};
-use crate::dump::json;
-use crate::relay::{Call, Handling};
-use crate::running::Ending;
+use crate::outcomes::cluster::{Cluster, Extra, Outage, Setup};
+use crate::outcomes::contents::{account, group, message, own_topic};
+use crate::outcomes::dump::json;
+use crate::outcomes::relay::{Call, Handling};
+use crate::outcomes::running::Ending;
 use crate::support::requests::{commit, field, purge, request};
 
 const RETIRE: &str = "broker retire broker-b --idle 100ms --patience 60s --move billing";

@@ -4,7 +4,7 @@ use rmq::engine::protocol::message::received::decode_records;
 use rmq::engine::util::clock::TimestampMs;
 
 use super::*;
-use crate::dump::READ_LOG;
+use crate::outcomes::dump::READ_LOG;
 
 #[test]
 fn a_retirement_that_fails_within_a_queue_releases_only_the_moved_messages() {

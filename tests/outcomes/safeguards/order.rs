@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 
 use super::*;
-use crate::contents::topic;
+use crate::outcomes::contents::topic;
 
 /// The words that a successful command prints.
 #[track_caller]

@@ -8,8 +8,8 @@ mod native;
 
 use rmq::commands::table::COMMANDS;
 
-use crate::case::Case;
-use crate::effects::expand;
+use crate::outcomes::case::Case;
+use crate::outcomes::effects::expand;
 use crate::support::node_process;
 use crate::support::runs::sized;
 

@@ -1,8 +1,8 @@
 //! The rows of `rmq mqadmin`.
 
-use crate::case::Dependence::*;
-use crate::case::{Case, mqadmin};
-use crate::cluster::Extra::*;
+use crate::outcomes::case::Dependence::*;
+use crate::outcomes::case::{Case, mqadmin};
+use crate::outcomes::cluster::Extra::*;
 
 pub fn changes() -> Vec<Case> {
     [servers(), topics(), groups(), rights()].concat()

@@ -1,8 +1,8 @@
 //! The rows of rmq's own commands.
 
-use crate::case::Dependence::*;
-use crate::case::{Case, rmq};
-use crate::cluster::Extra::*;
+use crate::outcomes::case::Dependence::*;
+use crate::outcomes::case::{Case, rmq};
+use crate::outcomes::cluster::Extra::*;
 
 const BACKUP: &str = "backup create orders.rmq -c Test -t Orders";
 const RESTORE: &str = "backup restore orders.rmq -c Test --patience 3s --rename Orders=Copy \

@@ -27,11 +27,11 @@
 //! is promoted after a power cut of the master.
 //!
 //! ```text
-//! RMQ_FAULTS_SECONDS=300 cargo test --test faults        # five minutes instead of three seconds
-//! RMQ_FAULTS_SEED=7 cargo test --test faults             # the same faults at the same times
-//! RMQ_FAULTS_ONLY=power,links cargo test --test faults   # only these kinds (KINDS in schedule.rs)
-//! RMQ_TEST_BINARY=target/release/rmq cargo test --test faults
-//! RMQ_FAULTS_KEEP=1 cargo test --test faults             # keep stores and logs after a success
+//! RMQ_FAULTS_SECONDS=300 cargo test --test processes faults::        # five minutes instead of three seconds
+//! RMQ_FAULTS_SEED=7 cargo test --test processes faults::             # the same faults at the same times
+//! RMQ_FAULTS_ONLY=power,links cargo test --test processes faults::   # only these kinds (KINDS in schedule.rs)
+//! RMQ_TEST_BINARY=target/release/rmq cargo test --test processes faults::
+//! RMQ_FAULTS_KEEP=1 cargo test --test processes faults::             # keep stores and logs after a success
 //! ```
 //!
 //! Power cuts need root, to mount a file system for each broker; without root, brokers are killed
@@ -44,7 +44,6 @@
 //! repeat the faults with their targets and times, but not the scheduling of threads by the machine. A
 //! failed run keeps its directory and prints the path.
 #![cfg(target_os = "linux")]
-#![allow(clippy::print_stdout)]
 
 mod addresses;
 mod administer;
@@ -62,8 +61,6 @@ mod promote;
 mod rot;
 mod schedule;
 mod stored;
-#[path = "../support/mod.rs"]
-mod support;
 mod watch;
 mod world;
 
@@ -97,7 +94,7 @@ fn nothing_acknowledged_is_lost_and_no_offset_runs_ahead() {
     // Must run before other threads start, because they inherit the mounts.
     let can_mount = kinds.contains(&Kind::Power) && power::can_mount();
     if kinds.contains(&Kind::Clock) && nodes::faketime().is_none() {
-        support::skipping::skipped_without("libfaketime, for clock jumps,");
+        crate::support::skipping::skipped_without("libfaketime, for clock jumps,");
     }
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
     let runtime = runtime.worker_threads(2).enable_all().build().unwrap();

@@ -2,7 +2,6 @@
 //!
 //! `table/` says what each command must do. `absence.rs`, `scope.rs` and `interruption.rs` run its
 //! rows with the binary, and judge them by dumps that they read directly from the servers.
-#![allow(clippy::print_stdout, reason = "a run prints its findings")]
 
 mod absence;
 mod case;
@@ -16,7 +15,5 @@ mod relay;
 mod running;
 mod safeguards;
 mod scope;
-#[path = "../support/mod.rs"]
-mod support;
 mod table;
 mod undo;
