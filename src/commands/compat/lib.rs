@@ -1,10 +1,9 @@
-//! Replaces Apache's `mqadmin`, and reads options and prints values as Apache's Java programs do.
+//! Replaces Apache's `mqadmin`, and parses options as Apache's Java programs do.
 //!
 //! This is an internal crate of rmq, and any release can change its items. Programs use the crate
 //! `rmq`. It may use `rmq-messages`, `rmq-cli` and the crates that `rmq-cli` uses.
 
 pub mod command_line;
-pub mod java_text;
 pub mod mqadmin;
 pub mod options;
 pub mod usage;

@@ -13,7 +13,7 @@ use rmq_client::consume::queues::offset_store::StartAt;
 use rmq_client::consume::subscription::Filter;
 use rmq_client::produce::outgoing::Message;
 use rmq_client::produce::producer::{Producer, ProducerConfig};
-use rmq_compat::java_text;
+use rmq_messages::java_text;
 use rmq_messages::send_view::SendView;
 use rmq_util::clock::TimestampMs;
 

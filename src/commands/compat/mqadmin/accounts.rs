@@ -4,11 +4,11 @@ use std::fmt::Display;
 
 use super::call::Call;
 use super::succeeded;
-use crate::java_text::{list as java_list, object, time};
 use rmq_admin::Answers;
 use rmq_admin::servers::Target;
 use rmq_cli::error::CommandResult;
 use rmq_cli::output::changes::Conclude;
+use rmq_messages::java_text::{list as java_list, object, time};
 use rmq_protocol::bodies::acl::PlainAccessConfig;
 
 /// Name of the secret in the output. `getAclConfig` prints the secret, `updateAclConfig` does not.

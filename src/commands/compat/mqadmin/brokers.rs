@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use super::call::Call;
 use super::succeeded;
-use crate::java_text::{front, or_null, time};
 use rmq_admin::Answers;
 use rmq_admin::broker::Cleaning;
 use rmq_admin::cluster::load;
@@ -15,6 +14,7 @@ use rmq_admin::view::BrokerLoad;
 use rmq_cli::error::CommandResult;
 use rmq_cli::output::changes::Conclude;
 use rmq_client::error::Result;
+use rmq_messages::java_text::{front, or_null, time};
 use rmq_protocol::bodies::five::reports::FIELDS_OF_5;
 use rmq_util::clock::TimestampMs;
 

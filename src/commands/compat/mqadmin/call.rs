@@ -8,7 +8,6 @@ use std::time::Duration;
 use encoding_rs::Encoding;
 
 use super::version::Version;
-use crate::java_text::{DEFAULT_BUCKETS, parse_time};
 use crate::options::ParsedOptions;
 use rmq_admin::Answers;
 use rmq_admin::servers::{BrokerAt, Target};
@@ -18,6 +17,7 @@ use rmq_cli::invocation::Cli;
 use rmq_cli::output::changes::Conclude;
 use rmq_client::error::ClientError;
 use rmq_client::session::config::{ClientConfig, NamesrvAddrs};
+use rmq_messages::java_text::{DEFAULT_BUCKETS, parse_time};
 use rmq_protocol::names::ClusterName;
 use rmq_util::clock::TimestampMs;
 

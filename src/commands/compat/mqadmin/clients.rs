@@ -6,7 +6,6 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::call::Call;
-use crate::java_text::{file_name, object, time_digits, time_ms};
 use rmq_admin::Admin;
 use rmq_admin::groups::members::{RunningReport, Trouble, subscriptions_agree, troubles};
 use rmq_cli::error::{CommandError, CommandResult, Kind};
@@ -15,6 +14,7 @@ use rmq_client::consume::push::PushConsumer;
 use rmq_client::consume::push_config::PushConfig;
 use rmq_client::consume::subscription::Filter;
 use rmq_client::error::Result;
+use rmq_messages::java_text::{file_name, object, time_digits, time_ms};
 use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::five::reports::RunningInfo5;
 use rmq_protocol::bodies::groups::connections::ConsumerConnection;

@@ -5,11 +5,11 @@ use serde_json::{Value, json};
 
 use super::call::Call;
 use super::groups::CONSUME_TIMEOUT_MINUTES;
-use crate::java_text::pretty_json_5;
 use rmq_admin::Answers;
 use rmq_admin::servers::Target;
 use rmq_cli::error::{CommandError, CommandResult};
 use rmq_cli::output::changes::Conclude;
+use rmq_messages::java_text::pretty_json_5;
 use rmq_protocol::bodies::json::fastjson::{Form, write};
 
 /// Default directory of the files.

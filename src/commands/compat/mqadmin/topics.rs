@@ -4,7 +4,6 @@ use serde_json::{Map, Value, json};
 
 use super::call::Call;
 use super::succeeded;
-use crate::java_text::{double, front, half_up, map, pretty_json_5, time_ms};
 use rmq_admin::Admin;
 use rmq_admin::Answers;
 use rmq_admin::groups::counting::Counting;
@@ -16,6 +15,7 @@ use rmq_cli::error::{CommandError, CommandResult};
 use rmq_cli::output::changes::Conclude;
 use rmq_client::assign::averagely;
 use rmq_client::session::route::TopicRoute;
+use rmq_messages::java_text::{double, front, half_up, map, pretty_json_5, time_ms};
 use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::json::fastjson::Form;
 use rmq_protocol::bodies::route::TopicRouteData;

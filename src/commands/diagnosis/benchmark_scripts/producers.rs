@@ -13,8 +13,8 @@ use rmq_cli::invocation::Cli;
 use rmq_client::bench::load::{Limit, Load};
 use rmq_client::bench::measure::{self, Live};
 use rmq_client::bench::senders::{Producers, Senders, Template, Way};
-use rmq_compat::java_text::time_ms;
 use rmq_compat::options::{Opt, value};
+use rmq_messages::java_text::time_ms;
 use rmq_util::clock::TimestampMs;
 
 const THREADS: Opt = value('w', "threadCount", "Messages on their way at a time, 64 by default");

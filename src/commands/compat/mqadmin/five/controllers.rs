@@ -1,7 +1,6 @@
 //! mqadmin's commands for Apache's controller mode.
 
 use super::in_rounds;
-use crate::java_text::{list, or_null};
 use crate::mqadmin::brokers::print_config;
 use crate::mqadmin::call::Call;
 use rmq_admin::Admin;
@@ -10,6 +9,7 @@ use rmq_admin::servers::{BrokerAt, Target};
 use rmq_cli::error::{CommandError, CommandResult};
 use rmq_cli::output::changes::Conclude;
 use rmq_client::error::ClientError;
+use rmq_messages::java_text::{list, or_null};
 use rmq_protocol::bodies::five::controller::{Epoch, SyncState};
 use rmq_protocol::headers::five::{ElectMasterHeader, ForgetBrokersHeader};
 use rmq_protocol::names::BrokerName;

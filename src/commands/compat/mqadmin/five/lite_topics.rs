@@ -5,13 +5,13 @@ use std::cmp::Reverse;
 
 use serde_json::json;
 
-use crate::java_text::{front, list, or_null, time_ms};
 use crate::mqadmin::call::Call;
 use rmq_admin::Admin;
 use rmq_admin::servers::BrokerAt;
 use rmq_admin::topics::lite::LiteReport;
 use rmq_cli::error::CommandResult;
 use rmq_client::error::ClientError;
+use rmq_messages::java_text::{front, list, or_null, time_ms};
 use rmq_protocol::bodies::five::lite::{
     LiteBroker, LiteClient, LiteGroup, LiteLag, LiteTopic, ParentTopic,
 };

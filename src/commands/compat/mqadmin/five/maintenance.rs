@@ -2,7 +2,6 @@
 
 use serde_json::Value;
 
-use crate::java_text::{pretty_json_5, time};
 use crate::mqadmin::brokers::{heading, role};
 use crate::mqadmin::call::Call;
 use crate::mqadmin::succeeded;
@@ -10,6 +9,7 @@ use rmq_admin::Answers;
 use rmq_admin::servers::maintenance::Maintenance;
 use rmq_cli::error::{CommandError, CommandResult};
 use rmq_cli::output::changes::Conclude;
+use rmq_messages::java_text::{pretty_json_5, time};
 use rmq_protocol::headers::five::RemoveBrokerHeader;
 use rmq_util::clock::TimestampMs;
 

@@ -1,10 +1,10 @@
 //! mqadmin's commands for the replication from masters to slaves.
 
 use super::in_rounds;
-use crate::java_text::{or_null, time_ms};
 use crate::mqadmin::call::Call;
 use rmq_admin::servers::maintenance::Maintenance;
 use rmq_cli::error::CommandResult;
+use rmq_messages::java_text::{or_null, time_ms};
 use rmq_protocol::bodies::five::replication::{MasterLink, ReplicationStatus};
 
 /// `haStatus`: shows the slaves of masters, or the master of a slave.

@@ -1,6 +1,5 @@
 //! mqadmin's commands for the users of ACL 2.0 and their policies. Like Apache's, they print passwords.
 
-use crate::java_text::{list as java_list, or_null};
 use crate::mqadmin::call::Call;
 use crate::mqadmin::succeeded;
 use rmq_admin::Answers;
@@ -9,6 +8,7 @@ use rmq_admin::servers::{BrokerAt, Target};
 use rmq_cli::error::{CommandError, CommandResult};
 use rmq_cli::output::changes::Conclude;
 use rmq_cli::output::changes::conclude_outcomes;
+use rmq_messages::java_text::{list as java_list, or_null};
 use rmq_protocol::bodies::users::{AclInfo, EntryInfo, PolicyInfo, UserInfo};
 use rmq_protocol::headers::users::{ListAclsHeader, SubjectHeader};
 

@@ -1,6 +1,5 @@
 //! mqadmin's commands that move the offsets of consumer groups.
 
-use crate::java_text::{front, parse_time};
 use crate::mqadmin::call::Call;
 use rmq_admin::Admin;
 use rmq_admin::Answers;
@@ -11,6 +10,7 @@ use rmq_admin::groups::reset::{Mover, Reset};
 use rmq_admin::view::{OffsetReset, RollbackRow, TargetRow};
 use rmq_cli::error::{CommandError, CommandResult};
 use rmq_cli::output::changes::Conclude;
+use rmq_messages::java_text::{front, parse_time};
 use rmq_protocol::names::{GroupName, QueueId, QueueOffset, TopicName};
 use rmq_util::clock::TimestampMs;
 

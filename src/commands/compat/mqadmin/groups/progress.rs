@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use crate::java_text::{front, half_up, time};
 use crate::mqadmin::call::Call;
 use rmq_admin::Admin;
 use rmq_admin::Answers;
@@ -12,6 +11,7 @@ use rmq_admin::servers::outcome::Outcome;
 use rmq_admin::topics::reports::total;
 use rmq_cli::error::CommandResult;
 use rmq_cli::output::changes::Conclude;
+use rmq_messages::java_text::{front, half_up, time};
 use rmq_protocol::bodies::five::reports::GroupStats;
 use rmq_protocol::names::{GroupName, MessageQueue, TopicName};
 use rmq_protocol::version::version_name;

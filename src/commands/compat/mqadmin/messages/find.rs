@@ -6,7 +6,6 @@ use std::path::PathBuf;
 use encoding_rs::Encoding;
 
 use super::send::result_text;
-use crate::java_text::{ends_of_queue, file_name, object, properties, time, time_ms};
 use crate::mqadmin::call::Call;
 use rmq_admin::Admin;
 use rmq_admin::Answers;
@@ -19,6 +18,7 @@ use rmq_client::consume::pull::{PullConsumer, PullResult};
 use rmq_client::consume::subscription::Filter;
 use rmq_client::produce::outgoing::Message;
 use rmq_client::produce::producer::{Producer, ProducerConfig, QueueChoice};
+use rmq_messages::java_text::{ends_of_queue, file_name, object, properties, time, time_ms};
 use rmq_protocol::message::properties::ORDER_KEYS;
 use rmq_protocol::message::received::ReceivedMessage;
 use rmq_protocol::message::record::parse_offset_message_id;

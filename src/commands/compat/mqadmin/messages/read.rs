@@ -4,11 +4,11 @@ use std::collections::HashMap;
 
 use encoding_rs::{Encoding, UTF_8};
 
-use crate::java_text::{ends_of_queue, message_with, pretty_json_5, properties};
 use crate::mqadmin::call::Call;
 use rmq_cli::error::{CommandError, CommandResult};
 use rmq_client::consume::pull::{PullConsumer, PullResult, PullStatus};
 use rmq_client::consume::subscription::Filter;
+use rmq_messages::java_text::{ends_of_queue, message_with, pretty_json_5, properties};
 use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::json::fastjson::Form;
 use rmq_protocol::headers::messages::query::QueryConsumeQueueHeader;

@@ -1,4 +1,6 @@
 //! Formats names, times and objects in the same way as Apache's Java programs.
+//!
+//! `mqadmin` calls these functions for each message, so they are in this optimised crate.
 
 use std::fmt;
 
@@ -81,7 +83,7 @@ pub fn double(value: f64) -> String {
 }
 
 /// Prepares `value` for `{:.2}`. Java rounds the shortest decimal form half up, and Rust the exact value.
-pub(crate) fn half_up(value: f64) -> f64 {
+pub fn half_up(value: f64) -> f64 {
     value.next_up()
 }
 
