@@ -1,5 +1,6 @@
 //! `rmq compare`, and the comparison with which a restore and a mirror end.
 
+use std::cmp::Reverse;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -199,7 +200,7 @@ async fn record(cli: &Cli, files: &[PathBuf], identity: Identity) -> CommandResu
         warn_of_partial(cli, file.header());
         recording.begin(file.header());
         let read = move || {
-            while let Some(block) = file.next()? {
+            while let Some(block) = file.next_block()? {
                 recording.add(&block);
             }
             Ok(recording)
@@ -240,7 +241,7 @@ pub(super) async fn check(
 /// A line for each of the worst rows.
 fn in_words<'r>(rows: impl Iterator<Item = &'r Row>) -> Vec<String> {
     let mut rows: Vec<&Row> = rows.collect();
-    rows.sort_by(|a, b| b.result.cmp(&a.result));
+    rows.sort_by_key(|row| Reverse(row.result));
     let lines = rows.iter().take(SHOWN).map(|row| {
         let first = row.counts.first_offset.map(|offset| format!(" (first at offset {offset})"));
         format!("{}: {}{}", row.name(), row.differences.join(", "), first.unwrap_or_default())

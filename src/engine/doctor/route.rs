@@ -107,13 +107,16 @@ fn steps(looks: Vec<Look>) -> Vec<Step> {
     CHECKS.map(step).into()
 }
 
+/// The address of a name server, and its route if it has one.
+type RouteOfServer = (String, Option<TopicRouteData>);
+
 /// Returns the route of the topic from each name server that answers. Fails if one of them does
 /// not say whether it has a route.
 fn routes<'a>(
     admin: &'a Admin,
     servers: &'a [NameServer],
     topic: &'a TopicName,
-) -> BoxFuture<'a, Result<Vec<(String, Option<TopicRouteData>)>, ClientError>> {
+) -> BoxFuture<'a, Result<Vec<RouteOfServer>, ClientError>> {
     Box::pin(async move {
         let answering = servers.iter().filter(|server| server.known.is_ok());
         let addresses: Vec<String> = answering.map(|server| server.address.clone()).collect();

@@ -1,5 +1,6 @@
 //! The page of a consumer group.
 
+use std::cmp::Reverse;
 use std::collections::HashMap;
 
 use maud::{Markup, html};
@@ -165,7 +166,7 @@ fn lite_topics(s: &Scene, brokers: &[GroupOnOne]) -> Markup {
         return Markup::default();
     };
     let mut rows = Vec::from_iter(brokers.iter().flat_map(|broker| &broker.lite_topics));
-    rows.sort_by(|a, b| b.lag.cmp(&a.lag));
+    rows.sort_by_key(|row| Reverse(row.lag));
     let table = Table::new(s, rows)
         .column("Lite topic", |row| one_line(&row.name).into_owned())
         .number("Lag", |row| count(row.lag));

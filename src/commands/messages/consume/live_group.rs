@@ -120,7 +120,7 @@ impl GroupUse<'_> {
         match Filter::tags(&theirs.sub_string) {
             Ok(Filter::All) => tags.is_empty(),
             Ok(Filter::Tags(their_tags)) => {
-                tags.into_iter().collect::<BTreeSet<_>>() == their_tags.iter().collect()
+                tags.iter().collect::<BTreeSet<_>>() == their_tags.iter().collect()
             }
             _ => false,
         }

@@ -108,7 +108,7 @@ impl UnreadQueue {
         self.open.first().copied().unwrap_or(self.next)
     }
 
-    pub fn len(&self) -> u64 {
+    pub fn message_count(&self) -> u64 {
         self.open.len() as u64 + self.end.since(self.next).max(0).unsigned_abs()
     }
 

@@ -173,14 +173,14 @@ impl<R: Read> Decoder<R> {
     /// Reads and checks the rest of the file. `meter` counts its bytes.
     pub fn verify(mut self, meter: &Meter) -> Result<Summary> {
         let mut counted = 0;
-        while self.next()?.is_some() {
+        while self.next_block()?.is_some() {
             meter.add(self.summary.len - std::mem::replace(&mut counted, self.summary.len));
         }
         Ok(self.summary)
     }
 
     /// Returns the next block, or `None` after the trailer.
-    pub fn next(&mut self) -> Result<Option<Block>> {
+    pub fn next_block(&mut self) -> Result<Option<Block>> {
         let (kind, mut plain) = self.get()?;
         if kind == TRAILER {
             let trailer: Trailer = serde_json::from_slice(&plain).map_err(|e| self.damaged(e))?;

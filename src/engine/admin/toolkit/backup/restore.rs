@@ -258,7 +258,7 @@ fn read<W: Send + 'static>(
 ) -> (mpsc::Receiver<Block>, JoinHandle<Result<W>>) {
     let (sender, blocks) = mpsc::channel(BLOCKS_AHEAD);
     let reading = spawn_blocking(move || {
-        while let Some(block) = file.next()? {
+        while let Some(block) = file.next_block()? {
             watch(&mut watcher, &block);
             sender.blocking_send(block).map_err(|_| io::Error::from(io::ErrorKind::Interrupted))?;
         }

@@ -80,7 +80,7 @@ impl Retirement {
             }
         }
         self.release(&release(unread.end)).await?;
-        if let missing @ 1.. = unread.len().saturating_sub(count) {
+        if let missing @ 1.. = unread.message_count().saturating_sub(count) {
             let MessageQueue { topic, queue_id, .. } = queue;
             self.warnings.push(format!(
                 "{group} does not get {missing} of its messages in queue {queue_id} of {topic}: they are purged, expired or damaged"

@@ -167,7 +167,7 @@ impl Backlog {
         self.names.range(following(after)).map(|(digest, name)| (*digest, *name))
     }
 
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.names.len()
     }
 

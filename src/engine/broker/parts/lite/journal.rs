@@ -40,7 +40,7 @@ pub enum Update {
 
 impl Update {
     /// Approximate size in bytes.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         const NAME_LEN: usize = 48;
         const OPEN_LEN: usize = 32;
         match self {
