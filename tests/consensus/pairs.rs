@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use openraft::ChangeMembers;
+use openraft::async_runtime::WatchReceiver;
 use rmq::engine::consensus::local::LocalLog;
 use rmq::engine::consensus::pair::{Contact, FIRST_WITNESS, WitnessAt};
 use rmq::engine::store::FlushMode;
@@ -94,6 +95,34 @@ fn a_lone_leader_serves_and_restarts_without_any_controller() {
             group.start([leader]).await.unwrap();
         }
         group.settle().await.unwrap();
+    });
+}
+
+#[test]
+fn a_leader_refuses_no_message_while_it_takes_a_local_witness() {
+    with_pair(async |mut pair| {
+        leave_alone(&mut pair).await;
+        let Pair { mut group, leader, .. } = pair;
+        let node = &group.nodes[&leader];
+        let first = group.next_message;
+
+        // One message arrives before the change, and one before the new witness has responded.
+        let mut metrics = node.member.raft.metrics();
+        let mut previous = None;
+        while node.member.needed_controller().is_some() {
+            let witness = node.member.witness();
+            if witness != previous {
+                previous = witness;
+                assert!(node.member.has_majority());
+                assert!(node.log.send(group.next_message, 8));
+                group.next_message += 1;
+            }
+            metrics.changed().await.unwrap();
+        }
+
+        sleep(Duration::from_secs(1)).await;
+        let acked = &group.model.lock().acked;
+        assert_eq!(acked.range(first..).count(), 2);
     });
 }
 

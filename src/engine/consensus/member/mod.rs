@@ -2,6 +2,7 @@
 
 mod divergence;
 mod inquiry;
+mod majority;
 mod pending_flush;
 mod reconcile;
 mod requests;
@@ -15,7 +16,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use openraft::async_runtime::{Instant, WatchReceiver};
+use openraft::async_runtime::WatchReceiver;
 use openraft::impls::ProgressResponder;
 use openraft::raft::{AppendEntriesRequest, ClientWriteResult, SnapshotResponse, VoteRequest};
 use openraft::storage::{Snapshot, SnapshotMeta};
@@ -27,6 +28,7 @@ use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::task::JoinSet;
 
 use self::inquiry::Inquiry;
+use self::majority::FormerMajority;
 use self::pending_flush::PendingFlush;
 pub(super) use self::requests::STORE_IS_COPY;
 use super::doubt::{Doubt, Progress};
@@ -48,8 +50,6 @@ use rmq_util::tasks::{boxed, spawn};
 
 /// Longest time that the removal of old entries waits until the settings are committed.
 const CONFIRMATION: Duration = Duration::from_secs(3);
-/// Age of the last responses of a majority after which the others count as gone.
-const MAJORITY_AGE: Duration = Duration::from_millis(800);
 /// Timeout of a request for the progress of another member.
 const PROGRESS_TIMEOUT: Duration = Duration::from_millis(500);
 
@@ -92,6 +92,9 @@ pub struct Member {
     visible_at_start: Option<LogId>,
     /// The latest flush during which a heartbeat has arrived.
     pending_flush: Mutex<Option<PendingFlush>>,
+    /// Held while an entry is proposed, and during a change of the members (`majority.rs`).
+    proposing: tokio::sync::Mutex<()>,
+    former_majority: Mutex<Option<FormerMajority>>,
     /// Watches the leader. It ends with the member, because it keeps the Raft library alive.
     _watcher: JoinSet<()>,
 }
@@ -148,6 +151,8 @@ impl Member {
             copies,
             accepts_loss: false.into(),
             takeover: Notify::new(),
+            proposing: tokio::sync::Mutex::default(),
+            former_majority: Mutex::default(),
             dismissal: OnceLock::new(),
             has_orphans,
             disputes,
@@ -336,22 +341,13 @@ impl Member {
         }
     }
 
-    /// Whether this member leads and a majority has answered lately.
-    pub fn has_majority(&self) -> bool {
-        if self.all_voters().len() == 1 {
-            return self.raft.is_leader();
-        }
-        let leader = self.raft.as_leader();
-        let acked = leader.ok().and_then(|leader| leader.last_quorum_acked());
-        acked.is_some_and(|acked| acked.elapsed() < self.timing.scaled(MAJORITY_AGE))
-    }
-
     /// Proposes a change in `term`, which this member leads. Returns its future result.
     pub async fn propose(
         &self,
         term: u64,
         change: Change,
     ) -> io::Result<OneshotReceiverOf<Types, ClientWriteResult<Types>>> {
+        let _proposing = self.proposing.lock().await;
         let (responder, result) = ProgressResponder::complete_only();
         let request = self.raft.write(change).responder(responder);
         let request = request.with_leader(CommittedLeaderId { term });

@@ -8,8 +8,7 @@ pub struct Timing {
     /// Time between two heartbeats of the leader.
     pub heartbeat: Duration,
     /// The base of the election timeout. After the last heartbeat, followers wait for twice this time,
-    /// and then for
-    /// once to twice this time, so that not all ask for votes at once.
+    /// and then for once to twice this time, so that not all ask for votes at once.
     pub patience: Duration,
 }
 
