@@ -123,6 +123,30 @@ async fn a_retention_moves_with_the_clock_and_spares_what_a_marked_group_has_not
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_retention_reads_a_young_queue_only_once() {
+    let clock = Clock::new();
+    let [port] = free_ports();
+    let mut machine = Machine::start(&clock, port, String::new()).await;
+    all_succeed(&machine, [create_topic("T")]).await;
+    fill(&machine, 2).await;
+    // The newest entries of a queue are in memory until then.
+    machine.restart(Stop::Clean).await;
+    let reads_of_round = async || {
+        machine.conditions.queue_reads.store(0, Ordering::SeqCst);
+        all_succeed(&machine, [set_policy("topic T", "+rmq.retention=30s")]).await;
+        machine.conditions.queue_reads.load(Ordering::SeqCst)
+    };
+    assert!(reads_of_round().await > 0);
+    clock.shift(20_000);
+    assert_eq!(reads_of_round().await, 0);
+
+    clock.shift(20_000);
+    reads_of_round().await;
+    assert_eq!(start(&machine), 2);
+    machine.running.broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn no_log_file_expires_while_the_marks_are_lost() {
     let mut shop = Shop::open("").await;
     (0..3).for_each(|_| _ = shop.running.store("T", 0, &[0; 100_000], ""));

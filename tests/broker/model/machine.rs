@@ -74,6 +74,8 @@ pub struct Conditions {
     pub is_config_read_only: AtomicBool,
     /// How much of a full disk is used.
     pub full_percent: AtomicU64,
+    /// How often a file of a consume queue of the topic `T` was read.
+    pub queue_reads: AtomicU64,
 }
 
 impl Hook for Conditions {
@@ -81,6 +83,9 @@ impl Hook for Conditions {
         let is_config = path.iter().any(|name| name == "config");
         if is_config && op.changes() && self.is_config_read_only.load(Ordering::SeqCst) {
             return Verdict::Fail(nix::libc::EROFS);
+        }
+        if op == Op::ReadAt && path.iter().any(|name| name == "T") {
+            self.queue_reads.fetch_add(1, Ordering::SeqCst);
         }
         self.failing.before(disk, op, path)
     }
@@ -139,6 +144,7 @@ impl Machine {
             is_full: false.into(),
             is_config_read_only: false.into(),
             full_percent: 99.into(),
+            queue_reads: 0.into(),
         });
         let disk = MemDisk::new(false);
         let root = tempfile::tempdir().unwrap();

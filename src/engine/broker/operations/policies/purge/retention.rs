@@ -1,6 +1,7 @@
 //! Applies the retention of topics by repeated purges. Only a master decides; its copies apply its
 //! state records.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use super::failed::{first_awaited, first_awaited_in_lite_topics};
@@ -10,6 +11,7 @@ use crate::operations::policies::keeping::{
     Kept, kept_offsets, kept_topics, marked_groups_of, marks_are_lost,
 };
 use crate::state::appends::NotPut;
+use crate::state::first_messages::{FirstByQueue, FirstMessage};
 use rmq_protocol::bodies::policy::{RETENTION, retention_of};
 use rmq_protocol::bodies::topic_config::TopicConfig;
 use rmq_protocol::name_rules::PURGE_TOPIC;
@@ -30,14 +32,22 @@ pub fn expire(broker: &Broker) {
 /// while the marks are lost, because any unread message might have to be kept.
 fn record_expired(broker: &Broker) -> Result<(), NotPut> {
     let topics = broker.topics.table().select(|topic| topic.attributes.contains_key(RETENTION));
+    let mut known_firsts = broker.first_messages.take();
     if topics.is_empty() || marks_are_lost(broker) {
         return Ok(());
     }
 
     let kept = kept_topics(broker);
     let now = broker.store.trusted_now();
-    let purges: Vec<Purge> =
-        topics.iter().filter_map(|topic| expired(broker, &kept, topic, now)).collect();
+    let mut purges = Vec::new();
+    let mut found_firsts = HashMap::with_capacity(topics.len());
+    for topic in &topics {
+        let mut firsts = known_firsts.remove(&topic.topic_name).unwrap_or_default();
+        purges.extend(expired(broker, &kept, topic, now, &mut firsts));
+        found_firsts.insert(topic.topic_name.clone(), firsts);
+    }
+    broker.first_messages.set(found_firsts);
+
     let mut bodies = encode_records(broker, &purges);
     if bodies.is_empty() {
         return Ok(());
@@ -61,6 +71,7 @@ fn expired(
     kept: &Kept,
     settings: &Arc<TopicConfig>,
     now: TimestampMs,
+    firsts: &mut FirstByQueue,
 ) -> Option<Purge> {
     let topic = &*settings.topic_name;
     let retention_ms = i64::try_from(retention_of(&settings.attributes)?.as_millis()).ok()?;
@@ -68,7 +79,7 @@ fn expired(
 
     let mut starts = Vec::new();
     for id in broker.store.queue_ids(topic) {
-        match first_spared(broker, kept, topic, id, oldest) {
+        match first_spared(broker, kept, topic, id, oldest, firsts) {
             Ok(Some(start)) => starts.push((id, start)),
             Ok(None) => {}
             Err(error) => tracing::warn!(%error, topic, "messages outlive their retention"),
@@ -84,9 +95,13 @@ fn first_spared(
     topic: &str,
     id: QueueId,
     oldest: TimestampMs,
+    firsts: &mut FirstByQueue,
 ) -> Result<Option<QueueOffset>, StoreError> {
-    // Young messages stay.
-    let mut start = first_young(&broker.store, topic, id, oldest)?;
+    // Young messages stay. Most queues have no others, and need no search.
+    if is_empty_or_young(&broker.store, topic, id, oldest, firsts)? {
+        return Ok(None);
+    }
+    let mut start = broker.store.first_stored_since((topic, id), oldest)?;
     // Messages that a marked group has not read stay.
     for group in marked_groups_of(kept, topic) {
         start = start.min(kept_offsets(broker, (group, topic, id)).start);
@@ -100,19 +115,26 @@ fn first_spared(
     Ok((start > first).then_some(start))
 }
 
-/// The first message from the time `oldest` on. Most queues need no search.
-fn first_young(
+/// Whether a queue has no message from before the time `oldest`. Updates its entry in `firsts`.
+fn is_empty_or_young(
     store: &Store,
     topic: &str,
     id: QueueId,
     oldest: TimestampMs,
-) -> Result<QueueOffset, StoreError> {
-    let first = store.min_offset(topic, id);
-    if store.time_at(topic, id, first)? >= Some(oldest) {
-        Ok(first)
-    } else {
-        store.first_stored_since((topic, id), oldest)
+    firsts: &mut FirstByQueue,
+) -> Result<bool, StoreError> {
+    let offset = store.min_offset(topic, id);
+    // An old entry is read again, because its topic may have been deleted and created anew.
+    if firsts.get(&id).is_some_and(|first| first.offset == offset && first.stored >= oldest) {
+        return Ok(true);
     }
+    if offset >= store.max_offset(topic, id) {
+        return Ok(true);
+    }
+
+    let Some(stored) = store.time_at(topic, id, offset)? else { return Ok(false) };
+    firsts.insert(id, FirstMessage { offset, stored });
+    Ok(stored >= oldest)
 }
 
 /// The purges that are in effect for all queues, also in topics that no longer have a retention.
