@@ -100,6 +100,10 @@ impl World {
 
     /// Creates a world with a cluster that has ACL 2.0. Commands sign with the account of a super user.
     pub fn with_users() -> Self {
+        Self::with_users_on("single")
+    }
+
+    pub fn with_users_on(topology: &str) -> Self {
         let mut world = Self::without_cluster();
         let user = format!(
             r#"initAuthenticationUser={{"username":"{}","password":"{}"}}"#,
@@ -107,7 +111,8 @@ impl World {
         );
         let switches =
             ["--set", "authenticationEnabled=true", "--set", "authorizationEnabled=true"];
-        let up = world.rmq(&[&["up", "--set", &user], &switches[..]].concat());
+        let up =
+            world.rmq(&[&["up", "--topology", topology, "--set", &user], &switches[..]].concat());
         assert!(up.status.success(), "{}", String::from_utf8_lossy(&up.stderr));
         world.account = Some(ADMIN);
         world

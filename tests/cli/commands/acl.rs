@@ -50,3 +50,16 @@ fn an_entry_that_survives_delete_acl_gets_a_warning_and_can_be_revoked() {
     world.ok("acl set shop --revoke Topic:Pay");
     assert!(!world.ok("acl show shop").contains("Topic:Pay"));
 }
+
+#[test]
+fn a_slave_gets_the_user_of_its_master_and_a_master_without_it_is_named() {
+    let world = World::with_users_on("2m-2s-sync");
+    world.ok(&format!("acl set shop --secret shop-secret -b {}", world.broker()));
+    let allow = "acl set shop --allow Topic:Orders=Pub";
+    assert_ends(&world.run(allow), 2, "broker-b at ");
+
+    let other_master = format!("127.0.0.1:{}", world.base_port() + 10);
+    world.ok(&format!("acl set shop --secret shop-secret -b {other_master}"));
+    world.ok(allow);
+    assert_eq!(world.ok("acl show shop").matches("Orders").count(), 4);
+}

@@ -6,6 +6,7 @@ use super::{UNKNOWN, conclude_for_change, of_both_kinds};
 use super::{account, named_right, restrictions, right, summary, users};
 use rmq_admin::access::users::{Access, UserChange};
 use rmq_admin::access::{AccessChange, account_change};
+use rmq_admin::servers::BrokerAt;
 use rmq_admin::toolkit::masters::missed::Missed;
 use rmq_cli::command::{Command, JsonForm};
 use rmq_cli::error::{CommandError, CommandResult, Kind};
@@ -126,11 +127,13 @@ impl AclSet {
     /// Warns and asks if a new entry ends a restriction of the user on one of the `brokers`.
     fn confirm_lifted_restrictions(&self, cli: &Cli, brokers: &[Access]) -> CommandResult {
         let mut warnings = BTreeSet::new();
-        for old in brokers.iter().filter_map(|access| access.user(&self.account)) {
+        for access in brokers {
+            let Some(old) = access.user(&self.account) else { continue };
             // An entry that `--revoke` names is meant to end.
             let mut kept = old.clone();
             self.remove_revoked(&mut kept);
-            warnings.extend(restrictions::lifted(&kept, &self.applied_to_user(Some(old))?));
+            let new = self.applied_to_user(Some(old), &access.accounts.broker)?;
+            warnings.extend(restrictions::lifted(&kept, &new));
         }
 
         if self.dry_run || warnings.is_empty() {
@@ -188,7 +191,7 @@ impl AclSet {
         }
 
         if is_account {
-            let new = self.applied_to(base_account)?;
+            let new = self.applied_to(base_account, broker)?;
             let has_new_secret = old_account.is_some_and(|old| old.secret_key != new.secret_key);
             let after = summary(&new) + if has_new_secret { " with a new secret" } else { "" };
             let before = if access.hides_accounts {
@@ -201,7 +204,7 @@ impl AclSet {
         }
 
         if is_user {
-            let new = self.applied_to_user(base_user)?;
+            let new = self.applied_to_user(base_user, broker)?;
             states.push(users::before_and_after(old_user, &new));
             requests.extend(UserChange::between(old_user, &new).iter().map(UserChange::request));
         }
@@ -215,9 +218,13 @@ impl AclSet {
     }
 
     /// Like [`AclSet::applied_to`], for a user of ACL 2.0.
-    fn applied_to_user(&self, old: Option<&UserRecord>) -> CommandResult<UserRecord> {
+    fn applied_to_user(
+        &self,
+        old: Option<&UserRecord>,
+        broker: &BrokerAt,
+    ) -> CommandResult<UserRecord> {
         if old.is_none() && self.secret.is_none() {
-            return Err(self.no_secret());
+            return Err(self.no_secret(broker));
         }
 
         let mut new = old.cloned().unwrap_or_default();
@@ -270,19 +277,24 @@ impl AclSet {
         Ok(new)
     }
 
-    fn no_secret(&self) -> CommandError {
+    fn no_secret(&self, broker: &BrokerAt) -> CommandError {
         CommandError::usage(format!("new account `{}` needs a secret", self.account))
+            .because(format!("{} at {} does not have it yet", broker.name, broker.address))
             .hint("add --secret")
     }
 
     /// Returns the account with the requested changes. `old` is the account as the broker has it
     /// now; `None` creates a new one.
-    fn applied_to(&self, old: Option<&PlainAccessConfig>) -> CommandResult<PlainAccessConfig> {
+    fn applied_to(
+        &self,
+        old: Option<&PlainAccessConfig>,
+        broker: &BrokerAt,
+    ) -> CommandResult<PlainAccessConfig> {
         let mut new = old.cloned().unwrap_or_default();
         new.access_key = Some(self.account.clone());
         new.secret_key = self.secret.clone().or(new.secret_key);
         if new.secret_key.is_none() {
-            return Err(self.no_secret());
+            return Err(self.no_secret(broker));
         }
 
         new.admin = self.admin.unwrap_or(new.admin);
