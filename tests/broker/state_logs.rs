@@ -205,8 +205,8 @@ impl Master {
         let mut paid = first.receive().await;
         let mut late = Member::join(&self.running, "late", "a || b || c").await;
         assert_eq!(late.receive().await, [rounds, &["new"]].concat().join(" "));
-        if paid.is_empty() {
-            // The cursor is loaded, so these messages are still invisible.
+        if paid.split_whitespace().count() < rounds.len() {
+            // The cursor is loaded, so the messages of the last minute are still invisible.
             self.clock.skip(61_000);
             paid = first.receive().await;
         }
