@@ -187,6 +187,11 @@ impl GrowingCluster {
         serde_json::from_slice(self.ok(broker, &Request::bare(code)).body()).unwrap()
     }
 
+    /// Whether `broker` has not finished joining by itself.
+    pub fn is_joining(&self, broker: &str) -> bool {
+        self.table(broker, RequestCode::GetAllTopicConfig).to_string().contains("rmq.joining")
+    }
+
     pub fn topics(&self, broker: &str) -> Value {
         self.table(broker, RequestCode::GetAllTopicConfig)["topicConfigTable"].take()
     }

@@ -90,6 +90,20 @@ fn a_broker_that_joins_by_itself_continues_its_wait_after_a_restart() {
 }
 
 #[test]
+fn a_join_fails_while_the_only_other_master_is_joining_itself() {
+    let mut cluster = one_master();
+    let mut member = Member::broadcasting("g", "member", "T");
+    member.rebalance(&cluster);
+    cluster.launch("c", AUTO_JOIN);
+    until("the topic without consumers is open", || cluster.is_open("c", "Idle"));
+    member.connect(&cluster);
+    cluster.stop("a");
+    cluster.expect(0, "broker forget a");
+    cluster.add("d", "");
+    assert!(cluster.expect(1, "broker join d").err.contains("c is still joining itself"));
+}
+
+#[test]
 fn a_topic_that_is_read_only_on_purpose_stays_so() {
     let mut cluster = one_master();
     cluster.add("c", "");

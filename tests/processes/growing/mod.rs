@@ -26,6 +26,7 @@ use self::cluster::{AUTO_JOIN, CLOSED, GrowingCluster};
 use crate::support::node_process::NodeProcess;
 use crate::support::requests::create_topic;
 use crate::support::runs::{Run, sized};
+use crate::support::waiting::until;
 
 const PULLS: &str = "billing";
 const POPS: &str = "audit";
@@ -274,6 +275,8 @@ impl History {
             self.cluster.launch(&name, &format!("{} {AUTO_JOIN}", self.settings));
             self.meet_joining_broker(&name);
             self.cluster.until_writable(&name);
+            // It accepts messages while it still waits for consumers, but is not compared with others.
+            until("the broker has joined", || !self.cluster.is_joining(&name));
         } else {
             self.cluster.add(&name, self.settings);
             self.join_by_command(&name);

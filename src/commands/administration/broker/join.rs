@@ -99,6 +99,13 @@ impl BrokerJoin {
             return Err(CommandError::not_found(headline).hint("rmq topic list"));
         }
 
+        if let Some(source) = masters.unfinished_source_for(&names) {
+            let headline = "no running master has the settings of the cluster";
+            return Err(CommandError::failed(headline)
+                .because(format!("{} is still joining itself", source.name()))
+                .hint("run the command again when it has joined, or when another master is back"));
+        }
+
         let plan = masters.plan_join(&names, &requested)?;
         plan.warnings.iter().for_each(|warning| cli.out.warn(warning));
         let mut ordered = plan.new_topics();
