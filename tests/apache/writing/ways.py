@@ -106,7 +106,7 @@ def oversized(job):
     try:
         return acknowledged(messages, job.rmq("produce", job.name, "%i", "--count", 2, "--queue", 0, "--property", f"long={value}"))
     except CommandFailed as error:
-        if "MESSAGE_ILLEGAL" not in str(error):
+        if "with code 13:" not in str(error):
             raise
         return []
 
