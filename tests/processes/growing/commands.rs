@@ -322,11 +322,14 @@ fn ordered_groups_transactions_and_doubts_are_waited_for() {
         ]
     );
     assert_eq!(cluster.queues("b", "T"), 0);
-    let line = "broker retire a --idle 1ms --patience 900ms --move unknown --move ordered";
+    let retire = "broker retire a --idle 1ms --move unknown --move ordered";
+    let mut patience_ms = 900;
     let mut moved = Vec::new();
     // On a busy machine, the patience can end before the move begins.
     until("a run moves the message", || {
-        assert!(!cluster.expect(4, line).err.contains("can be removed"));
+        let line = format!("{retire} --patience {patience_ms}ms");
+        patience_ms *= 2;
+        assert!(!cluster.expect(4, &line).err.contains("can be removed"));
         moved = cluster.pull("b", "unknown", "T", 9);
         !moved.is_empty()
     });
