@@ -65,7 +65,6 @@ use self::state::waiting::workers::BlockingLanes;
 use self::stats::Stats;
 use crate::config::keys::BrokerConfig;
 use crate::state::audit::Audit;
-use crate::state::first_messages::FirstMessages;
 use crate::state::limiters::Limiters;
 use crate::stats::paces::Paces;
 use rmq_consensus::member::Member;
@@ -126,7 +125,6 @@ pub struct Broker {
     pub console: OnceLock<Arc<dyn HttpService>>,
     /// The marks of groups that keep their unread messages, as the log has them.
     marks: Marks,
-    first_messages: FirstMessages,
     /// How much of each rate limit is used.
     limiters: Limiters,
     /// The audit log of changes and refusals.

@@ -48,7 +48,6 @@ use crate::state::appends::Appender;
 use crate::state::audit::Audit;
 use crate::state::catalog::new_topics::NewTopics;
 use crate::state::catalog::wake::Wake;
-use crate::state::first_messages::FirstMessages;
 use crate::state::limiters::Limiters;
 use crate::state::lite::Lite;
 use crate::state::marks::Marks;
@@ -254,7 +253,6 @@ impl Broker {
             paces: Paces::default(),
             console: OnceLock::new(),
             marks: Marks::default(),
-            first_messages: FirstMessages::default(),
             limiters: Limiters::default(),
             audit: Audit::new(config.root()),
             tls: server_tls,

@@ -10,7 +10,6 @@ pub mod state_logs;
 pub mod tables;
 pub mod timers;
 
-pub mod first_messages;
 pub mod limiters;
 pub mod lite;
 pub mod marks;

@@ -2,6 +2,7 @@
 //!
 //! The table is persisted in `config/topics.json` (`versioned_table.rs`).
 
+pub(crate) mod first_messages;
 mod found_files;
 mod frozen;
 mod group_queue_map;
@@ -34,6 +35,7 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
+use self::first_messages::FirstMessages;
 use self::settings::{Settings, Snapshot};
 use self::system_topics::{PERM_READ_WRITE, SystemTopics, plain_topic};
 use self::table_file::TableFolder;
@@ -62,6 +64,7 @@ pub struct Topics {
     /// See `joining.rs`.
     waits_for_join: AtomicBool,
     pub(crate) ages: TopicAges,
+    pub(crate) first_messages: FirstMessages,
 }
 
 impl Topics {
@@ -76,6 +79,7 @@ impl Topics {
         let letter_case = LetterCase::of_store(config.root());
         Ok(Self {
             ages: TopicAges::open(&table.file),
+            first_messages: FirstMessages::default(),
             table,
             system: SystemTopics::of(config),
             registration,

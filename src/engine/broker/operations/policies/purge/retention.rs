@@ -11,7 +11,7 @@ use crate::operations::policies::keeping::{
     Kept, kept_offsets, kept_topics, marked_groups_of, marks_are_lost,
 };
 use crate::state::appends::NotPut;
-use crate::state::first_messages::{FirstByQueue, FirstMessage};
+use crate::state::catalog::first_messages::{FirstByQueue, FirstMessage};
 use rmq_protocol::bodies::policy::{RETENTION, retention_of};
 use rmq_protocol::bodies::topic_config::TopicConfig;
 use rmq_protocol::name_rules::PURGE_TOPIC;
@@ -32,7 +32,7 @@ pub fn expire(broker: &Broker) {
 /// while the marks are lost, because any unread message might have to be kept.
 fn record_expired(broker: &Broker) -> Result<(), NotPut> {
     let topics = broker.topics.table().select(|topic| topic.attributes.contains_key(RETENTION));
-    let mut known_firsts = broker.first_messages.take();
+    let mut known_firsts = broker.topics.first_messages.take();
     if topics.is_empty() || marks_are_lost(broker) {
         return Ok(());
     }
@@ -46,7 +46,7 @@ fn record_expired(broker: &Broker) -> Result<(), NotPut> {
         purges.extend(expired(broker, &kept, topic, now, &mut firsts));
         found_firsts.insert(topic.topic_name.clone(), firsts);
     }
-    broker.first_messages.set(found_firsts);
+    broker.topics.first_messages.set(found_firsts);
 
     let mut bodies = encode_records(broker, &purges);
     if bodies.is_empty() {
