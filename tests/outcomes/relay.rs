@@ -100,6 +100,8 @@ pub enum Handling {
     Answer(Reply),
     /// The server gets this request instead.
     Replace(Request),
+    /// The server gets the request after this time.
+    Delay(Duration),
 }
 
 /// What the relays of a cluster do and see during one run.
@@ -168,6 +170,7 @@ struct Connection {
 
 enum Step {
     ToServer(Vec<u8>),
+    ToServerAfter(Duration, Vec<u8>),
     ToClient(Vec<u8>),
     Discard,
     Disconnect,
@@ -184,6 +187,10 @@ impl Connection {
             };
             match step {
                 Step::ToServer(bytes) => server.stream.write_all(&bytes).await?,
+                Step::ToServerAfter(delay, bytes) => {
+                    tokio::time::sleep(delay).await;
+                    server.stream.write_all(&bytes).await?;
+                }
                 Step::ToClient(bytes) => self.deliver(&bytes, &mut client.stream).await?,
                 Step::Discard => {}
                 Step::Disconnect => return Ok(()),
@@ -236,6 +243,7 @@ impl Connection {
         match traffic.script.as_mut().map_or(Handling::Forward, |script| script(call, &request)) {
             Handling::Forward => Step::ToServer(encode(request)),
             Handling::Answer(answer) => reply(&request, answer),
+            Handling::Delay(delay) => Step::ToServerAfter(delay, encode(request)),
             Handling::Replace(other) => Step::ToServer(other.encode(request.opaque, false)),
         }
     }

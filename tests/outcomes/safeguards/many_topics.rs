@@ -1,5 +1,7 @@
 //! A broker saves the changes of many topics or offsets together.
 
+use std::time::Duration;
+
 use super::*;
 use crate::outcomes::contents::topic;
 use crate::support::requests::send;
@@ -39,6 +41,28 @@ fn one_request_changes_or_deletes_all_topics_and_keeps_their_other_settings() {
     assert!(deletion.is_success(), "{deletion}");
     assert_eq!(changes_of_broker(&deletion), [DELETE_TOPIC_LIST]);
     assert_eq!(cluster.dump().matching("broker-a * Many* perm").count(), 0);
+}
+
+#[test]
+fn a_list_may_take_longer_than_a_single_request() {
+    let line = "topic delete Many* --timeout 3s";
+    let ending = with_many_topics().run_scripted(line, |call, _| match call.code {
+        DELETE_TOPIC_LIST => Handling::Delay(Duration::from_secs(4)),
+        _ => Handling::Forward,
+    });
+    assert!(ending.is_success(), "{ending}");
+}
+
+#[test]
+fn an_error_counts_the_failed_changes_and_names_their_common_cause_once() {
+    let mut cluster = with_many_topics();
+    for line in ["topic update Many* --perm r", "topic delete Many*"] {
+        let ending = cluster.run_scripted(line, |call, _| {
+            if call.is_change() { refusal() } else { Handling::Forward }
+        });
+        assert_fails(&ending, "40 of 40 changes failed");
+        assert_eq!(ending.stderr.matches("the relay refuses").count(), 1, "{ending}");
+    }
 }
 
 #[test]

@@ -7,8 +7,7 @@ use rmq_admin::topics::change::TopicUpdate;
 use rmq_cli::change::ChangeRun;
 use rmq_cli::error::{CommandError, CommandResult, Kind};
 use rmq_cli::invocation::Cli;
-use rmq_cli::output::changes::Conclude;
-use rmq_cli::output::changes::{ChangeRow, UNCHANGED};
+use rmq_cli::output::changes::{ChangeRow, Conclude, UNCHANGED, what_failed};
 use rmq_cli::output::view::{AnyRow, Column, View};
 use rmq_cli::topic_patterns::is_pattern;
 use rmq_cli::values::or_dash;
@@ -56,12 +55,13 @@ impl TopicChanges<'_> {
         // A topic that needed no update counts as a success.
         let mut responses = ResultSummary::of(&outcomes);
         responses.complete += rows.len() - outcomes.len();
+        let what = what_failed(rows.iter().map(|row| row.address.as_str()));
         let rows = updates
             .into_iter()
             .zip(rows)
             .map(|(update, change)| TopicChange { topic: update.new.topic, change });
         print(run.cli, words, rows.collect())?;
-        responses.conclude("servers failed")
+        responses.conclude(what)
     }
 }
 

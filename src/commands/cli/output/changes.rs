@@ -1,6 +1,7 @@
 //! Shows the result of a change on each server, or the expected result in a dry run, and determines
 //! the exit code.
 
+use std::collections::BTreeSet;
 use std::future::Future;
 
 use serde::Serialize;
@@ -147,7 +148,15 @@ pub fn with_outcomes(plan: &[ChangeRow], outcomes: &[Outcome]) -> Vec<ChangeRow>
 
 /// Returns an error if a server has not made a change.
 pub fn conclude_outcomes(outcomes: &[Outcome]) -> CommandResult {
-    ResultSummary::of(outcomes).conclude("servers failed")
+    let addresses = outcomes.iter().map(|outcome| outcome.address.as_str());
+    ResultSummary::of(outcomes).conclude(what_failed(addresses))
+}
+
+/// The end of the headline for changes on the servers at `addresses`. The headline counts the
+/// changes, which are as many as the servers only if each server has one.
+pub fn what_failed<'a>(mut addresses: impl Iterator<Item = &'a str>) -> &'static str {
+    let mut seen = BTreeSet::new();
+    if addresses.all(|address| seen.insert(address)) { "servers failed" } else { "changes failed" }
 }
 
 /// Returns address and failure of each server, for [`conclude`].
@@ -192,6 +201,10 @@ impl Conclude for ResultSummary {
             }
             _ => failure.message.clone(),
         });
+        // One failure of a server can be the cause of thousands of gaps.
+        let mut seen = BTreeSet::new();
+        let causes = causes.filter(|cause| seen.insert(cause.clone()));
+
         let headline = format!("{} of {} {what}", self.gaps.len(), self.gaps.len() + self.complete);
         let error = CommandError::new(kind, headline).because(abridged(causes.collect()));
         Err(match hint(first) {

@@ -1,6 +1,8 @@
 //! Joins many changes of single topics into list requests. A broker writes its whole topic table
 //! for each request, so the cost of single requests is quadratic in their number.
 
+use std::time::Duration;
+
 use super::effect::{header, topic_of};
 use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::lists::TopicList;
@@ -11,8 +13,11 @@ use rmq_protocol::request::kinds::RequestKind;
 
 /// Fewer changes are sent one by one.
 pub(super) const SHORTEST_LIST: usize = 32;
-/// A broker has to apply a list within the timeout of one request.
-pub(super) const LONGEST_LIST: usize = 1000;
+/// A broker has to apply a list within [`LIST_TIMEOUT`].
+pub(crate) const LONGEST_LIST: usize = 1000;
+/// The least timeout of a list. Before a broker responds, it saves and replicates its whole table,
+/// and removes the files of deleted topics.
+pub(crate) const LIST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// One list request with the effect of all `changes`. Returns `None` unless each change is a single
 /// request, all are of the same kind, and that kind has a list form.

@@ -6,7 +6,7 @@
 
 mod effect;
 mod ignored;
-mod lists;
+pub(crate) mod lists;
 mod rights;
 mod state;
 
@@ -167,7 +167,8 @@ impl Admin {
         changes: &[Vec<Request>],
     ) -> Vec<Result<Vec<Effect>, Failure>> {
         if let Some(list) = self.as_list(server, changes).await {
-            match self.session.ask(&server.address, server.named(), &list).await {
+            let timeout = lists::LIST_TIMEOUT.max(self.timeout());
+            match self.session.ask_within(&server.address, server.named(), &list, timeout).await {
                 Ok(response) => {
                     let effects = |steps: &Vec<Request>| Effect::of(&steps[0], &response);
                     return changes

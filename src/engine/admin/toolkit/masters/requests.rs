@@ -4,7 +4,6 @@
 //! read it. A plan that is interrupted at any point leaves no message that a group cannot read.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use super::Master;
 use super::object::{Kind, Object};
@@ -12,6 +11,7 @@ use super::plan::{Change, Part, Plan};
 use crate::Admin;
 use crate::access::users::UserChange;
 use crate::access::{account_change, account_deletion, white_list_change};
+use crate::change::lists::{LIST_TIMEOUT, LONGEST_LIST};
 use crate::namesrv::ORDER_TOPIC_CONFIG;
 use crate::servers::BrokerAt;
 use crate::servers::outcome::Failure;
@@ -31,11 +31,6 @@ use rmq_protocol::headers::groups::GroupTopicHeader;
 use rmq_protocol::names::{MessageQueue, QueueOffset, TopicName};
 use rmq_protocol::request::kinds::RequestKind;
 use rmq_protocol::request::responses::ResponseCode;
-
-/// Maximum number of topics or groups in a request.
-const LIST_LEN: usize = 1000;
-/// A broker saves and replicates its whole table before it responds.
-const TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Plan {
     /// Returns an entry for each of [`Plan::differences`]: its failure, or `None` if it was
@@ -92,12 +87,12 @@ impl PartExecution<'_> {
             self.failures[at] = self.put_rights(&self.part.changes[at]).await;
         }
 
-        for groups in self.positions(|kind| kind == Kind::Group).chunks(LIST_LEN) {
+        for groups in self.positions(|kind| kind == Kind::Group).chunks(LONGEST_LIST) {
             self.put_groups(groups).await;
         }
 
         self.withhold_topics();
-        for topics in self.positions(|kind| kind == Kind::Topic).chunks(LIST_LEN) {
+        for topics in self.positions(|kind| kind == Kind::Topic).chunks(LONGEST_LIST) {
             self.put_topics(topics).await;
         }
 
@@ -132,7 +127,7 @@ impl PartExecution<'_> {
         node: &BrokerAt,
         requests: impl IntoIterator<Item = Request>,
     ) -> Result<()> {
-        let timeout = TIMEOUT.max(self.admin.timeout());
+        let timeout = LIST_TIMEOUT.max(self.admin.timeout());
         for request in requests {
             self.admin.session().ask_within(&node.address, node.named(), &request, timeout).await?;
         }
