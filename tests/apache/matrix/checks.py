@@ -66,8 +66,9 @@ def total(key, expected, inside=None, **selection):
         document = json.loads(attempt.text())
         rows = document[inside] if inside else document
         rows = rows if isinstance(rows, list) else [rows]
-        rows = [row for row in rows if selection.items() <= row.items()]
-        assert rows, f"no row matches {selection}"
+        wanted = {name: attempt.fill(value) for name, value in selection.items()}
+        rows = [row for row in rows if wanted.items() <= row.items()]
+        assert rows, f"no row matches {wanted}"
         expect("errors", [row["error"] for row in rows if row.get("error")], [])
         expect(f"the sum of {key}", sum(row[key] for row in rows), expected)
 

@@ -42,6 +42,7 @@ CLUSTER = "-c DefaultCluster"
 MIRROR = "mirror --from $namesrv --to $target --topic $topic --finish --idle 100ms"
 # The mirror works in steps of a second, and looks for unacknowledged messages of Apache 5 every five seconds.
 MIRROR_SECONDS = 9
+RESEND = "dlq resend $group --all"
 BACKUP = "backup create own.rmq --topic $topic"
 CLIENT_ID = "127.0.0.1@application"
 # In the mixed cluster, broker-a has the first two of four queues.
@@ -154,8 +155,10 @@ DEAD_AND_DELAYED = [
     reads("dlq list billing", prints_orders(DEAD), CLOSED_QUEUES, FOREIGN, proxy=True),
     reads("dlq export billing", prints_orders(DEAD), CLOSED_QUEUES, FOREIGN, proxy=True),
     reads("message browse %DLQ%billing --pending", prints_orders(DEAD), CLOSED_QUEUES, FOREIGN, proxy=True),
-    changes("dlq resend $group --all", check.stores_orders("%RETRY%$group", DEAD), check.dead_letters_handled, FOREIGN, has_backlog=True),
+    changes(RESEND, check.stores_orders("%RETRY%$group", DEAD), check.dead_letters_handled, FOREIGN, has_backlog=True),
     changes("dlq resend $group --from 2h --where '.body.amount > 1'", check.stores_orders("%RETRY%$group", DEAD[1:]), FOREIGN, has_backlog=True),
+    changes("consume %RETRY%$group --exit-at-end", prints_orders(DEAD), TOOLS_GROUP, after=RESEND, has_backlog=True),
+    changes("message list %RETRY%$group --from 1h", prints_orders(DEAD), TOOLS_GROUP, after=RESEND, has_backlog=True),
     changes("dlq discard $group --all", check.dead_letters_handled, FOREIGN, has_backlog=True),
     reads("message waiting -o json", total("messages", 1), FOREIGN),
     reads("message waiting --list --topic Orders -o json", prints_orders([DELAYED]), CLOSED_QUEUES, FOREIGN),
@@ -269,6 +272,8 @@ COPY = [
           proxy=True, only=with_proxy),
     disrupts("backup create after.rmq --topic $topic -o json", total("messages", len(OWN_ORDERS)), TOOLS_GROUP,
              after="produce $topic a --transaction rollback", only=without_proxy),
+    changes(f"{BACKUP} -o json", total("messages", len(DEAD), inside="topics", topic="%RETRY%$group"), TOOLS_GROUP,
+            after=RESEND, has_backlog=True, only=without_proxy),
     changes("backup restore own.rmq --rename $topic=$new --rename-group $group=$new", check.stores_orders("$new", OWN_ORDERS),
             offsets(OWN_OFFSET, OWN_OFFSET, group="$new", topic="$new"), ADMIN, after=BACKUP, has_backlog=True),
     changes("compare own.rmq --topic $topic --full --all -o json", total("target", len(OWN_ORDERS), part="queue"), TOOLS_GROUP, after=BACKUP),

@@ -14,7 +14,7 @@ use super::subscription::Filter;
 use crate::error::{ClientError, Result, unreadable};
 use crate::session::Session;
 use crate::session::config::ClientConfig;
-use crate::session::entries::{EntryRecords, is_unreadable_topic};
+use crate::session::entries::{EntryRecords, is_reserved_retry_topic, is_unreadable_topic};
 use crate::session::namespace::{with_namespace, without_namespace};
 use crate::session::packed_batches::refuse_packed_batches;
 use crate::session::read_ahead::{PulledPart, ReadAhead};
@@ -156,8 +156,7 @@ async fn fetch(session: &Session, pull: &Pull<'_>) -> Result<Fetched> {
         ResponseCode::PullOffsetMoved => PullStatus::OffsetIllegal,
         _ => {
             let error = ClientError::refused(code, &response, &address, Some(broker));
-            // Apache before 4.9.2 creates dead-letter topics without the permission to read.
-            if is_unreadable_topic(&error) && pull.inspects_dead_letters() {
+            if pull.may_read_entries_after(&error) {
                 return Box::pin(fetch_by_entries(session, pull, &address)).await;
             }
             return Err(error);
@@ -197,15 +196,21 @@ pub fn only_on_master(queue: &MessageQueue, offset: QueueOffset) -> ClientError 
 }
 
 impl Pull<'_> {
-    /// Whether a tool reads a dead-letter topic, with a filter that the client can apply itself.
-    fn inspects_dead_letters(&self) -> bool {
-        **self.group == *TOOLS_GROUP
-            && self.queue.topic.starts_with(DEAD_LETTER_TOPIC_PREFIX)
-            && self.subscription.expression_type == EXPRESSION_TAG
+    /// Whether the entries of the queue may serve this pull, which the broker has rejected with `error`. Only
+    /// a tool reads them, and only with a filter that the client can apply itself.
+    fn may_read_entries_after(&self, error: &ClientError) -> bool {
+        if **self.group != *TOOLS_GROUP || self.subscription.expression_type != EXPRESSION_TAG {
+            return false;
+        }
+        if self.queue.topic.starts_with(DEAD_LETTER_TOPIC_PREFIX) {
+            // Apache before 4.9.2 creates these topics without the permission to read.
+            return is_unreadable_topic(error);
+        }
+        is_reserved_retry_topic(error)
     }
 }
 
-/// Serves `pull` for a topic without read permission, by reading the entries of its queue.
+/// Serves `pull` for a topic that the tools cannot pull, by reading the entries of its queue.
 async fn fetch_by_entries(session: &Session, pull: &Pull<'_>, address: &str) -> Result<Fetched> {
     let min_offset = session.min_offset(pull.queue).await?;
     let max_offset = session.max_offset(pull.queue).await?.max(min_offset);

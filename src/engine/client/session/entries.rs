@@ -1,7 +1,8 @@
 //! Reads a queue that cannot be pulled: first its entries, then each record by its position in the commit log.
 //!
-//! That applies to internal topics, and to the dead-letter topics that Apache before 4.9.2 creates without the
-//! permission to read. Before 4.7.0, Apache shows no entries either.
+//! That applies to internal topics, to the dead-letter topics that Apache before 4.9.2 creates without the
+//! permission to read, and to retry topics that are reserved for their groups. Before 4.7.0, Apache shows no
+//! entries either.
 
 use std::ops::Range;
 
@@ -39,6 +40,14 @@ pub struct EntryRecords {
 pub fn is_unreadable_topic(error: &ClientError) -> bool {
     matches!(error, ClientError::Broker { code: ResponseCode::NoPermission, remark, .. }
         if remark.contains("pulling message is forbidden"))
+}
+
+/// Whether a broker has rejected a pull because it lets only the consumer group of a retry topic pull it, as
+/// Apache 5.5.1 does with ACL 2.0. A tool must not pull as that group: it would take the group's pending offset
+/// reset.
+pub fn is_reserved_retry_topic(error: &ClientError) -> bool {
+    matches!(error, ClientError::Broker { code: ResponseCode::NoPermission, remark, .. }
+        if remark.contains("retry topic does not match consumer group"))
 }
 
 impl Session {

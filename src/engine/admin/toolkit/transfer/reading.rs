@@ -10,7 +10,7 @@ use futures_util::future::BoxFuture;
 use super::cluster_handle::ClusterHandle;
 use crate::messages::cursor::ended_early;
 use rmq_client::error::{ClientError, Result, unreadable};
-use rmq_client::session::entries::{EntryRecords, is_unreadable_topic};
+use rmq_client::session::entries::{EntryRecords, is_reserved_retry_topic, is_unreadable_topic};
 use rmq_client::session::packed_batches::refuse_packed_batches;
 use rmq_client::session::read_ahead::{PulledPart, ReadAhead};
 use rmq_client::session::requests::for_broker;
@@ -249,7 +249,7 @@ impl ClusterHandle {
     }
 }
 
-/// Whether the topic is an internal one without settings, or lacks the permission to read.
+/// Whether the topic is an internal one without settings, lacks the permission to read, or is reserved for its group.
 fn is_closed_to_pulls(queue: &MessageQueue, error: &ClientError) -> bool {
     match error {
         // The queue is not among the read queues of its topic.
@@ -259,7 +259,7 @@ fn is_closed_to_pulls(queue: &MessageQueue, error: &ClientError) -> bool {
             remark.contains("is illegal")
         }
         ClientError::Broker { code: ResponseCode::TopicNotExist, .. } => holds_state(&queue.topic),
-        _ => is_unreadable_topic(error),
+        _ => is_unreadable_topic(error) || is_reserved_retry_topic(error),
     }
 }
 
