@@ -25,7 +25,10 @@ mkdir conf
 echo '{globalWhiteRemoteAddresses: [127.0.0.1], accounts: [{accessKey: my-account, secretKey: my-secret}]}' > conf/plain_acl.yml
 rmq up --set aclEnable=true --set rocketmqHome=$HOME
 """
-MEMBER = UP + "rmq consume TopicTest --group my-group > /dev/null & until rmq group clients my-group; do sleep 0.1; done"
+MEMBER = UP + """
+rmq consume TopicTest --group my-group > /dev/null &
+until [ -n "$(rmq group clients my-group -o name)" ]; do sleep 0.1; done
+"""
 FILES = """
 mkdir -p conf
 cp -a .local/state/rmq/clusters/default/store/broker-a store
