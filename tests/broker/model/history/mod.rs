@@ -259,6 +259,9 @@ impl History {
         for transaction in 0..self.transactions.len() as u8 {
             self.step(Step::Decide { transaction, commit: true }).await?;
         }
+        // A new master keeps filtered messages for the members that the last one knew, such as that
+        // of a reset. It waits for them from the first request on, so the clock must move after that.
+        self.subscribe(&GROUPS, &TOPICS).await?;
         self.step(Step::Clock(self.latest.since(self.clock.now()) / 1000 + 1000)).await?;
         self.handles.clear();
         for group in GROUPS {
