@@ -228,8 +228,11 @@ fn fills_up_and_recovers(limit: u32) {
     // No space is left: sends are rejected, pulls continue.
     let rest = disk.ballast("rest", DISK);
     let before = read_all(broker.port);
-    let refused = send(&mut Peer::local(broker.port), "no", 0).unwrap_err();
-    assert_eq!(refused.0, 14, "{}", refused.1);
+    // Without a limit, a message can still fit into space that the broker has reserved or freed.
+    // It must then be stored like any other.
+    let (late, _) = fill(broker.port, "late");
+    assert!(limit == 100 || late.is_empty(), "{late:?}");
+    acknowledged.extend(late);
     assert_all_there(&read_all(broker.port), &before);
     broker.process.assert_runs();
 
