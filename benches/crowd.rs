@@ -13,15 +13,13 @@ use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
-use rmq::engine::protocol::bodies::Body;
-use rmq::engine::protocol::bodies::groups::heartbeat::{
-    ConsumerData, HeartbeatData, SubscriptionData,
-};
-use rmq::engine::protocol::headers::messages::pull::PullMessageHeader;
-use rmq::engine::protocol::headers::messages::send::SendMessageHeader;
-use rmq::engine::protocol::names::{ClientId, GroupName, TopicName};
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::Request;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::groups::heartbeat::{ConsumerData, HeartbeatData, SubscriptionData};
+use rmq_protocol::frame::Request;
+use rmq_protocol::headers::messages::pull::PullMessageHeader;
+use rmq_protocol::headers::messages::send::SendMessageHeader;
+use rmq_protocol::names::{ClientId, GroupName, TopicName};
+use rmq_protocol::request::table::RequestCode;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::task::JoinSet;
 

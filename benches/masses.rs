@@ -14,13 +14,13 @@ use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use rmq::engine::protocol::message::record::{Record, body_crc};
-use rmq::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset, TopicName};
-use rmq::engine::store::{
+use rmq_protocol::message::record::{Record, body_crc};
+use rmq_protocol::names::{PhysicalOffset, QueueId, QueueOffset, TopicName};
+use rmq_store::{
     AppendSink, Appended, Arrival, ArrivalListener, Arrivals, Entries, Entry, Group, Kind, Queue,
     ReadLimits, ReadStatus, Store, StoreConfig, Ticket, key_hashes, unit_tag,
 };
-use rmq::engine::util::clock::TimestampMs;
+use rmq_util::clock::TimestampMs;
 
 /// Maximum number of messages that are appended together.
 const GROUP: usize = 256;

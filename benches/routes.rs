@@ -10,17 +10,17 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use rmq::engine::protocol::bodies::Body;
-use rmq::engine::protocol::bodies::data_version::DataVersion;
-use rmq::engine::protocol::bodies::register_broker::RegisterBrokerBody;
-use rmq::engine::protocol::bodies::topic_config::{TopicConfig, TopicConfigTable};
-use rmq::engine::protocol::headers::register::RegisterBrokerHeader;
-use rmq::engine::protocol::message::record::body_crc;
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::client::Client;
-use rmq::engine::remoting::connection::{Connection, Router};
-use rmq::engine::remoting::frame::{Frame, Request};
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::data_version::DataVersion;
+use rmq_protocol::bodies::register_broker::RegisterBrokerBody;
+use rmq_protocol::bodies::topic_config::{TopicConfig, TopicConfigTable};
+use rmq_protocol::frame::{Frame, Request};
+use rmq_protocol::headers::register::RegisterBrokerHeader;
+use rmq_protocol::message::record::body_crc;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
+use rmq_remoting::client::Client;
+use rmq_remoting::connection::{Connection, Router};
 use tokio::task::JoinSet;
 
 const PATIENCE: Duration = Duration::from_secs(60);

@@ -12,11 +12,11 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use rmq::engine::broker::Broker;
-use rmq::engine::node::BrokerOptions;
-use rmq::engine::protocol::headers::messages::send::SendMessageHeader;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::{Frame, Request};
+use rmq_broker::Broker;
+use rmq_node::BrokerOptions;
+use rmq_protocol::frame::{Frame, Request};
+use rmq_protocol::headers::messages::send::SendMessageHeader;
+use rmq_protocol::request::table::RequestCode;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
@@ -160,5 +160,5 @@ async fn client(address: String, window: usize, end: Instant) -> Waits {
 
 /// Anonymous memory of this process in KiB.
 fn memory() -> u64 {
-    rmq::engine::util::platform::own_memory().expect("Linux") / 1024
+    rmq_util::platform::own_memory().expect("Linux") / 1024
 }

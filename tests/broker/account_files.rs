@@ -2,8 +2,8 @@
 
 use std::fs;
 
-use rmq::engine::broker::acl::Acl;
-use rmq::engine::protocol::bodies::acl::PlainAccessConfig;
+use rmq_broker::acl::Acl;
+use rmq_protocol::bodies::acl::PlainAccessConfig;
 
 const ACCOUNT: &str = "accounts:\n  - accessKey: account1\n    secretKey: secret-1\n";
 

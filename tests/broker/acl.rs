@@ -5,20 +5,20 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-use rmq::engine::broker::Broker;
-use rmq::engine::broker::start::error::StartError;
-use rmq::engine::protocol::bodies::Body;
-use rmq::engine::protocol::bodies::acl::AclConfig;
-use rmq::engine::protocol::headers::acl::{
+use rmq_broker::Broker;
+use rmq_broker::config::start_error::StartError;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::acl::AclConfig;
+use rmq_protocol::frame::{Frame, Request};
+use rmq_protocol::headers::acl::{
     DeleteAclConfigHeader, UpdateAclConfigHeader, UpdateGlobalWhiteAddrsHeader,
 };
-use rmq::engine::protocol::headers::messages::send::SendMessageHeader;
-use rmq::engine::protocol::names::QueueId;
-use rmq::engine::protocol::request::ext::FieldList;
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::signature::{Credentials, SIGNATURE};
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::{Frame, Request};
+use rmq_protocol::headers::messages::send::SendMessageHeader;
+use rmq_protocol::names::QueueId;
+use rmq_protocol::request::ext::FieldList;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::signature::{Credentials, SIGNATURE};
+use rmq_protocol::request::table::RequestCode;
 
 use crate::broker::golden::{exchanges, frame, replay};
 use crate::broker::support::{TestBroker, TestClient, consumer};

@@ -1,11 +1,11 @@
 //! Checks that each request of a consumer needs the right to its topic and the right to its group.
 
-use rmq::engine::protocol::bodies::Body;
-use rmq::engine::protocol::bodies::groups::batch_ack::{BatchAck, BatchAckBody};
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::signature::Credentials;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::Request;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::groups::batch_ack::{BatchAck, BatchAckBody};
+use rmq_protocol::frame::Request;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::signature::Credentials;
+use rmq_protocol::request::table::RequestCode;
 
 use crate::broker::acl::{Place, refused};
 use crate::broker::support::TestClient;

@@ -1,22 +1,22 @@
 //! Checks that an account with rights to one topic and one group has no access to the topics,
 //! groups and messages of other accounts.
 
-use rmq::engine::protocol::bodies::Body;
-use rmq::engine::protocol::bodies::groups::heartbeat::{HeartbeatData, ProducerData};
-use rmq::engine::protocol::bodies::groups::lock_batch::{LockBatchBody, LockBatchReply};
-use rmq::engine::protocol::headers::messages::query::QueryMessageHeader;
-use rmq::engine::protocol::headers::messages::transaction::EndTransactionHeader;
-use rmq::engine::protocol::headers::offsets::ResetOffsetHeader;
-use rmq::engine::protocol::message::received::ReceivedMessage;
-use rmq::engine::protocol::message::record::offset_message_id;
-use rmq::engine::protocol::names::{
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::groups::heartbeat::{HeartbeatData, ProducerData};
+use rmq_protocol::bodies::groups::lock_batch::{LockBatchBody, LockBatchReply};
+use rmq_protocol::frame::{Frame, Request};
+use rmq_protocol::headers::messages::query::QueryMessageHeader;
+use rmq_protocol::headers::messages::transaction::EndTransactionHeader;
+use rmq_protocol::headers::offsets::ResetOffsetHeader;
+use rmq_protocol::message::received::ReceivedMessage;
+use rmq_protocol::message::record::offset_message_id;
+use rmq_protocol::names::{
     ClientId, GroupName, MessageQueue, PhysicalOffset, QueueId, QueueOffset, TopicName,
 };
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::signature::Credentials;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::{Frame, Request};
-use rmq::engine::util::clock::TimestampMs;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::signature::Credentials;
+use rmq_protocol::request::table::RequestCode;
+use rmq_util::clock::TimestampMs;
 
 use crate::broker::acl::{Place, refused, send, with};
 use crate::broker::support::{TestBroker, TestClient, consumer};

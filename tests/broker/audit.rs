@@ -1,7 +1,7 @@
 //! Tests the record of changes and refusals.
 
-use rmq::engine::protocol::request::signature::Credentials;
-use rmq::engine::protocol::request::table::RequestCode;
+use rmq_protocol::request::signature::Credentials;
+use rmq_protocol::request::table::RequestCode;
 use serde_json::{Value, json};
 
 use crate::broker::support::{TestBroker, TestClient};

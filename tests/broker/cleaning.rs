@@ -5,11 +5,11 @@
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
-use rmq::engine::protocol::name_rules::{HALF_TOPIC, OP_HALF_TOPIC, SCHEDULE_TOPIC};
-use rmq::engine::protocol::names::{QueueId, QueueOffset};
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::Request;
+use rmq_protocol::frame::Request;
+use rmq_protocol::name_rules::{HALF_TOPIC, OP_HALF_TOPIC, SCHEDULE_TOPIC};
+use rmq_protocol::names::{QueueId, QueueOffset};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
 
 use crate::broker::support::{TestBroker, TestClient};
 use crate::support::waiting::in_task::until;

@@ -3,16 +3,16 @@
 
 use std::time::{Duration, Instant};
 
-use rmq::engine::broker::clients::expire;
-use rmq::engine::protocol::bodies::Body;
-use rmq::engine::protocol::bodies::groups::heartbeat::{HeartbeatData, MessageModel, ProducerData};
-use rmq::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
-use rmq::engine::protocol::headers::clients::UnregisterClientHeader;
-use rmq::engine::protocol::names::GroupName;
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::{Frame, Request};
+use rmq_broker::handlers::clients::expire;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::groups::heartbeat::{HeartbeatData, MessageModel, ProducerData};
+use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use rmq_protocol::frame::{Frame, Request};
+use rmq_protocol::headers::clients::UnregisterClientHeader;
+use rmq_protocol::names::GroupName;
 use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
 
 use crate::broker::golden::{exchanges, same_head};
 use crate::broker::support::{TestBroker, TestClient, consumer};

@@ -1,9 +1,9 @@
 //! Runs `rmq compare` on two brokers that differ in one detail. The command must not call them equal.
 
-use rmq::engine::namesrv::Running;
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::Request;
+use rmq_namesrv::Running;
+use rmq_protocol::frame::Request;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
 use serde_json::{Value, json};
 
 use crate::broker::losses::{FIRST, Shop};

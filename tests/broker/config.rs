@@ -2,12 +2,12 @@
 
 use std::fs;
 
-use rmq::engine::broker::config::BrokerConfig;
-use rmq::engine::protocol::bodies::Body;
-use rmq::engine::protocol::bodies::data_version::DataVersion;
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::{Frame, Request};
+use rmq_broker::config::BrokerConfig;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::data_version::DataVersion;
+use rmq_protocol::frame::{Frame, Request};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
 
 use crate::broker::support::{TestBroker, TestClient};
 use crate::support::ports::free_port;

@@ -3,11 +3,11 @@
 
 use std::path::Path;
 
-use rmq::engine::broker::config::BrokerConfig;
-use rmq::engine::broker::peers::register::Wake;
-use rmq::engine::broker::topics::Topics;
-use rmq::engine::broker::topics::groups::Groups;
-use rmq::engine::broker::topics::offsets::Offsets;
+use rmq_broker::config::BrokerConfig;
+use rmq_broker::state::catalog::Topics;
+use rmq_broker::state::catalog::groups::Groups;
+use rmq_broker::state::catalog::offsets::Offsets;
+use rmq_broker::state::catalog::wake::Wake;
 
 /// Opens a settings file and returns the error as text.
 type Open = fn(&BrokerConfig) -> Result<(), String>;

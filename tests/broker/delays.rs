@@ -3,16 +3,16 @@
 
 use std::path::Path;
 
-use rmq::engine::protocol::bodies::Body;
-use rmq::engine::protocol::bodies::groups::offsets::DelayOffsetTable;
-use rmq::engine::protocol::bodies::lists::KvTable;
-use rmq::engine::protocol::headers::messages::send::{SendMessageHeader, SendMessageReply};
-use rmq::engine::protocol::message::properties::property_value;
-use rmq::engine::protocol::names::{QueueId, QueueOffset};
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::Request;
-use rmq::engine::util::clock::TimestampMs;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::groups::offsets::DelayOffsetTable;
+use rmq_protocol::bodies::lists::KvTable;
+use rmq_protocol::frame::Request;
+use rmq_protocol::headers::messages::send::{SendMessageHeader, SendMessageReply};
+use rmq_protocol::message::properties::property_value;
+use rmq_protocol::names::{QueueId, QueueOffset};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
+use rmq_util::clock::TimestampMs;
 
 use crate::broker::java_store;
 use crate::broker::support::TestBroker;

@@ -2,16 +2,16 @@
 
 use std::time::Instant;
 
-use rmq::engine::protocol::bodies::Body;
-use rmq::engine::protocol::bodies::stats::BrokerStatsData;
-use rmq::engine::protocol::headers::admin::ViewBrokerStatsHeader;
-use rmq::engine::protocol::headers::messages::pull::PullMessageHeader;
-use rmq::engine::protocol::headers::messages::send::SendMessageHeader;
-use rmq::engine::protocol::headers::messages::send_back::SendMessageBackHeader;
-use rmq::engine::protocol::names::{GroupName, QueueId};
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::{Frame, Request};
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::stats::BrokerStatsData;
+use rmq_protocol::frame::{Frame, Request};
+use rmq_protocol::headers::admin::ViewBrokerStatsHeader;
+use rmq_protocol::headers::messages::pull::PullMessageHeader;
+use rmq_protocol::headers::messages::send::SendMessageHeader;
+use rmq_protocol::headers::messages::send_back::SendMessageBackHeader;
+use rmq_protocol::names::{GroupName, QueueId};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
 
 use crate::broker::support::{TestBroker, TestClient};
 use crate::support::waiting::in_task::until;

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use rmq::engine::broker::config::BrokerConfig;
-use rmq::engine::broker::peers::register::Wake;
-use rmq::engine::broker::topics::Topics;
-use rmq::engine::broker::topics::groups::Groups;
-use rmq::engine::broker::topics::offsets::Offsets;
-use rmq::engine::protocol::names::{QueueId, QueueOffset};
+use rmq_broker::config::BrokerConfig;
+use rmq_broker::state::catalog::Topics;
+use rmq_broker::state::catalog::groups::Groups;
+use rmq_broker::state::catalog::offsets::Offsets;
+use rmq_broker::state::catalog::wake::Wake;
+use rmq_protocol::names::{QueueId, QueueOffset};
 
 /// The `config` directory of a store that Apache 4.9.7 wrote.
 fn java_config() -> PathBuf {

@@ -7,21 +7,19 @@ use std::path::Path;
 use std::time::Duration;
 
 use proptest::prelude::*;
-use rmq::engine::broker::filter::Expression;
-use rmq::engine::broker::filter::filters::Filters;
-use rmq::engine::protocol::bodies::Body;
-use rmq::engine::protocol::bodies::groups::consumer_filter::ConsumerFilterFile;
-use rmq::engine::protocol::bodies::groups::heartbeat::{
-    CheckClientBody, HeartbeatData, SubscriptionData,
-};
-use rmq::engine::protocol::headers::clients::UnregisterClientHeader;
-use rmq::engine::protocol::headers::messages::pull::{PullMessageHeader, PullMessageReply};
-use rmq::engine::protocol::message::received::decode_records;
-use rmq::engine::protocol::names::{ClientId, GroupName, QueueOffset, TopicName};
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::{Frame, Request};
-use rmq::engine::util::clock::TimestampMs;
+use rmq_broker::filter::Expression;
+use rmq_broker::filter::filters::Filters;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::groups::consumer_filter::ConsumerFilterFile;
+use rmq_protocol::bodies::groups::heartbeat::{CheckClientBody, HeartbeatData, SubscriptionData};
+use rmq_protocol::frame::{Frame, Request};
+use rmq_protocol::headers::clients::UnregisterClientHeader;
+use rmq_protocol::headers::messages::pull::{PullMessageHeader, PullMessageReply};
+use rmq_protocol::message::received::decode_records;
+use rmq_protocol::names::{ClientId, GroupName, QueueOffset, TopicName};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
+use rmq_util::clock::TimestampMs;
 
 use crate::broker::support::{TestBroker, TestClient, consumer};
 use crate::support::async_connection::AsyncPeer;

@@ -6,15 +6,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use rmq::engine::protocol::bodies::Body;
-use rmq::engine::protocol::bodies::lists::KvTable;
-use rmq::engine::protocol::headers::messages::send::{SendMessageHeader, SendMessageReply};
-use rmq::engine::protocol::headers::messages::transaction::EndTransactionHeader;
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::connection::{Connection, Router};
-use rmq::engine::remoting::frame::{Frame, Reply, Request};
-use rmq::engine::remoting::server::Server;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::lists::KvTable;
+use rmq_protocol::frame::{Frame, Reply, Request};
+use rmq_protocol::headers::messages::send::{SendMessageHeader, SendMessageReply};
+use rmq_protocol::headers::messages::transaction::EndTransactionHeader;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
+use rmq_remoting::connection::{Connection, Router};
+use rmq_remoting::server::Server;
 
 use crate::broker::support::{PATIENT, TestBroker};
 use crate::support::async_connection::AsyncPeer;

@@ -5,22 +5,21 @@ use std::time::{Duration, SystemTime};
 
 use crate::broker::five::request;
 use crate::support::gated_disk::{Fault, Gate};
-use rmq::engine::protocol::grpc::definition::{
-    Broker, Code, Message, MessageQueue, MessageType, SystemProperties,
-};
-use rmq::engine::protocol::grpc::service::{
+use rmq_protocol::frame::Request;
+use rmq_protocol::grpc::calls::{
     AckMessageEntry, AckMessageRequest, AckMessageResponse, EndTransactionRequest,
     QueryRouteRequest, QueryRouteResponse, RecallMessageRequest, RecallMessageResponse,
     ReceiveMessageRequest, ReceiveMessageResponse, Received, SendMessageRequest,
     SendMessageResponse, StatusResponse, TransactionResolution,
 };
-use rmq::engine::protocol::headers::messages::pop::AckMessageHeader;
-use rmq::engine::protocol::names::{QueueId, QueueOffset};
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::Request;
-use rmq::engine::store::Moment;
-use rmq::engine::util::clock::TimestampMs;
+use rmq_protocol::grpc::frozen::{Code, MessageType};
+use rmq_protocol::grpc::shared::{Broker, Message, MessageQueue, SystemProperties};
+use rmq_protocol::headers::messages::pop::AckMessageHeader;
+use rmq_protocol::names::{QueueId, QueueOffset};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
+use rmq_store::Moment;
+use rmq_util::clock::TimestampMs;
 use tokio::net::TcpSocket;
 
 use crate::broker::grpc_client::{Client, code, message, resource};
@@ -34,7 +33,7 @@ struct Pair {
     brokers: [TestBroker; 2],
     clients: [Client; 2],
     first_disk: Arc<Gate>,
-    namesrv: rmq::engine::namesrv::Running,
+    namesrv: rmq_namesrv::Running,
     _roots: [tempfile::TempDir; 2],
 }
 

@@ -2,14 +2,14 @@
 
 use std::time::{Duration, Instant};
 
-use rmq::engine::protocol::headers::messages::pop::PopMessageHeader;
-use rmq::engine::protocol::headers::messages::pull::PullMessageHeader;
-use rmq::engine::protocol::headers::offsets::TopicQueueHeader;
-use rmq::engine::protocol::message::received::decode_records;
-use rmq::engine::protocol::message::sys_flag::PULL_COMMIT_OFFSET;
-use rmq::engine::protocol::names::{QueueId, QueueOffset};
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::{Frame, Request};
+use rmq_protocol::frame::{Frame, Request};
+use rmq_protocol::headers::messages::pop::PopMessageHeader;
+use rmq_protocol::headers::messages::pull::PullMessageHeader;
+use rmq_protocol::headers::offsets::TopicQueueHeader;
+use rmq_protocol::message::received::decode_records;
+use rmq_protocol::message::sys_flag::PULL_COMMIT_OFFSET;
+use rmq_protocol::names::{QueueId, QueueOffset};
+use rmq_protocol::request::table::RequestCode;
 
 use crate::broker::pulls::{header, held, pull};
 use crate::broker::support::TestBroker;

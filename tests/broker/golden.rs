@@ -5,17 +5,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use bytes::BytesMut;
-use rmq::engine::protocol::bodies::Body;
-use rmq::engine::protocol::bodies::groups::connections::{ConsumerConnection, ProducerConnection};
-use rmq::engine::protocol::bodies::groups::heartbeat::{ConsumerData, HeartbeatData, ProducerData};
-use rmq::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupTable;
-use rmq::engine::protocol::bodies::lists::{KvTable, TopicList};
-use rmq::engine::protocol::bodies::stats::{ConsumeStats, TopicStatsTable};
-use rmq::engine::protocol::bodies::topic_config::TopicConfigTable;
-use rmq::engine::protocol::headers::clients::{ConsumerGroupHeader, ProducerGroupHeader};
-use rmq::engine::protocol::names::{GroupName, MessageQueue, QueueId, QueueOffset};
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::{Frame, HeaderForm, Request};
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::groups::connections::{ConsumerConnection, ProducerConnection};
+use rmq_protocol::bodies::groups::heartbeat::{ConsumerData, HeartbeatData, ProducerData};
+use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupTable;
+use rmq_protocol::bodies::lists::{KvTable, TopicList};
+use rmq_protocol::bodies::stats::{ConsumeStats, TopicStatsTable};
+use rmq_protocol::bodies::topic_config::TopicConfigTable;
+use rmq_protocol::frame::{Frame, HeaderForm, Request};
+use rmq_protocol::headers::clients::{ConsumerGroupHeader, ProducerGroupHeader};
+use rmq_protocol::names::{GroupName, MessageQueue, QueueId, QueueOffset};
+use rmq_protocol::request::table::RequestCode;
 
 use crate::broker::support::{TestBroker, TestClient, config};
 use crate::support::async_connection::AsyncPeer;
@@ -99,7 +99,7 @@ pub type Head = (i32, i32, i32, i32, Option<String>, Option<BTreeMap<String, Str
 
 pub fn head(frame: &Frame) -> Head {
     let fields = match frame.fields() {
-        rmq::engine::protocol::request::ext::Fields::None => None,
+        rmq_protocol::request::ext::Fields::None => None,
         fields => {
             let list = fields.to_list().unwrap().0;
             Some(list.into_iter().map(|(key, value)| (key.into_owned(), value)).collect())

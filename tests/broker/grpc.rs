@@ -4,25 +4,25 @@
 use std::time::{Duration, SystemTime};
 
 use futures_util::stream;
-use rmq::engine::protocol::bodies::Body as _;
-use rmq::engine::protocol::bodies::groups::running_info::{
+use rmq::engine::protocol::grpc::definition::{Role, Settings, Subscription};
+use rmq::engine::protocol::grpc::service::{Command, TelemetryCommand};
+use rmq_protocol::bodies::Body as _;
+use rmq_protocol::bodies::groups::running_info::{
     ConsumerRunningInfo, DirectConsumeOutcome, DirectConsumeResult,
 };
-use rmq::engine::protocol::grpc::definition::{
-    ClientType, Code, Digest, DigestType, Message, MessageQueue, Role, Settings, Status,
-    Subscription, SubscriptionEntry, SystemProperties,
-};
-use rmq::engine::protocol::grpc::service::{
-    AckMessageEntry, AckMessageRequest, AckMessageResponse, Command, HeartbeatRequest,
+use rmq_protocol::frame::Request;
+use rmq_protocol::grpc::calls::{
+    AckMessageEntry, AckMessageRequest, AckMessageResponse, HeartbeatRequest,
     NotifyClientTerminationRequest, ReceiveMessageRequest, ReceiveMessageResponse, Received,
-    StatusResponse, TelemetryCommand, ThreadStackTrace, VerifyMessageResult,
+    StatusResponse, ThreadStackTrace, VerifyMessageResult,
 };
-use rmq::engine::protocol::headers::clients::{
-    ConsumeMessageDirectlyHeader, ConsumerRunningInfoHeader,
+use rmq_protocol::grpc::frozen::{ClientType, Code};
+use rmq_protocol::grpc::shared::{
+    Digest, DigestType, Message, MessageQueue, Status, SubscriptionEntry, SystemProperties,
 };
-use rmq::engine::protocol::names::{QueueId, QueueOffset};
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::Request;
+use rmq_protocol::headers::clients::{ConsumeMessageDirectlyHeader, ConsumerRunningInfoHeader};
+use rmq_protocol::names::{QueueId, QueueOffset};
+use rmq_protocol::request::table::RequestCode;
 use tokio::sync::mpsc;
 use tonic::Streaming;
 use tonic_prost::ProstCodec;

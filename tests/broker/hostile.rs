@@ -3,17 +3,17 @@
 
 use std::time::Duration;
 
-use rmq::engine::protocol::bodies::Body;
-use rmq::engine::protocol::bodies::groups::connections::ConsumerConnection;
-use rmq::engine::protocol::bodies::groups::heartbeat::{HeartbeatData, SubscriptionData};
-use rmq::engine::protocol::headers::messages::pull::PullMessageHeader;
-use rmq::engine::protocol::headers::messages::send::SendMessageHeader;
-use rmq::engine::protocol::names::{GroupName, TopicName};
-use rmq::engine::protocol::request::ext::FieldList;
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::{Reply, Request};
-use rmq::engine::util::clock::TimestampMs;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::groups::connections::ConsumerConnection;
+use rmq_protocol::bodies::groups::heartbeat::{HeartbeatData, SubscriptionData};
+use rmq_protocol::frame::{Reply, Request};
+use rmq_protocol::headers::messages::pull::PullMessageHeader;
+use rmq_protocol::headers::messages::send::SendMessageHeader;
+use rmq_protocol::names::{GroupName, TopicName};
+use rmq_protocol::request::ext::FieldList;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
+use rmq_util::clock::TimestampMs;
 
 use crate::broker::support::{TestBroker, TestClient, consumer};
 use crate::support::async_connection::AsyncPeer;

@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
-use rmq::engine::protocol::message::received::ReceivedMessage;
-use rmq::engine::protocol::message::record::{Record, parse_offset_message_id};
-use rmq::engine::util::clock::TimestampMs;
+use rmq_protocol::message::received::ReceivedMessage;
+use rmq_protocol::message::record::{Record, parse_offset_message_id};
+use rmq_util::clock::TimestampMs;
 
 use crate::broker::support::TestBroker;
 

@@ -2,12 +2,12 @@
 
 use std::sync::atomic::Ordering;
 
-use rmq::engine::protocol::names::QueueId;
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::Request;
-use rmq::engine::store::Moment;
-use rmq::engine::util::clock::TimestampMs;
+use rmq_protocol::frame::Request;
+use rmq_protocol::names::QueueId;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
+use rmq_store::Moment;
+use rmq_util::clock::TimestampMs;
 use serde_json::Value;
 
 use crate::broker::failing_disk::send_back;

@@ -4,13 +4,13 @@ use std::net::{TcpListener, TcpStream};
 use std::path::Path;
 use std::sync::Arc;
 
-use rmq::engine::protocol::headers::messages::send::SendMessageHeader;
-use rmq::engine::protocol::names::PhysicalOffset;
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::Request;
-use rmq::engine::store::{Disk, DiskSpace, Moment};
-use rmq::engine::util::clock::TimestampMs;
+use rmq_protocol::frame::Request;
+use rmq_protocol::headers::messages::send::SendMessageHeader;
+use rmq_protocol::names::PhysicalOffset;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
+use rmq_store::{Disk, DiskSpace, Moment};
+use rmq_util::clock::TimestampMs;
 
 use crate::broker::support::{TestBroker, TestClient};
 use crate::store::disk::{Hook, MemDisk, Op, Verdict};

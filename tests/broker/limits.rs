@@ -1,11 +1,11 @@
 //! Tests how each kind of client meets a rate limit. One message uses up these limits for many minutes.
 
 use crate::support::async_connection::AsyncPeer;
-use rmq::engine::protocol::grpc::definition::Code;
-use rmq::engine::protocol::names::QueueId;
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::Request;
+use rmq_protocol::frame::Request;
+use rmq_protocol::grpc::frozen::Code;
+use rmq_protocol::names::QueueId;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
 use serde_json::Value;
 
 use crate::broker::grpc_client::{Client, message};

@@ -1,19 +1,19 @@
 //! Every configuration key that is marked as changeable takes effect without a restart.
 
-use rmq::engine::broker::config::BrokerConfig;
-use rmq::engine::protocol::bodies::Body;
-use rmq::engine::protocol::bodies::groups::heartbeat::{CheckClientBody, SubscriptionData};
-use rmq::engine::protocol::headers::messages::pull::PullMessageReply;
-use rmq::engine::protocol::headers::messages::query::QueryMessageHeader;
-use rmq::engine::protocol::headers::messages::send::SendMessageHeader;
-use rmq::engine::protocol::headers::topics::TopicHeader;
-use rmq::engine::protocol::message::received::decode_records;
-use rmq::engine::protocol::names::{QueueId, QueueOffset};
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::{Frame, Request};
-use rmq::engine::util::clock::TimestampMs;
-use rmq::engine::util::config_keys::When;
+use rmq_broker::config::BrokerConfig;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::groups::heartbeat::{CheckClientBody, SubscriptionData};
+use rmq_protocol::frame::{Frame, Request};
+use rmq_protocol::headers::messages::pull::PullMessageReply;
+use rmq_protocol::headers::messages::query::QueryMessageHeader;
+use rmq_protocol::headers::messages::send::SendMessageHeader;
+use rmq_protocol::headers::topics::TopicHeader;
+use rmq_protocol::message::received::decode_records;
+use rmq_protocol::names::{QueueId, QueueOffset};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
+use rmq_util::clock::TimestampMs;
+use rmq_util::config_keys::When;
 use tokio::io::AsyncReadExt;
 
 use crate::broker::flow_control::gated;

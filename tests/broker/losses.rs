@@ -2,16 +2,15 @@
 
 use std::os::unix::fs::FileExt;
 
-use rmq::engine::protocol::bodies::Body;
-use rmq::engine::protocol::bodies::stats::ConsumeStats;
-use rmq::engine::protocol::names::QueueId;
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::Frame;
-use rmq::engine::remoting::frame::Request;
-use rmq::engine::store::Moment;
-use rmq::engine::util::clock::TimestampMs;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::stats::ConsumeStats;
+use rmq_protocol::frame::{Frame, Request};
+use rmq_protocol::names::QueueId;
 use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
+use rmq_store::Moment;
+use rmq_util::clock::TimestampMs;
 use serde_json::Value;
 use tempfile::TempDir;
 

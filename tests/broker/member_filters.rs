@@ -1,12 +1,12 @@
 //! Tests consumer groups whose members subscribe differently, as during a rolling deployment.
 
-use rmq::engine::protocol::bodies::groups::heartbeat::SubscriptionData;
-use rmq::engine::protocol::headers::messages::pop::{AckMessageHeader, PopMessageReply};
-use rmq::engine::protocol::message::received::decode_records;
-use rmq::engine::protocol::names::QueueId;
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::{Frame, Request};
+use rmq_protocol::bodies::groups::heartbeat::SubscriptionData;
+use rmq_protocol::frame::{Frame, Request};
+use rmq_protocol::headers::messages::pop::{AckMessageHeader, PopMessageReply};
+use rmq_protocol::message::received::decode_records;
+use rmq_protocol::names::QueueId;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
 
 use crate::broker::failing_disk::message;
 use crate::broker::losses::{FIRST, SMALL, Shop, expect, survey};

@@ -2,18 +2,16 @@
 //! (long polling). The expected response codes are those of Apache's `SendMessageProcessor`,
 //! `PullMessageProcessor` and `PullRequestHoldService`.
 
-use rmq::engine::protocol::headers::messages::pull::{PullMessageHeader, PullMessageReply};
-use rmq::engine::protocol::headers::messages::send::{SendMessageHeader, SendMessageReply};
-use rmq::engine::protocol::message::batch::BatchMessage;
-use rmq::engine::protocol::message::record::Record;
-use rmq::engine::protocol::message::sys_flag::{
-    PULL_COMMIT_OFFSET, PULL_SUBSCRIPTION, PULL_SUSPEND,
-};
-use rmq::engine::protocol::names::{QueueId, QueueOffset};
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::{Frame, Request};
-use rmq::engine::util::clock::TimestampMs;
+use rmq_protocol::frame::{Frame, Request};
+use rmq_protocol::headers::messages::pull::{PullMessageHeader, PullMessageReply};
+use rmq_protocol::headers::messages::send::{SendMessageHeader, SendMessageReply};
+use rmq_protocol::message::batch::BatchMessage;
+use rmq_protocol::message::record::Record;
+use rmq_protocol::message::sys_flag::{PULL_COMMIT_OFFSET, PULL_SUBSCRIPTION, PULL_SUSPEND};
+use rmq_protocol::names::{QueueId, QueueOffset};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
+use rmq_util::clock::TimestampMs;
 
 use crate::broker::support::{TestBroker, TestClient};
 

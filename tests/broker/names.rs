@@ -4,21 +4,21 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use rmq::engine::protocol::bodies::Body;
-use rmq::engine::protocol::bodies::groups::heartbeat::{ConsumerData, HeartbeatData, ProducerData};
-use rmq::engine::protocol::bodies::groups::lock_batch::LockBatchBody;
-use rmq::engine::protocol::bodies::groups::offsets::ConsumerOffsetTable;
-use rmq::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
-use rmq::engine::protocol::bodies::topic_config::{TopicConfig, TopicConfigTable};
-use rmq::engine::protocol::headers::clients::UnregisterClientHeader;
-use rmq::engine::protocol::headers::groups::CloneGroupOffsetHeader;
-use rmq::engine::protocol::headers::messages::pull::PullMessageHeader;
-use rmq::engine::protocol::headers::messages::send::SendMessageHeader;
-use rmq::engine::protocol::headers::offsets::UpdateConsumerOffsetHeader;
-use rmq::engine::protocol::names::{MAX_NAME_LEN, MessageQueue, QueueId, QueueOffset, TopicName};
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::{Frame, MAX_FRAME_LEN, Request};
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::groups::heartbeat::{ConsumerData, HeartbeatData, ProducerData};
+use rmq_protocol::bodies::groups::lock_batch::LockBatchBody;
+use rmq_protocol::bodies::groups::offsets::ConsumerOffsetTable;
+use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use rmq_protocol::bodies::topic_config::{TopicConfig, TopicConfigTable};
+use rmq_protocol::frame::{Frame, MAX_FRAME_LEN, Request};
+use rmq_protocol::headers::clients::UnregisterClientHeader;
+use rmq_protocol::headers::groups::CloneGroupOffsetHeader;
+use rmq_protocol::headers::messages::pull::PullMessageHeader;
+use rmq_protocol::headers::messages::send::SendMessageHeader;
+use rmq_protocol::headers::offsets::UpdateConsumerOffsetHeader;
+use rmq_protocol::names::{MAX_NAME_LEN, MessageQueue, QueueId, QueueOffset, TopicName};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
 
 use crate::broker::support::{TestBroker, TestClient, consumer};
 use crate::support::runs::sized;

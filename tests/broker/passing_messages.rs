@@ -1,7 +1,7 @@
 //! Tests the moment at which a consumer group moves past a message: the group has finished the message,
 //! or the loss is already in the ledger.
 
-use rmq::engine::protocol::request::table::RequestCode;
+use rmq_protocol::request::table::RequestCode;
 
 use crate::broker::failing_disk::{GatedShop, HOUR};
 use crate::broker::losses::{FIRST, survey};

@@ -1,7 +1,7 @@
 //! Tests that a mark keeps every unread message of its group, and that a purge takes no message
 //! beyond its bounds.
 
-use rmq::engine::protocol::request::table::RequestCode;
+use rmq_protocol::request::table::RequestCode;
 
 use crate::broker::failing_disk::{GatedShop, LEVEL, TIMER, message, send_back};
 use crate::broker::losses::{FIRST, SECOND};

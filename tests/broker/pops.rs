@@ -3,24 +3,24 @@
 
 use std::sync::Arc;
 
-use rmq::engine::protocol::bodies::Body;
-use rmq::engine::protocol::bodies::groups::assignment::{
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::groups::assignment::{
     AssignmentReply, QueryAssignmentBody, ReceiveMode, ReceiveModeBody, ReceiveModes,
 };
-use rmq::engine::protocol::bodies::groups::batch_ack::{BatchAck, BatchAckBody};
-use rmq::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
-use rmq::engine::protocol::headers::groups::GroupHeader;
-use rmq::engine::protocol::headers::messages::pop::{
+use rmq_protocol::bodies::groups::batch_ack::{BatchAck, BatchAckBody};
+use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use rmq_protocol::frame::{Frame, Request};
+use rmq_protocol::headers::groups::GroupHeader;
+use rmq_protocol::headers::messages::pop::{
     AckMessageHeader, ChangeInvisibleTimeHeader, ChangeInvisibleTimeReply, NotificationHeader,
     NotificationReply, PeekMessageHeader, PollingInfoHeader, PollingInfoReply, PopMessageHeader,
     PopMessageReply,
 };
-use rmq::engine::protocol::message::receipt_handle::ReceiptHandle;
-use rmq::engine::protocol::message::received::{ReceivedMessage, decode_records};
-use rmq::engine::protocol::names::{QueueId, QueueOffset};
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::{Frame, Request};
+use rmq_protocol::message::receipt_handle::ReceiptHandle;
+use rmq_protocol::message::received::{ReceivedMessage, decode_records};
+use rmq_protocol::names::{QueueId, QueueOffset};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
 
 use crate::broker::support::{TestBroker, TestClient, consumer};
 use crate::store::waiting::append;

@@ -1,23 +1,23 @@
 //! Tests requests about the progress of consumer groups (requests 303, 308, 314 and 317) and about
 //! the entries of a consume queue (request 321).
 
-use rmq::engine::protocol::bodies::Body;
-use rmq::engine::protocol::bodies::consume_queue::ConsumeQueueBody;
-use rmq::engine::protocol::bodies::groups::offsets::CorrectionOffsetBody;
-use rmq::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
-use rmq::engine::protocol::bodies::groups::time_span::ConsumeTimeSpanBody;
-use rmq::engine::protocol::bodies::stats::ConsumeStatsList;
-use rmq::engine::protocol::bodies::topic_config::TopicConfig;
-use rmq::engine::protocol::headers::groups::{
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::consume_queue::ConsumeQueueBody;
+use rmq_protocol::bodies::groups::offsets::CorrectionOffsetBody;
+use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use rmq_protocol::bodies::groups::time_span::ConsumeTimeSpanBody;
+use rmq_protocol::bodies::stats::ConsumeStatsList;
+use rmq_protocol::bodies::topic_config::TopicConfig;
+use rmq_protocol::frame::Request;
+use rmq_protocol::headers::groups::{
     CloneGroupOffsetHeader, GetBrokerConsumeStatsHeader, QueryConsumeTimeSpanHeader,
     QueryCorrectionOffsetHeader,
 };
-use rmq::engine::protocol::headers::messages::query::QueryConsumeQueueHeader;
-use rmq::engine::protocol::names::{GroupName, QueueId, QueueOffset, TopicName};
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::Request;
-use rmq::engine::store::tags_hash;
+use rmq_protocol::headers::messages::query::QueryConsumeQueueHeader;
+use rmq_protocol::names::{GroupName, QueueId, QueueOffset, TopicName};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
+use rmq_store::tags_hash;
 
 use crate::broker::support::{TestBroker, TestClient};
 

@@ -3,19 +3,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use rmq::engine::protocol::bodies::groups::heartbeat::MessageModel;
-use rmq::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
-use rmq::engine::protocol::headers::messages::pull::{PullMessageHeader, PullMessageReply};
-use rmq::engine::protocol::headers::messages::send::{SendMessageHeader, SendMessageReply};
-use rmq::engine::protocol::headers::offsets::TopicQueueHeader;
-use rmq::engine::protocol::message::properties::properties;
-use rmq::engine::protocol::message::received::{ReceivedMessage, decode_records};
-use rmq::engine::protocol::names::{QueueId, QueueOffset};
-use rmq::engine::protocol::request::ext::{Header, Spelling};
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::protocol::version::Language;
-use rmq::engine::remoting::frame::{Frame, Head, HeaderForm, Request};
+use rmq_protocol::bodies::groups::heartbeat::MessageModel;
+use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use rmq_protocol::frame::{Frame, Head, HeaderForm, Request};
+use rmq_protocol::headers::messages::pull::{PullMessageHeader, PullMessageReply};
+use rmq_protocol::headers::messages::send::{SendMessageHeader, SendMessageReply};
+use rmq_protocol::headers::offsets::TopicQueueHeader;
+use rmq_protocol::message::properties::properties;
+use rmq_protocol::message::received::{ReceivedMessage, decode_records};
+use rmq_protocol::names::{QueueId, QueueOffset};
+use rmq_protocol::request::ext::{Header, Spelling};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
+use rmq_protocol::version::Language;
 
 use crate::broker::golden::{exchanges, frame, head, replay, same_head};
 use crate::broker::support::{TestBroker, TestClient, consumer};

@@ -1,12 +1,12 @@
 //! Tests that purged messages are out of reach. The model tests add crashes and failovers.
 
-use rmq::engine::protocol::message::received::decode_records;
-use rmq::engine::protocol::names::QueueId;
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::Request;
-use rmq::engine::store::Moment;
-use rmq::engine::util::clock::TimestampMs;
+use rmq_protocol::frame::Request;
+use rmq_protocol::message::received::decode_records;
+use rmq_protocol::names::QueueId;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
+use rmq_store::Moment;
+use rmq_util::clock::TimestampMs;
 use serde_json::{Value, json};
 
 use crate::broker::losses::{FIRST, SECOND, SMALL, Shop, expect};

@@ -3,24 +3,24 @@
 
 use std::collections::BTreeSet;
 
-use rmq::engine::protocol::bodies::Body;
-use rmq::engine::protocol::bodies::lists::GroupList;
-use rmq::engine::protocol::headers::groups::DeleteSubscriptionGroupHeader;
-use rmq::engine::protocol::headers::messages::query::{
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::lists::GroupList;
+use rmq_protocol::frame::{Frame, Request};
+use rmq_protocol::headers::groups::DeleteSubscriptionGroupHeader;
+use rmq_protocol::headers::messages::query::{
     QueryMessageHeader, QueryMessageReply, ViewMessageHeader,
 };
-use rmq::engine::protocol::headers::offsets::{
+use rmq_protocol::headers::offsets::{
     OffsetReply, QueryConsumerOffsetHeader, SearchOffsetHeader, TopicQueueHeader,
     UpdateConsumerOffsetHeader,
 };
-use rmq::engine::protocol::headers::topics::{TopicHeader, UpdateTopicHeader};
-use rmq::engine::protocol::message::record::Record;
-use rmq::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset};
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::protocol::version::Language;
-use rmq::engine::remoting::frame::{Frame, Request};
-use rmq::engine::util::clock::TimestampMs;
+use rmq_protocol::headers::topics::{TopicHeader, UpdateTopicHeader};
+use rmq_protocol::message::record::Record;
+use rmq_protocol::names::{PhysicalOffset, QueueId, QueueOffset};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
+use rmq_protocol::version::Language;
+use rmq_util::clock::TimestampMs;
 
 use crate::broker::support::{TestBroker, TestClient, consumer};
 use crate::support::async_connection::AsyncPeer;

@@ -3,21 +3,21 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use rmq::engine::namesrv::config::NamesrvConfig;
-use rmq::engine::protocol::bodies::Body;
-use rmq::engine::protocol::bodies::register_broker::RegisterBrokerBody;
-use rmq::engine::protocol::bodies::topic_config::{PERM_READ, PERM_WRITE, TopicConfig};
-use rmq::engine::protocol::headers::register::{
+use rmq_namesrv::config::NamesrvConfig;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::register_broker::RegisterBrokerBody;
+use rmq_protocol::bodies::topic_config::{PERM_READ, PERM_WRITE, TopicConfig};
+use rmq_protocol::frame::{Frame, Reply, Request};
+use rmq_protocol::headers::register::{
     BrokerIdentityHeader, QueryDataVersionReply, RegisterBrokerHeader,
 };
-use rmq::engine::protocol::headers::topics::UpdateTopicHeader;
-use rmq::engine::protocol::message::record::body_crc;
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::connection::{Connection, Router};
-use rmq::engine::remoting::frame::{Frame, Reply, Request};
-use rmq::engine::remoting::server::Server;
-use rmq::engine::util::properties;
+use rmq_protocol::headers::topics::UpdateTopicHeader;
+use rmq_protocol::message::record::body_crc;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
+use rmq_remoting::connection::{Connection, Router};
+use rmq_remoting::server::Server;
+use rmq_util::properties;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 use crate::broker::support::{TestBroker, TestClient};
@@ -375,7 +375,7 @@ async fn a_taken_port_is_named_with_its_holder() {
         other.path().display()
     );
     let config = crate::broker::support::config(&text);
-    let error = rmq::engine::broker::Broker::start(config, None).await.err().unwrap().to_string();
+    let error = rmq_broker::Broker::start(config, None).await.err().unwrap().to_string();
     let holder = format!("(pid {})", std::process::id());
     assert!(
         error.starts_with(&format!("cannot listen on 127.0.0.1:{port} (client port)")),
@@ -427,7 +427,7 @@ async fn producers_leave_a_broker_that_will_stop_if_another_has_the_topic() {
         config.set(key, value).unwrap();
     }
     config.kv_config_path = root.path().join("kvConfig.json");
-    let name_server = rmq::engine::namesrv::NameServer::start(config).await.unwrap();
+    let name_server = rmq_namesrv::NameServer::start(config).await.unwrap();
     let start = async |name: &str, topics: &[&str]| {
         let settings = format!("namesrvAddr={}\nbrokerName={name}\n", name_server.local_addr());
         let broker = TestBroker::start(&root.path().join(name), &settings).await;

@@ -2,23 +2,23 @@
 //! reports about the progress of consumers. The results are compared with captured requests and
 //! responses of an Apache broker.
 
-use rmq::engine::protocol::bodies::Body;
-use rmq::engine::protocol::bodies::consume_queue::ConsumeQueueBody;
-use rmq::engine::protocol::bodies::groups::connections::ProducerTable;
-use rmq::engine::protocol::bodies::groups::heartbeat::{HeartbeatData, ProducerData};
-use rmq::engine::protocol::bodies::groups::time_span::ConsumeTimeSpanBody;
-use rmq::engine::protocol::bodies::stats::ConsumeStatsList;
-use rmq::engine::protocol::headers::groups::{
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::consume_queue::ConsumeQueueBody;
+use rmq_protocol::bodies::groups::connections::ProducerTable;
+use rmq_protocol::bodies::groups::heartbeat::{HeartbeatData, ProducerData};
+use rmq_protocol::bodies::groups::time_span::ConsumeTimeSpanBody;
+use rmq_protocol::bodies::stats::ConsumeStatsList;
+use rmq_protocol::frame::{Frame, Reply, Request};
+use rmq_protocol::headers::groups::{
     CloneGroupOffsetHeader, QueryConsumeTimeSpanHeader, QueryCorrectionOffsetHeader,
 };
-use rmq::engine::protocol::headers::messages::pull::PullMessageHeader;
-use rmq::engine::protocol::headers::messages::query::QueryConsumeQueueHeader;
-use rmq::engine::protocol::headers::messages::send::SendMessageHeader;
-use rmq::engine::protocol::message::properties::{property_value, with_properties};
-use rmq::engine::protocol::names::{ClientId, GroupName, QueueId, QueueOffset, TopicName};
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::{Frame, Reply, Request};
+use rmq_protocol::headers::messages::pull::PullMessageHeader;
+use rmq_protocol::headers::messages::query::QueryConsumeQueueHeader;
+use rmq_protocol::headers::messages::send::SendMessageHeader;
+use rmq_protocol::message::properties::{property_value, with_properties};
+use rmq_protocol::names::{ClientId, GroupName, QueueId, QueueOffset, TopicName};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
 
 use crate::broker::golden::{Row, exchanges, frame, head, pushes, replay, rows};
 use crate::broker::support::{TestBroker, TestClient, consumer};

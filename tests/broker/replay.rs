@@ -11,8 +11,8 @@ mod compare;
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::{Frame, Request};
+use rmq_protocol::frame::{Frame, Request};
+use rmq_protocol::request::table::RequestCode;
 
 use crate::broker::golden::{Row, frame, rows};
 use crate::broker::support::TestBroker;

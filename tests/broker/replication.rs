@@ -4,16 +4,16 @@
 use std::path::Path;
 use std::time::Duration;
 
-use rmq::engine::namesrv::config::NamesrvConfig;
-use rmq::engine::namesrv::{NameServer, Running};
-use rmq::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
-use rmq::engine::protocol::headers::messages::pull::{PullMessageHeader, PullMessageReply};
-use rmq::engine::protocol::headers::messages::send::SendMessageHeader;
-use rmq::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset};
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::Request;
-use rmq::engine::remoting::tls::TlsSettings;
+use rmq_namesrv::config::NamesrvConfig;
+use rmq_namesrv::{NameServer, Running};
+use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use rmq_protocol::frame::Request;
+use rmq_protocol::headers::messages::pull::{PullMessageHeader, PullMessageReply};
+use rmq_protocol::headers::messages::send::SendMessageHeader;
+use rmq_protocol::names::{PhysicalOffset, QueueId, QueueOffset};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
+use rmq_remoting::tls::TlsSettings;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 

@@ -2,17 +2,17 @@
 
 use std::path::Path;
 
-use rmq::engine::admin::groups::offset::reset_request;
-use rmq::engine::protocol::bodies::Body;
-use rmq::engine::protocol::bodies::groups::heartbeat::{ConsumeType, HeartbeatData, MessageModel};
-use rmq::engine::protocol::headers::messages::pull::{PullMessageHeader, PullMessageReply};
-use rmq::engine::protocol::headers::offsets::UpdateConsumerOffsetHeader;
-use rmq::engine::protocol::names::{QueueId, QueueOffset};
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::protocol::version::Language;
-use rmq::engine::remoting::frame::{Frame, Request};
-use rmq::engine::util::clock::TimestampMs;
+use rmq_admin::groups::offset::reset_request;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::groups::heartbeat::{ConsumeType, HeartbeatData, MessageModel};
+use rmq_protocol::frame::{Frame, Request};
+use rmq_protocol::headers::messages::pull::{PullMessageHeader, PullMessageReply};
+use rmq_protocol::headers::offsets::UpdateConsumerOffsetHeader;
+use rmq_protocol::names::{QueueId, QueueOffset};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
+use rmq_protocol::version::Language;
+use rmq_util::clock::TimestampMs;
 
 use crate::broker::support::{TestBroker, TestClient, consumer};
 use crate::support::async_connection::AsyncPeer;

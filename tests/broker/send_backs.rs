@@ -1,16 +1,16 @@
 //! Tests the request with which a consumer sends a message back to the broker (request code 36).
 //! The broker delivers the message again later, stores it as a dead letter, or rejects the request.
 
-use rmq::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
-use rmq::engine::protocol::headers::messages::send::{SendMessageHeader, SendMessageReply};
-use rmq::engine::protocol::headers::messages::send_back::SendMessageBackHeader;
-use rmq::engine::protocol::message::properties::property_value;
-use rmq::engine::protocol::message::received::ReceivedMessage;
-use rmq::engine::protocol::names::{GroupName, PhysicalOffset, QueueId};
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::{Frame, Request};
-use rmq::engine::store::Appended;
+use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use rmq_protocol::frame::{Frame, Request};
+use rmq_protocol::headers::messages::send::{SendMessageHeader, SendMessageReply};
+use rmq_protocol::headers::messages::send_back::SendMessageBackHeader;
+use rmq_protocol::message::properties::property_value;
+use rmq_protocol::message::received::ReceivedMessage;
+use rmq_protocol::names::{GroupName, PhysicalOffset, QueueId};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
+use rmq_store::Appended;
 
 use crate::broker::golden::{exchanges, frame, head, replay};
 use crate::broker::support::TestBroker;

@@ -3,15 +3,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use rmq::engine::protocol::headers::messages::send::{SendMessageHeader, SendMessageReply};
-use rmq::engine::protocol::message::batch::BatchMessage;
-use rmq::engine::protocol::message::properties::properties;
-use rmq::engine::protocol::message::record::parse_offset_message_id;
-use rmq::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset};
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::{Frame, HeaderForm, Request};
-use rmq::engine::util::clock::TimestampMs;
+use rmq_protocol::frame::{Frame, HeaderForm, Request};
+use rmq_protocol::headers::messages::send::{SendMessageHeader, SendMessageReply};
+use rmq_protocol::message::batch::BatchMessage;
+use rmq_protocol::message::properties::properties;
+use rmq_protocol::message::record::parse_offset_message_id;
+use rmq_protocol::names::{PhysicalOffset, QueueId, QueueOffset};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
+use rmq_util::clock::TimestampMs;
 
 use crate::broker::golden::{Head, Row, exchanges, frame, head, replay, rows};
 use crate::broker::support::TestBroker;

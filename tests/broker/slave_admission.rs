@@ -5,8 +5,8 @@
 
 use std::path::Path;
 
-use rmq::engine::protocol::request::signature::Credentials;
-use rmq::engine::util::properties;
+use rmq_protocol::request::signature::Credentials;
+use rmq_util::properties;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 

@@ -12,10 +12,11 @@ use hyper::client::conn::http2::{self, SendRequest};
 use hyper::{Request, StatusCode};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use prost::Message;
-use rmq::engine::protocol::grpc::definition::{
-    ClientType, MessageQueue, Resource, Role, Settings, Subscription, SubscriptionEntry,
-};
-use rmq::engine::protocol::grpc::service::{Command, ReceiveMessageRequest, TelemetryCommand};
+use rmq::engine::protocol::grpc::definition::{Role, Settings, Subscription};
+use rmq::engine::protocol::grpc::service::{Command, TelemetryCommand};
+use rmq_protocol::grpc::calls::ReceiveMessageRequest;
+use rmq_protocol::grpc::frozen::ClientType;
+use rmq_protocol::grpc::shared::{MessageQueue, Resource, SubscriptionEntry};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
@@ -143,7 +144,7 @@ async fn long_polls_and_telemetry_streams_outlast_the_idle_limit() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_oldest_stalled_connections_make_room_for_new_ones() {
-    rmq::engine::node::host::open_files::raise_limit();
+    rmq_node::host::open_files::raise_limit();
     let root = tempfile::tempdir().unwrap();
     let broker = TestBroker::start(root.path(), "serverChannelMaxIdleTimeSeconds=3600\n").await;
     broker.broker.topics.create_if_absent("T", 1, 6, 0);

@@ -1,11 +1,11 @@
 //! Tests what a broker knows about the members of a group, and about the cause of a stall. It asks no member.
 
-use rmq::engine::protocol::bodies::groups::heartbeat::{
+use rmq_protocol::bodies::groups::heartbeat::{
     ConsumeType, HeartbeatData, MessageModel, SubscriptionData,
 };
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::Request;
+use rmq_protocol::frame::Request;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
 use serde_json::{Value, json};
 
 use crate::broker::losses::{FIRST, SECOND, Shop, expect, survey};

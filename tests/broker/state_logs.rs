@@ -6,12 +6,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::{Frame, Request};
-use rmq::engine::store::Moment;
-use rmq::engine::util::clock::TimestampMs;
+use rmq_protocol::frame::{Frame, Request};
 use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
+use rmq_store::Moment;
+use rmq_util::clock::TimestampMs;
 use serde_json::Value;
 use tempfile::TempDir;
 

@@ -3,25 +3,23 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use rmq::engine::broker::Broker;
-use rmq::engine::broker::config::BrokerConfig;
-use rmq::engine::broker::config::added::{AddedKeys, BrokerSettings};
-use rmq::engine::broker::start::error::StartError;
-use rmq::engine::node::BrokerOptions;
-use rmq::engine::protocol::bodies::Body;
-use rmq::engine::protocol::bodies::groups::heartbeat::{
-    ConsumerData, HeartbeatData, SubscriptionData,
-};
-use rmq::engine::protocol::message::received::ReceivedMessage;
-use rmq::engine::protocol::names::{ClientId, GroupName, QueueId, TopicName};
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::signature::Credentials;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::client::Client;
-use rmq::engine::remoting::connection::{Connection, Router};
-use rmq::engine::remoting::frame::{Frame, Request};
-use rmq::engine::store::{Appended, Disk, OsDisk, ReadLimits, ReadStatus};
-use rmq::engine::util::properties;
+use rmq_broker::Broker;
+use rmq_broker::config::BrokerConfig;
+use rmq_broker::config::added::{AddedKeys, BrokerSettings};
+use rmq_broker::config::start_error::StartError;
+use rmq_node::BrokerOptions;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::groups::heartbeat::{ConsumerData, HeartbeatData, SubscriptionData};
+use rmq_protocol::frame::{Frame, Request};
+use rmq_protocol::message::received::ReceivedMessage;
+use rmq_protocol::names::{ClientId, GroupName, QueueId, TopicName};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::signature::Credentials;
+use rmq_protocol::request::table::RequestCode;
+use rmq_remoting::client::Client;
+use rmq_remoting::connection::{Connection, Router};
+use rmq_store::{Appended, Disk, OsDisk, ReadLimits, ReadStatus};
+use rmq_util::properties;
 
 use crate::support::gated_disk::{Gate, GatedDisk};
 use crate::support::node_process::ON_ANY_DISK;

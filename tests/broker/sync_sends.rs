@@ -1,11 +1,11 @@
 //! Sends messages to a broker with the role `SYNC_MASTER`. The response code must say whether a
 //! slave has the message.
 
-use rmq::engine::protocol::headers::messages::send::{SendMessageHeader, SendMessageReply};
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::Request;
-use rmq::engine::util::clock::TimestampMs;
+use rmq_protocol::frame::Request;
+use rmq_protocol::headers::messages::send::{SendMessageHeader, SendMessageReply};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
+use rmq_util::clock::TimestampMs;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 

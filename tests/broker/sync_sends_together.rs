@@ -1,10 +1,10 @@
 //! Sends several messages at once to a broker with the role `SYNC_MASTER`, while the test acts as its
 //! slave. No send may succeed before the slave has acknowledged its last byte.
 
-use rmq::engine::protocol::message::batch::BatchMessage;
-use rmq::engine::protocol::names::QueueId;
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::remoting::frame::Request;
+use rmq_protocol::frame::Request;
+use rmq_protocol::message::batch::BatchMessage;
+use rmq_protocol::names::QueueId;
+use rmq_protocol::request::responses::ResponseCode;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 

@@ -4,17 +4,15 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use rmq::engine::protocol::headers::messages::recall::RecallMessageHeader;
-use rmq::engine::protocol::headers::messages::send::SendMessageHeader;
-use rmq::engine::protocol::message::recall_handle::RecallHandle;
-use rmq::engine::protocol::names::{QueueId, QueueOffset};
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::Request;
-use rmq::engine::store::Disk;
-use rmq::engine::store::DiskSpace;
-use rmq::engine::store::Moment;
-use rmq::engine::util::clock::TimestampMs;
+use rmq_protocol::frame::Request;
+use rmq_protocol::headers::messages::recall::RecallMessageHeader;
+use rmq_protocol::headers::messages::send::SendMessageHeader;
+use rmq_protocol::message::recall_handle::RecallHandle;
+use rmq_protocol::names::{QueueId, QueueOffset};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
+use rmq_store::{Disk, DiskSpace, Moment};
+use rmq_util::clock::TimestampMs;
 
 use crate::broker::delays::message;
 use crate::broker::support::TestBroker;

@@ -6,14 +6,14 @@ use std::thread;
 use std::time::Duration;
 
 use nix::sys::stat::Mode;
-use rmq::engine::broker::config::BrokerConfig;
-use rmq::engine::broker::peers::register::Wake;
-use rmq::engine::broker::topics::Topics;
-use rmq::engine::protocol::bodies::topic_config::TopicConfig;
-use rmq::engine::protocol::headers::topics::TopicHeader;
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::Request;
+use rmq_broker::config::BrokerConfig;
+use rmq_broker::state::catalog::Topics;
+use rmq_broker::state::catalog::wake::Wake;
+use rmq_protocol::bodies::topic_config::TopicConfig;
+use rmq_protocol::frame::Request;
+use rmq_protocol::headers::topics::TopicHeader;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
 
 use crate::broker::support::{TestBroker, TestClient};
 

@@ -6,19 +6,19 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::time::Duration;
 
-use rmq::engine::protocol::bodies::groups::heartbeat::{HeartbeatData, ProducerData};
-use rmq::engine::protocol::headers::messages::send::SendMessageReply;
-use rmq::engine::protocol::headers::messages::transaction::{
+use rmq_protocol::bodies::groups::heartbeat::{HeartbeatData, ProducerData};
+use rmq_protocol::frame::{Frame, Request};
+use rmq_protocol::headers::messages::send::SendMessageReply;
+use rmq_protocol::headers::messages::transaction::{
     CheckTransactionStateHeader, EndTransactionHeader, ResumeCheckHalfMessageHeader,
 };
-use rmq::engine::protocol::message::properties::property_value;
-use rmq::engine::protocol::message::received::ReceivedMessage;
-use rmq::engine::protocol::message::record::Record;
-use rmq::engine::protocol::names::{ClientId, GroupName, PhysicalOffset, QueueId, QueueOffset};
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::{Frame, Request};
-use rmq::engine::util::clock::TimestampMs;
+use rmq_protocol::message::properties::property_value;
+use rmq_protocol::message::received::ReceivedMessage;
+use rmq_protocol::message::record::Record;
+use rmq_protocol::names::{ClientId, GroupName, PhysicalOffset, QueueId, QueueOffset};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
+use rmq_util::clock::TimestampMs;
 
 use crate::broker::delays::message;
 use crate::broker::golden::{frame, pushes};

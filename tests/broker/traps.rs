@@ -1,13 +1,12 @@
 //! Tests the cases in which Apache RocketMQ loses or hides messages without a word.
 
-use rmq::engine::protocol::bodies::Body;
-use rmq::engine::protocol::bodies::lists::KvTable;
-use rmq::engine::protocol::names::QueueId;
-use rmq::engine::protocol::names::dead_letter_topic;
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::Request;
-use rmq::engine::util::clock::TimestampMs;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::lists::KvTable;
+use rmq_protocol::frame::Request;
+use rmq_protocol::names::{QueueId, dead_letter_topic};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
+use rmq_util::clock::TimestampMs;
 
 use crate::broker::losses::{FIRST, SECOND, Shop};
 use crate::broker::replication::start_namesrv;

@@ -4,9 +4,9 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc;
 
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::{Frame, Reply};
+use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
 
 use crate::common::disguise::{Disguise, denied, header_field};
 use crate::common::old_name_server::old_name_server;

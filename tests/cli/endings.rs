@@ -5,9 +5,9 @@
 
 use std::path::Path;
 
-use rmq::commands::cli::error::Kind;
-use rmq::commands::parser::Row;
-use rmq::commands::table::COMMANDS;
+use rmq_cli::error::Kind;
+use rmq_cli::parser::Row;
+use rmq_commands::table::COMMANDS;
 
 use Ending::{Empty, NotFound, Refused, Success, Unreachable};
 

@@ -3,7 +3,7 @@
 
 use std::process::Stdio;
 
-use rmq::commands::table::COMMANDS;
+use rmq_commands::table::COMMANDS;
 use serde_json::Value;
 
 use crate::json_schema::differences;

@@ -1,7 +1,7 @@
 //! Compares JSON with its schema. Finds wrong types, and keys that exist only in the JSON or only
 //! in the schema.
 
-use rmq::commands::shell::json_keys::{parts, values_of_any_key};
+use rmq_commands::shell::json_keys::{parts, values_of_any_key};
 use serde_json::{Map, Value};
 
 /// Returns all differences between `value` and `schema`, including keys that only one of them has.
@@ -69,7 +69,7 @@ fn of_fields(schema: &Value, fields: &Map<String, Value>, at: &str) -> Vec<Strin
 #[cfg(test)]
 mod tests {
     use super::differences;
-    use rmq::commands::cli::command::JsonForm;
+    use rmq_cli::command::JsonForm;
     use schemars::JsonSchema;
     use serde::Serialize;
     use serde_json::json;

@@ -3,16 +3,16 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
-use rmq::engine::admin::Admin;
-use rmq::engine::admin::servers::Target;
-use rmq::engine::admin::topics::change::TopicSpec;
-use rmq::engine::client::error::ClientError;
-use rmq::engine::protocol::bodies::Body;
-use rmq::engine::protocol::bodies::lists::KvTable;
-use rmq::engine::protocol::bodies::topic_config::{TopicConfig, TopicConfigTable};
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::Reply;
+use rmq_admin::Admin;
+use rmq_admin::servers::Target;
+use rmq_admin::topics::change::TopicSpec;
+use rmq_client::error::ClientError;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::lists::KvTable;
+use rmq_protocol::bodies::topic_config::{TopicConfig, TopicConfigTable};
+use rmq_protocol::frame::Reply;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
 
 use crate::client::fake::{ClosedPort, Fake, config, field, route};
 

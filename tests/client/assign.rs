@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use rmq::engine::client::assign::{Rooms, Strategy, VIRTUAL_NODES};
-use rmq::engine::protocol::names::{ClientId, MessageQueue, QueueId};
+use rmq_client::assign::{Rooms, Strategy, VIRTUAL_NODES};
+use rmq_protocol::names::{ClientId, MessageQueue, QueueId};
 use serde::Deserialize;
 
 /// A line of the file: sorted queues and members, and for each strategy the queues that the class

@@ -5,14 +5,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use rmq::engine::client::consume::push::{Delivery, PushConfig, PushConsumer};
-use rmq::engine::client::consume::subscription::Filter;
-use rmq::engine::protocol::bodies::Body;
-use rmq::engine::protocol::bodies::groups::lock_batch::{LockBatchBody, LockBatchReply};
-use rmq::engine::protocol::headers::clients::ConsumerGroupHeader;
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::{Frame, Reply, Request};
+use rmq_client::consume::delivery::Delivery;
+use rmq_client::consume::push::PushConsumer;
+use rmq_client::consume::push_config::PushConfig;
+use rmq_client::consume::subscription::Filter;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::groups::lock_batch::{LockBatchBody, LockBatchReply};
+use rmq_protocol::frame::{Frame, Reply, Request};
+use rmq_protocol::headers::clients::ConsumerGroupHeader;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
 
 use crate::client::fake::{
     Fake, broker, config, field, name_server, pulled, record, route, stored,

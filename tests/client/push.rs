@@ -6,13 +6,15 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use rmq::engine::client::consume::push::{Delivery, Outcome, PushConfig, PushConsumer};
-use rmq::engine::client::consume::subscription::Filter;
-use rmq::engine::protocol::bodies::Body;
-use rmq::engine::protocol::headers::clients::ConsumerGroupHeader;
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::{Frame, Reply, Request};
+use rmq_client::consume::delivery::{Delivery, Outcome};
+use rmq_client::consume::push::PushConsumer;
+use rmq_client::consume::push_config::PushConfig;
+use rmq_client::consume::subscription::Filter;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::frame::{Frame, Reply, Request};
+use rmq_protocol::headers::clients::ConsumerGroupHeader;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
 
 use crate::client::fake::{
     Fake, broker, config, field, name_server, pulled, record, route, stored,
@@ -331,7 +333,7 @@ async fn a_callback_acknowledges_or_retries_each_message() {
     let back = RequestCode::ConsumerSendMsgBack;
     let consumed = std::sync::Arc::new(Mutex::new(HashSet::new()));
     let seen = consumed.clone();
-    let consume = move |message: rmq::engine::protocol::message::received::ReceivedMessage| {
+    let consume = move |message: rmq_protocol::message::received::ReceivedMessage| {
         let seen = seen.clone();
         async move {
             seen.lock().insert(message.queue_offset);

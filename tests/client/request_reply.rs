@@ -4,14 +4,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use rmq::engine::client::error::ClientError;
-use rmq::engine::client::produce::outgoing::Message;
-use rmq::engine::client::produce::producer::{Producer, QueueChoice};
-use rmq::engine::protocol::headers::messages::reply_message::ReplyMessageHeader;
-use rmq::engine::protocol::message::properties::{property, property_value};
-use rmq::engine::protocol::message::received::ReceivedMessage;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::{Reply, Request};
+use rmq_client::error::ClientError;
+use rmq_client::produce::outgoing::Message;
+use rmq_client::produce::producer::{Producer, QueueChoice};
+use rmq_protocol::frame::{Reply, Request};
+use rmq_protocol::headers::messages::reply_message::ReplyMessageHeader;
+use rmq_protocol::message::properties::{property, property_value};
+use rmq_protocol::message::received::ReceivedMessage;
+use rmq_protocol::request::table::RequestCode;
 
 use crate::client::fake::{Fake, field, name_server, producer_config, record, route, stored};
 

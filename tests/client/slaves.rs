@@ -1,22 +1,23 @@
 //! Checks that consumers read from a slave while its master is down, and that consumers answer
 //! requests of administrators.
 
-use rmq::engine::client::consume::pull::{PullConsumer, PullStatus};
-use rmq::engine::client::consume::push::{PushConfig, PushConsumer};
-use rmq::engine::client::consume::subscription::Filter;
-use rmq::engine::protocol::bodies::Body;
-use rmq::engine::protocol::bodies::groups::offsets::{ConsumerStatusBody, ResetOffsetBody};
-use rmq::engine::protocol::bodies::groups::running_info::{
+use rmq_client::consume::pull::{PullConsumer, PullStatus};
+use rmq_client::consume::push::PushConsumer;
+use rmq_client::consume::push_config::PushConfig;
+use rmq_client::consume::subscription::Filter;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::groups::offsets::{ConsumerStatusBody, ResetOffsetBody};
+use rmq_protocol::bodies::groups::running_info::{
     ConsumerRunningInfo, DirectConsumeOutcome, DirectConsumeResult,
 };
-use rmq::engine::protocol::headers::clients::{
+use rmq_protocol::frame::{Frame, Request};
+use rmq_protocol::headers::clients::{
     ConsumeMessageDirectlyHeader, ConsumerRunningInfoHeader, ConsumerStatusHeader,
 };
-use rmq::engine::protocol::headers::offsets::ResetOffsetHeader;
-use rmq::engine::protocol::names::{MessageQueue, QueueId, QueueOffset};
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::{Frame, Request};
+use rmq_protocol::headers::offsets::ResetOffsetHeader;
+use rmq_protocol::names::{MessageQueue, QueueId, QueueOffset};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
 
 use crate::client::fake::{
     ClosedPort, Fake, broker, config, field, name_server, pulled, record, route,
@@ -24,7 +25,7 @@ use crate::client::fake::{
 use crate::support::waiting::PATIENCE;
 use crate::support::waiting::in_task::eventually;
 
-fn three(offset: i64) -> Option<rmq::engine::remoting::frame::Reply> {
+fn three(offset: i64) -> Option<rmq_protocol::frame::Reply> {
     let rest: Vec<u8> = (offset..3).flat_map(|n| record("T", n, &n.to_string(), "")).collect();
     (offset < 3).then(|| pulled(ResponseCode::Success, 3, rest))
 }

@@ -3,18 +3,19 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use rmq::engine::client::consume::push::{PushConfig, PushConsumer};
-use rmq::engine::client::consume::subscription::Filter;
-use rmq::engine::client::produce::outgoing::Message;
-use rmq::engine::client::produce::producer::{Producer, QueueChoice};
-use rmq::engine::client::trace::encode::{Consumed, Line, Published, Subject, TransactionEnd};
-use rmq::engine::protocol::headers::messages::send::SendMessageReply;
-use rmq::engine::protocol::message::properties::{property, property_value};
-use rmq::engine::protocol::names::TopicName;
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::{Frame, Reply};
-use rmq::engine::util::clock::TimestampMs;
+use rmq_client::consume::push::PushConsumer;
+use rmq_client::consume::push_config::PushConfig;
+use rmq_client::consume::subscription::Filter;
+use rmq_client::produce::outgoing::Message;
+use rmq_client::produce::producer::{Producer, QueueChoice};
+use rmq_client::trace::encode::{Consumed, Line, Published, Subject, TransactionEnd};
+use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::headers::messages::send::SendMessageReply;
+use rmq_protocol::message::properties::{property, property_value};
+use rmq_protocol::names::TopicName;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
+use rmq_util::clock::TimestampMs;
 
 use crate::client::fake::{
     Fake, broker, config, field, name_server, producer_config, pulled, record, route,

@@ -1,14 +1,14 @@
 //! Tests the requests that a producer sends for a transaction, and its answers when the broker
 //! checks the transaction.
 
-use rmq::engine::client::produce::outgoing::Message;
-use rmq::engine::client::produce::transaction::{LocalState, TransactionProducer};
-use rmq::engine::protocol::headers::messages::transaction::CheckTransactionStateHeader;
-use rmq::engine::protocol::message::properties::{property, property_value};
-use rmq::engine::protocol::names::{PhysicalOffset, QueueOffset};
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::{Frame, Reply, Request};
+use rmq_client::produce::outgoing::Message;
+use rmq_client::produce::transaction::{LocalState, TransactionProducer};
+use rmq_protocol::frame::{Frame, Reply, Request};
+use rmq_protocol::headers::messages::transaction::CheckTransactionStateHeader;
+use rmq_protocol::message::properties::{property, property_value};
+use rmq_protocol::names::{PhysicalOffset, QueueOffset};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
 
 use crate::client::fake::{Fake, field, name_server, producer_config, record, route, stored};
 
@@ -29,7 +29,7 @@ async fn broker_that(answers: impl Fn(&Frame) -> Option<Reply> + Send + Sync + '
 async fn producer_of(broker: &Fake) -> (TransactionProducer, Fake) {
     let namesrv = name_server(vec![("T", route(&[("a", broker.address())], 1))]).await;
     let settings = producer_config(&[namesrv.address()]);
-    let check = |message: rmq::engine::protocol::message::received::ReceivedMessage| async move {
+    let check = |message: rmq_protocol::message::received::ReceivedMessage| async move {
         match &message.body[..] {
             b"committed" => LocalState::Commit,
             b"rolled back" => LocalState::Rollback,

@@ -8,10 +8,10 @@ use openraft::vote::leader_id_std::CommittedLeaderId;
 use parking_lot::Mutex;
 use rand::RngExt;
 use rand::rngs::StdRng;
-use rmq::engine::consensus::pair::{FIRST_WITNESS, Witness, WitnessAt};
-use rmq::engine::consensus::peers::{Request, Response};
-use rmq::engine::consensus::types::LogId;
-use rmq::engine::store::Disk;
+use rmq_consensus::pair::{FIRST_WITNESS, Witness, WitnessAt};
+use rmq_consensus::peers::{Request, Response};
+use rmq_consensus::types::LogId;
+use rmq_store::Disk;
 
 use crate::store::disk::faults::Failing;
 use crate::store::disk::{Crash, Image, MemDisk};

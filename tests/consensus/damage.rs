@@ -4,10 +4,10 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rmq::engine::consensus::doubt::Doubt;
-use rmq::engine::consensus::journal::Journal;
-use rmq::engine::consensus::local::LocalLog;
-use rmq::engine::store::FlushMode;
+use rmq_consensus::doubt::Doubt;
+use rmq_consensus::journal::Journal;
+use rmq_consensus::local::LocalLog;
+use rmq_store::FlushMode;
 use tokio::time::sleep;
 
 use super::group::{Group, Machine, simulate};

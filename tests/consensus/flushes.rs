@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use rmq::engine::consensus::local::LocalLog;
+use rmq_consensus::local::LocalLog;
 
 use super::group::{Group, simulate};
 use super::logs::{LOG_FILE, StoreLog, record, records};

@@ -8,11 +8,11 @@ use openraft::raft::{
 };
 use openraft::vote::leader_id_std::CommittedLeaderId;
 use openraft::{BasicNode, EntryPayload, Membership, SnapshotMeta};
-use rmq::engine::consensus::doubt::{Doubt, Progress};
-use rmq::engine::consensus::machine::LogStart;
-use rmq::engine::consensus::peers::{Request, Response};
-use rmq::engine::consensus::types::{Change, Entry, LogId, Piece, StoredMembership, Vote};
-use rmq::engine::protocol::names::PhysicalOffset;
+use rmq_consensus::doubt::{Doubt, Progress};
+use rmq_consensus::machine::LogStart;
+use rmq_consensus::peers::{Request, Response};
+use rmq_consensus::types::{Change, Entry, LogId, Piece, StoredMembership, Vote};
+use rmq_protocol::names::PhysicalOffset;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 

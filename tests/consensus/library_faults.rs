@@ -9,11 +9,11 @@ use openraft::entry::RaftEntry;
 use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest, VoteRequest};
 use openraft::storage::SnapshotMeta;
 use openraft::vote::leader_id_std::CommittedLeaderId;
-use rmq::engine::consensus::machine::LogStart;
-use rmq::engine::consensus::member::Member;
-use rmq::engine::consensus::peers::{Request, Response};
-use rmq::engine::consensus::types::{Entry, LogId, Vote};
-use rmq::engine::store::FlushMode;
+use rmq_consensus::machine::LogStart;
+use rmq_consensus::member::Member;
+use rmq_consensus::peers::{Request, Response};
+use rmq_consensus::types::{Entry, LogId, Vote};
+use rmq_store::FlushMode;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 

@@ -11,9 +11,9 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
-use rmq::engine::consensus::local::{LocalLog, Work};
-use rmq::engine::consensus::storage::FlushWork;
-use rmq::engine::protocol::names::PhysicalOffset;
+use rmq_consensus::local::{LocalLog, Work};
+use rmq_consensus::storage::FlushWork;
+use rmq_protocol::names::PhysicalOffset;
 use tokio::sync::{OwnedMutexGuard, mpsc};
 
 use super::logs::{FileLog, StoreLog, content, offset, record, records};

@@ -11,10 +11,10 @@ use std::sync::{Arc, mpsc};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use rmq::engine::consensus::local::LocalLog;
-use rmq::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset};
-use rmq::engine::store::{Disk, DiskFile, GroupLog, ReadLimits, Store, StoreConfig};
-use rmq::engine::util::clock::TimestampMs;
+use rmq_consensus::local::LocalLog;
+use rmq_protocol::names::{PhysicalOffset, QueueId, QueueOffset};
+use rmq_store::{Disk, DiskFile, GroupLog, ReadLimits, Store, StoreConfig};
+use rmq_util::clock::TimestampMs;
 
 use crate::store::disk::{Hook, MemDisk, Op, Verdict};
 use crate::support::stores::{Deaf, Message, group, small_config};

@@ -23,7 +23,7 @@ mod witness;
 
 #[test]
 fn the_watch_channel_passes_the_tests_of_the_raft_library() {
-    type Suite = openraft_rt::testing::Suite<rmq::engine::consensus::types::runtime::Runtime>;
+    type Suite = openraft_rt::testing::Suite<rmq_consensus::types::runtime::Runtime>;
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     runtime.enable_time().start_paused(true).build().unwrap().block_on(async {
         Suite::test_watch_init_value().await;

@@ -9,9 +9,9 @@ use openraft::EntryPayload;
 use parking_lot::Mutex;
 use rand::RngExt;
 use rand::rngs::StdRng;
-use rmq::engine::consensus::member::Member;
-use rmq::engine::consensus::peers::{Dial, Peer, Request, Response};
-use rmq::engine::consensus::types::{Change, Piece};
+use rmq_consensus::member::Member;
+use rmq_consensus::peers::{Dial, Peer, Request, Response};
+use rmq_consensus::types::{Change, Piece};
 use tokio::sync::oneshot;
 
 use super::controllers::{CONTROLLERS, Controller, controller_at};

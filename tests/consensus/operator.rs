@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use rand::RngExt;
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, IteratorRandom};
-use rmq::engine::consensus::local::Work;
+use rmq_consensus::local::Work;
 
 use super::group::Node;
 use super::settings::Table::{self, Accounts, Groups, Ledger, Moves, Topics, Users};

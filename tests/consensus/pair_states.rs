@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use rand::RngExt;
 use rand::seq::{IndexedRandom, SliceRandom};
-use rmq::engine::consensus::local::LocalLog;
-use rmq::engine::store::FlushMode;
+use rmq_consensus::local::LocalLog;
+use rmq_store::FlushMode;
 use tokio::time::{sleep, timeout};
 
 use super::controllers::CONTROLLERS;

@@ -5,9 +5,9 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use openraft::ChangeMembers;
 use openraft::async_runtime::WatchReceiver;
-use rmq::engine::consensus::local::LocalLog;
-use rmq::engine::consensus::pair::{Contact, FIRST_WITNESS, WitnessAt};
-use rmq::engine::store::FlushMode;
+use rmq_consensus::local::LocalLog;
+use rmq_consensus::pair::{Contact, FIRST_WITNESS, WitnessAt};
+use rmq_store::FlushMode;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::controllers::{CONTROLLERS, address_of, controller_at, host_of};

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use rmq::engine::consensus::local::LocalLog;
+use rmq_consensus::local::LocalLog;
 use tokio::time::sleep;
 
 use super::controllers::{CONTROLLERS, controller_at};

@@ -10,12 +10,12 @@ use std::{fs, io};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use rmq::engine::broker::config::added::BrokerSettings;
-use rmq::engine::broker::simulated::MemberTables;
-use rmq::engine::broker::topics::system_topics::plain_topic;
-use rmq::engine::consensus::local::{LocalSettings, Scope, Work};
-use rmq::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
-use rmq::engine::protocol::names::{QueueId, QueueOffset};
+use rmq_broker::config::added::BrokerSettings;
+use rmq_broker::simulated::MemberTables;
+use rmq_broker::state::catalog::system_topics::plain_topic;
+use rmq_consensus::local::{LocalSettings, Scope, Work};
+use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use rmq_protocol::names::{QueueId, QueueOffset};
 use tokio::sync::mpsc::UnboundedSender;
 
 use crate::store::disk::MemDisk;

@@ -11,11 +11,11 @@ use openraft::entry::RaftEntry;
 use openraft::testing::log::{StoreBuilder, Suite};
 use openraft::vote::leader_id_std::CommittedLeaderId;
 use parking_lot::Mutex;
-use rmq::engine::consensus::journal::Journal;
-use rmq::engine::consensus::machine::Machine;
-use rmq::engine::consensus::storage::{LogStore, Storage};
-use rmq::engine::consensus::types::{Entry, LogId, Types};
-use rmq::engine::store::FlushMode;
+use rmq_consensus::journal::Journal;
+use rmq_consensus::machine::Machine;
+use rmq_consensus::storage::{LogStore, Storage};
+use rmq_consensus::types::{Entry, LogId, Types};
+use rmq_store::FlushMode;
 
 use crate::consensus::local::SlowFlush;
 use crate::consensus::logs::FileLog;

@@ -8,9 +8,9 @@ use std::time::Duration;
 use openraft::entry::RaftEntry;
 use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest, VoteRequest};
 use openraft::vote::leader_id_std::CommittedLeaderId;
-use rmq::engine::consensus::pair::Witness;
-use rmq::engine::consensus::peers::{Request, Response};
-use rmq::engine::consensus::types::{Entry, LogId, Types, Vote};
+use rmq_consensus::pair::Witness;
+use rmq_consensus::peers::{Request, Response};
+use rmq_consensus::types::{Entry, LogId, Types, Vote};
 
 use crate::store::disk::MemDisk;
 use crate::store::disk::faults::{Calls, Failing};

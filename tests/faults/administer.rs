@@ -7,13 +7,13 @@
 use std::time::Duration;
 
 use rand::{RngExt, SeedableRng, rngs::StdRng};
-use rmq::engine::admin::Admin;
-use rmq::engine::admin::broker::Cleaning;
-use rmq::engine::admin::servers::Target;
-use rmq::engine::admin::topics::change::TopicSpec;
-use rmq::engine::client::produce::outgoing::Message;
-use rmq::engine::client::produce::producer::{Producer, ProducerConfig};
-use rmq::engine::protocol::bodies::acl::PlainAccessConfig;
+use rmq_admin::Admin;
+use rmq_admin::broker::Cleaning;
+use rmq_admin::servers::Target;
+use rmq_admin::topics::change::TopicSpec;
+use rmq_client::produce::outgoing::Message;
+use rmq_client::produce::producer::{Producer, ProducerConfig};
+use rmq_protocol::bodies::acl::PlainAccessConfig;
 
 use crate::faults::cluster::{LinkedCluster, seat_of};
 

@@ -12,16 +12,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::time::Duration;
 
-use rmq::engine::client::produce::outgoing::Message;
-use rmq::engine::client::produce::producer::{Producer, ProducerConfig, QueueChoice, SendStatus};
-use rmq::engine::client::session::Session;
-use rmq::engine::client::session::config::{ClientConfig, NamesrvAddrs};
-use rmq::engine::client::session::route::fetch_route;
-use rmq::engine::protocol::bodies::Body;
-use rmq::engine::protocol::bodies::lists::KvTable;
-use rmq::engine::protocol::names::{BrokerName, MessageQueue, QueueId, TopicName};
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::{Frame, Request};
+use rmq_client::produce::outgoing::Message;
+use rmq_client::produce::producer::{Producer, ProducerConfig, QueueChoice, SendStatus};
+use rmq_client::session::Session;
+use rmq_client::session::config::{ClientConfig, NamesrvAddrs};
+use rmq_client::session::route::fetch_route;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::lists::KvTable;
+use rmq_protocol::frame::{Frame, Request};
+use rmq_protocol::names::{BrokerName, MessageQueue, QueueId, TopicName};
+use rmq_protocol::request::table::RequestCode;
 use tokio::sync::Mutex;
 
 use crate::faults::addresses::Addresses;

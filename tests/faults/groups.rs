@@ -7,9 +7,12 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
-use rmq::engine::client::consume::push::{Delivery, PushConfig, PushConsumer, StartAt};
-use rmq::engine::client::consume::subscription::Filter;
-use rmq::engine::protocol::names::{GroupName, MessageQueue};
+use rmq_client::consume::delivery::Delivery;
+use rmq_client::consume::push::PushConsumer;
+use rmq_client::consume::push_config::PushConfig;
+use rmq_client::consume::queues::offset_store::StartAt;
+use rmq_client::consume::subscription::Filter;
+use rmq_protocol::names::{GroupName, MessageQueue};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use rmq::engine::client::produce::outgoing::Message;
-use rmq::engine::client::produce::producer::{Producer, ProducerConfig};
-use rmq::engine::client::session::config::{ClientConfig, NamesrvAddrs};
+use rmq_client::produce::outgoing::Message;
+use rmq_client::produce::producer::{Producer, ProducerConfig};
+use rmq_client::session::config::{ClientConfig, NamesrvAddrs};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::task::JoinSet;
 

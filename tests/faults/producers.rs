@@ -7,13 +7,13 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use rand::{RngExt, SeedableRng, rngs::StdRng};
-use rmq::engine::client::error::ClientError;
-use rmq::engine::client::produce::outgoing::Message;
-use rmq::engine::client::produce::producer::{
+use rmq_client::error::ClientError;
+use rmq_client::produce::outgoing::Message;
+use rmq_client::produce::producer::{
     Producer, ProducerConfig, QueueChoice, SendResult, SendStatus,
 };
-use rmq::engine::protocol::message::record::parse_offset_message_id;
-use rmq::engine::protocol::request::responses::ResponseCode;
+use rmq_protocol::message::record::parse_offset_message_id;
+use rmq_protocol::request::responses::ResponseCode;
 use tokio::task::JoinSet;
 
 use crate::faults::cluster::{LinkedCluster, PAIRS, SYNC_FLUSH_PAIR, TOPIC, pair_of_broker};

@@ -11,10 +11,8 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use rand::{RngExt, SeedableRng, rngs::StdRng};
-use rmq::engine::protocol::message::record::{MESSAGE_MAGIC, Record, RecordHead};
-use rmq::engine::protocol::names::{
-    BrokerName, MessageQueue, PhysicalOffset, QueueId, QueueOffset,
-};
+use rmq_protocol::message::record::{MESSAGE_MAGIC, Record, RecordHead};
+use rmq_protocol::names::{BrokerName, MessageQueue, PhysicalOffset, QueueId, QueueOffset};
 
 use crate::faults::cluster::{
     LOG_FILE_SIZE, LinkedCluster, PAIRS, QUEUE_FILE_SIZE, TOPIC, broker_name, other_of_pair,

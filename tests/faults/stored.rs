@@ -1,14 +1,14 @@
 //! Reads the messages that the brokers serve at the end of a run, without the proxies and without
 //! the client library.
 
-use rmq::engine::protocol::bodies::Body;
-use rmq::engine::protocol::bodies::lists::KvTable;
-use rmq::engine::protocol::headers::messages::pull::PullMessageReply;
-use rmq::engine::protocol::headers::offsets::{OffsetReply, QueryConsumerOffsetHeader};
-use rmq::engine::protocol::message::received::{ReceivedMessage, decode_records};
-use rmq::engine::protocol::names::{GroupName, QueueId, QueueOffset};
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::Request;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::lists::KvTable;
+use rmq_protocol::frame::Request;
+use rmq_protocol::headers::messages::pull::PullMessageReply;
+use rmq_protocol::headers::offsets::{OffsetReply, QueryConsumerOffsetHeader};
+use rmq_protocol::message::received::{ReceivedMessage, decode_records};
+use rmq_protocol::names::{GroupName, QueueId, QueueOffset};
+use rmq_protocol::request::table::RequestCode;
 
 use crate::faults::cluster::{LinkedCluster, PAIRS, QUEUES, TOPIC};
 use crate::faults::producers::Id;

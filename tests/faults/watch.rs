@@ -4,8 +4,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use rmq::engine::client::consume::pull::PullConsumer;
-use rmq::engine::protocol::names::{BrokerName, GroupName, MessageQueue, QueueId};
+use rmq_client::consume::pull::PullConsumer;
+use rmq_protocol::names::{BrokerName, GroupName, MessageQueue, QueueId};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 

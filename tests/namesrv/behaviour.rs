@@ -1,17 +1,17 @@
 //! Tests how a name server answers requests that depend on earlier requests, according to
 //! `remoting.md` 2.1 and 4.
 
-use rmq::engine::protocol::bodies::Body;
-use rmq::engine::protocol::bodies::lists::KvTable;
-use rmq::engine::protocol::bodies::route::ClusterInfo;
-use rmq::engine::protocol::headers::kv::{KvConfigKeyHeader, KvNamespaceHeader, PutKvConfigHeader};
-use rmq::engine::protocol::headers::register::{BrokerNameHeader, RegisterBrokerHeader};
-use rmq::engine::protocol::headers::route::GetRouteInfoHeader;
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::Request;
-use rmq::engine::util::addresses::AddressList;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::lists::KvTable;
+use rmq_protocol::bodies::route::ClusterInfo;
+use rmq_protocol::frame::Request;
+use rmq_protocol::headers::kv::{KvConfigKeyHeader, KvNamespaceHeader, PutKvConfigHeader};
+use rmq_protocol::headers::register::{BrokerNameHeader, RegisterBrokerHeader};
+use rmq_protocol::headers::route::GetRouteInfoHeader;
 use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
+use rmq_util::addresses::AddressList;
 
 use crate::namesrv::server::{TestServer, master, table, topic};
 use crate::support::async_connection::AsyncPeer;

@@ -3,11 +3,11 @@
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
-use rmq::engine::namesrv::routes::{ConnectionId, Master, Registration, Routes, UnitTopics};
-use rmq::engine::protocol::bodies::topic_config::TopicConfigTable;
-use rmq::engine::util::addresses::Ends;
-use rmq::engine::util::addresses::advertised::Advertised;
-use rmq::engine::util::config_keys::ConfigValue;
+use rmq_namesrv::routes::{ConnectionId, Master, Registration, Routes, UnitTopics};
+use rmq_protocol::bodies::topic_config::TopicConfigTable;
+use rmq_util::addresses::Ends;
+use rmq_util::addresses::advertised::Advertised;
+use rmq_util::config_keys::ConfigValue;
 
 use crate::namesrv::server::{table, topic};
 
@@ -33,7 +33,7 @@ fn topics(counter: i64, names: &[&str]) -> TopicConfigTable {
     table(counter, names.iter().map(|name| topic(name, 4))).topic_config_serialize_wrapper
 }
 
-fn names(list: rmq::engine::protocol::bodies::lists::TopicList) -> Vec<String> {
+fn names(list: rmq_protocol::bodies::lists::TopicList) -> Vec<String> {
     list.topic_list.iter().map(|name| name.to_string()).collect()
 }
 

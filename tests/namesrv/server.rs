@@ -2,19 +2,19 @@
 
 use std::path::PathBuf;
 
-use rmq::engine::namesrv::config::NamesrvConfig;
-use rmq::engine::namesrv::{NameServer, Running};
-use rmq::engine::protocol::bodies::Body;
-use rmq::engine::protocol::bodies::data_version::DataVersion;
-use rmq::engine::protocol::bodies::register_broker::RegisterBrokerBody;
-use rmq::engine::protocol::bodies::route::TopicRouteData;
-use rmq::engine::protocol::bodies::topic_config::{TopicConfig, TopicConfigTable};
-use rmq::engine::protocol::headers::register::RegisterBrokerHeader;
-use rmq::engine::protocol::headers::route::GetRouteInfoHeader;
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::{Frame, Request};
-use rmq::engine::util::clock::TimestampMs;
+use rmq_namesrv::config::NamesrvConfig;
+use rmq_namesrv::{NameServer, Running};
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::data_version::DataVersion;
+use rmq_protocol::bodies::register_broker::RegisterBrokerBody;
+use rmq_protocol::bodies::route::TopicRouteData;
+use rmq_protocol::bodies::topic_config::{TopicConfig, TopicConfigTable};
+use rmq_protocol::frame::{Frame, Request};
+use rmq_protocol::headers::register::RegisterBrokerHeader;
+use rmq_protocol::headers::route::GetRouteInfoHeader;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
+use rmq_util::clock::TimestampMs;
 use tokio::net::TcpSocket;
 
 use crate::support::async_connection::AsyncPeer;

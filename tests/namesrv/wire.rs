@@ -6,20 +6,20 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use bytes::BytesMut;
-use rmq::engine::protocol::bodies::Body;
-use rmq::engine::protocol::bodies::lists::{KvTable, TopicList};
-use rmq::engine::protocol::bodies::route::{BrokerData, ClusterInfo, TopicRouteData};
-use rmq::engine::protocol::bodies::topic_config::TopicConfig;
-use rmq::engine::protocol::headers::kv::{
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::lists::{KvTable, TopicList};
+use rmq_protocol::bodies::route::{BrokerData, ClusterInfo, TopicRouteData};
+use rmq_protocol::bodies::topic_config::TopicConfig;
+use rmq_protocol::frame::{Frame, HeaderForm, Request};
+use rmq_protocol::headers::kv::{
     GetKvConfigReply, KvConfigKeyHeader, KvNamespaceHeader, PutKvConfigHeader,
 };
-use rmq::engine::protocol::headers::register::{
+use rmq_protocol::headers::register::{
     AddWritePermReply, RegisterBrokerHeader, RegisterBrokerReply, WipeWritePermReply,
 };
-use rmq::engine::protocol::headers::route::GetRouteInfoHeader;
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::{Frame, HeaderForm, Request};
+use rmq_protocol::headers::route::GetRouteInfoHeader;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
 
 use crate::namesrv::server::{TestServer, master, table, topic};
 use crate::support::async_connection::AsyncPeer;

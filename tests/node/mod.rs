@@ -4,11 +4,11 @@
 use std::net::TcpListener;
 use std::path::PathBuf;
 
-use rmq::engine::node::settings::Warning;
-use rmq::engine::node::settings::config_lint::fix::Plan;
-use rmq::engine::node::settings::config_lint::lint;
-use rmq::engine::node::settings::provenance::Source;
-use rmq::engine::node::{BrokerOptions, NamesrvNode, NamesrvOptions, StartError};
+use rmq_node::settings::Warning;
+use rmq_node::settings::config_lint::fix::Plan;
+use rmq_node::settings::config_lint::lint;
+use rmq_node::settings::provenance::Source;
+use rmq_node::{BrokerOptions, NamesrvNode, NamesrvOptions, StartError};
 
 fn file(text: &str) -> (tempfile::TempDir, PathBuf) {
     let directory = tempfile::tempdir().unwrap();

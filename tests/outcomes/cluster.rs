@@ -12,11 +12,9 @@ use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode::{
-    GetBrokerClusterInfo, GetConsumerListByGroup,
-};
-use rmq::engine::remoting::frame::Request;
+use rmq_protocol::frame::Request;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode::{GetBrokerClusterInfo, GetConsumerListByGroup};
 
 use crate::outcomes::apache::Apache;
 use crate::outcomes::contents;

@@ -2,8 +2,8 @@
 //!
 //! The body of a message says where it is: `order-b-0-2` is on `broker-b`, in queue 0, at offset 2.
 
-use rmq::engine::protocol::request::table::RequestCode::*;
-use rmq::engine::remoting::frame::Request;
+use rmq_protocol::frame::Request;
+use rmq_protocol::request::table::RequestCode::*;
 use serde_json::{Value, json};
 
 use crate::support::requests::{commit, request, send};

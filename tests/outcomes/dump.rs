@@ -13,11 +13,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use rmq::engine::protocol::bodies::json::fastjson;
-use rmq::engine::protocol::message::received::{ReceivedMessage, decode_records};
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode::{self, *};
-use rmq::engine::remoting::frame::Request;
+use rmq_protocol::bodies::json::fastjson;
+use rmq_protocol::frame::Request;
+use rmq_protocol::message::received::{ReceivedMessage, decode_records};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode::{self, *};
 use serde_json::Value;
 
 use crate::outcomes::effects::matches;

@@ -7,9 +7,9 @@ use std::{fmt, io};
 
 use bytes::BytesMut;
 use parking_lot::Mutex;
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::{Frame, Reply, Request};
+use rmq_protocol::frame::{Frame, Reply, Request};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Runtime;

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::remoting::frame::Frame;
+use rmq_protocol::frame::Frame;
+use rmq_protocol::request::responses::ResponseCode;
 
 use crate::outcomes::case::Case;
 use crate::outcomes::cluster::RelayedCluster;

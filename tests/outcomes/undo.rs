@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use rmq::engine::protocol::request::table::RequestCode::*;
-use rmq::engine::remoting::frame::Request;
+use rmq_protocol::frame::Request;
+use rmq_protocol::request::table::RequestCode::*;
 
 use crate::outcomes::dump::Dump;
 use crate::support::requests::request;

@@ -11,11 +11,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use rand::{SeedableRng, rngs::StdRng};
-use rmq::engine::protocol::bodies::{Body, lists::KvTable};
-use rmq::engine::protocol::message::received::ReceivedMessage;
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::{Frame, Request};
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::lists::KvTable;
+use rmq_protocol::frame::{Frame, Request};
+use rmq_protocol::message::received::ReceivedMessage;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
 
 use crate::support::connection::Peer;
 use crate::support::damage::{Damage, Files, damaged_messages};

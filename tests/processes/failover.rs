@@ -12,16 +12,16 @@ use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
 use parking_lot::Mutex;
-use rmq::engine::protocol::bodies::Body;
-use rmq::engine::protocol::bodies::route::{ClusterInfo, MASTER_ID};
-use rmq::engine::protocol::headers::members::TransferLeaderHeader;
-use rmq::engine::protocol::headers::messages::send::{SendMessageHeader, SendMessageReply};
-use rmq::engine::protocol::names::{QueueId, QueueOffset};
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::client::Client;
-use rmq::engine::remoting::connection::NoRequests;
-use rmq::engine::remoting::frame::Request;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::route::{ClusterInfo, MASTER_ID};
+use rmq_protocol::frame::Request;
+use rmq_protocol::headers::members::TransferLeaderHeader;
+use rmq_protocol::headers::messages::send::{SendMessageHeader, SendMessageReply};
+use rmq_protocol::names::{QueueId, QueueOffset};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
+use rmq_remoting::client::Client;
+use rmq_remoting::connection::NoRequests;
 use tokio::runtime::Runtime;
 
 use crate::support::connection::Peer;

@@ -12,11 +12,11 @@ use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, Command, Stdio};
 
-use rmq::engine::protocol::headers::messages::send::{SendMessageHeader, SendMessageReply};
-use rmq::engine::protocol::names::{QueueId, QueueOffset};
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::Request;
+use rmq_protocol::frame::Request;
+use rmq_protocol::headers::messages::send::{SendMessageHeader, SendMessageReply};
+use rmq_protocol::names::{QueueId, QueueOffset};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
 
 use crate::support::connection::Peer;
 use crate::support::node_process::{self, NodeProcess};

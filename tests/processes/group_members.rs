@@ -5,16 +5,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
-use rmq::engine::admin::Admin;
-use rmq::engine::client::session::config::NamesrvAddrs;
-use rmq::engine::protocol::bodies::route::MASTER_ID;
-use rmq::engine::protocol::headers::members::ChangeMembersHeader;
-use rmq::engine::protocol::names::BrokerName;
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::client::Client;
-use rmq::engine::remoting::connection::NoRequests;
-use rmq::engine::remoting::frame::Request;
+use rmq_admin::Admin;
+use rmq_client::session::config::NamesrvAddrs;
+use rmq_protocol::bodies::route::MASTER_ID;
+use rmq_protocol::frame::Request;
+use rmq_protocol::headers::members::ChangeMembersHeader;
+use rmq_protocol::names::BrokerName;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
+use rmq_remoting::client::Client;
+use rmq_remoting::connection::NoRequests;
 
 use crate::failover::send;
 use crate::support::connection::Peer;

@@ -13,14 +13,14 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::{Duration, Instant};
 
 use rand::{RngExt, SeedableRng, rngs::StdRng};
-use rmq::engine::protocol::headers::messages::send::{SendMessageHeader, SendMessageReply};
-use rmq::engine::protocol::headers::topics::UpdateTopicHeader;
-use rmq::engine::protocol::message::batch::BatchMessage;
-use rmq::engine::protocol::message::record::parse_offset_message_id;
-use rmq::engine::protocol::names::QueueId;
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::Request;
+use rmq_protocol::frame::Request;
+use rmq_protocol::headers::messages::send::{SendMessageHeader, SendMessageReply};
+use rmq_protocol::headers::topics::UpdateTopicHeader;
+use rmq_protocol::message::batch::BatchMessage;
+use rmq_protocol::message::record::parse_offset_message_id;
+use rmq_protocol::names::QueueId;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
 
 use crate::support::connection::Peer;
 use crate::support::node_process::{self, NodeProcess};

@@ -12,9 +12,9 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 use rand::{RngExt, SeedableRng, rngs::StdRng};
-use rmq::engine::protocol::message::record::Record;
-use rmq::engine::protocol::names::QueueId;
-use rmq::engine::store::{
+use rmq_protocol::message::record::Record;
+use rmq_protocol::names::QueueId;
+use rmq_store::{
     AppendSink, AppendStatus, Appended, FlushMode, ReadLimits, ReadStatus, Store, StoreConfig,
 };
 

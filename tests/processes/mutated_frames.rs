@@ -9,8 +9,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use procfs::process::FDTarget;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::{Frame, Request};
+use rmq_protocol::frame::{Frame, Request};
+use rmq_protocol::request::table::RequestCode;
 
 use crate::ordinary_client;
 use crate::support::captured_frames;

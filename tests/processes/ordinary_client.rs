@@ -1,10 +1,10 @@
 //! An ordinary client that sends one message and pulls it.
 
-use rmq::engine::protocol::headers::messages::pull::PullMessageHeader;
-use rmq::engine::protocol::headers::messages::send::SendMessageHeader;
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::Request;
+use rmq_protocol::frame::Request;
+use rmq_protocol::headers::messages::pull::PullMessageHeader;
+use rmq_protocol::headers::messages::send::SendMessageHeader;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
 
 use crate::support::connection::Peer;
 use crate::support::waiting::Wait;

@@ -7,19 +7,17 @@ use std::path::Path;
 use std::process::Stdio;
 use std::sync::Arc;
 
-use rmq::engine::protocol::headers::messages::pop::{
-    AckMessageHeader, PopMessageHeader, PopMessageReply,
-};
-use rmq::engine::protocol::headers::messages::send::SendMessageHeader;
-use rmq::engine::protocol::headers::offsets::{OffsetReply, TopicQueueHeader};
-use rmq::engine::protocol::message::receipt_handle::ReceiptHandle;
-use rmq::engine::protocol::message::received::decode_records;
-use rmq::engine::protocol::names::QueueId;
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::client::Client;
-use rmq::engine::remoting::connection::NoRequests;
-use rmq::engine::remoting::frame::Request;
+use rmq_protocol::frame::Request;
+use rmq_protocol::headers::messages::pop::{AckMessageHeader, PopMessageHeader, PopMessageReply};
+use rmq_protocol::headers::messages::send::SendMessageHeader;
+use rmq_protocol::headers::offsets::{OffsetReply, TopicQueueHeader};
+use rmq_protocol::message::receipt_handle::ReceiptHandle;
+use rmq_protocol::message::received::decode_records;
+use rmq_protocol::names::QueueId;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
+use rmq_remoting::client::Client;
+use rmq_remoting::connection::NoRequests;
 use tokio::runtime::Runtime;
 
 use crate::failover::{Group, leader, port_of};

@@ -4,8 +4,8 @@ use std::fs::File;
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::mpsc::{Sender, channel};
 
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::Reply;
+use rmq_protocol::frame::Reply;
+use rmq_protocol::request::table::RequestCode;
 
 use crate::support::connection::{Peer, read_frame};
 use crate::support::node_process::{self, NodeProcess};

@@ -8,29 +8,29 @@ use std::path::Path;
 use std::sync::Arc;
 
 use nix::sys::signal::Signal;
-use rmq::engine::protocol::bodies::Body;
-use rmq::engine::protocol::bodies::groups::heartbeat::{
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::groups::heartbeat::{
     ConsumeType, ConsumerData, HeartbeatData, MessageModel, SubscriptionData,
 };
-use rmq::engine::protocol::bodies::groups::lock_batch::{LockBatchBody, LockBatchReply};
-use rmq::engine::protocol::bodies::lists::ConsumerList;
-use rmq::engine::protocol::headers::acl::UpdateAclConfigHeader;
-use rmq::engine::protocol::headers::clients::ConsumerGroupHeader;
-use rmq::engine::protocol::headers::members::{ChangeMembersHeader, TransferLeaderHeader};
-use rmq::engine::protocol::headers::messages::pull::PullMessageHeader;
-use rmq::engine::protocol::headers::offsets::{
+use rmq_protocol::bodies::groups::lock_batch::{LockBatchBody, LockBatchReply};
+use rmq_protocol::bodies::lists::ConsumerList;
+use rmq_protocol::frame::{Frame, Request};
+use rmq_protocol::headers::acl::UpdateAclConfigHeader;
+use rmq_protocol::headers::clients::ConsumerGroupHeader;
+use rmq_protocol::headers::members::{ChangeMembersHeader, TransferLeaderHeader};
+use rmq_protocol::headers::messages::pull::PullMessageHeader;
+use rmq_protocol::headers::offsets::{
     OffsetReply, QueryConsumerOffsetHeader, TopicQueueHeader, UpdateConsumerOffsetHeader,
 };
-use rmq::engine::protocol::message::received::decode_records;
-use rmq::engine::protocol::message::sys_flag;
-use rmq::engine::protocol::names::{MessageQueue, QueueId, QueueOffset};
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::signature::Credentials;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::protocol::version::Language;
-use rmq::engine::remoting::client::Client;
-use rmq::engine::remoting::connection::NoRequests;
-use rmq::engine::remoting::frame::{Frame, Request};
+use rmq_protocol::message::received::decode_records;
+use rmq_protocol::message::sys_flag;
+use rmq_protocol::names::{MessageQueue, QueueId, QueueOffset};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::signature::Credentials;
+use rmq_protocol::request::table::RequestCode;
+use rmq_protocol::version::Language;
+use rmq_remoting::client::Client;
+use rmq_remoting::connection::NoRequests;
 use tokio::runtime::Runtime;
 
 use crate::failover::{Group, message};

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use rmq::engine::remoting::client::Client;
-use rmq::engine::remoting::connection::CallError;
-use rmq::engine::remoting::frame::Request;
-use rmq::engine::remoting::server::Server;
+use rmq_protocol::frame::Request;
+use rmq_remoting::client::Client;
+use rmq_remoting::connection::CallError;
+use rmq_remoting::server::Server;
 
 use crate::remoting::peer::{ASK_BACK, ECHO, Echo, EchoRouter, HELD, NO_LIMIT, echo_server};
 use crate::support::waiting::PATIENCE;

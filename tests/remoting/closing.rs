@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::task::{Context, Poll, Wake, Waker};
 
-use rmq::engine::remoting::connection::{CallError, CloseReason, Connection, Router};
-use rmq::engine::remoting::frame::{Frame, Request};
+use rmq_protocol::frame::{Frame, Request};
+use rmq_remoting::connection::{CallError, CloseReason, Connection, Router};
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
 

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::connection::{Connection, Router};
-use rmq::engine::remoting::frame::{Frame, Reply, Request};
-use rmq::engine::remoting::server::Server;
+use rmq_protocol::frame::{Frame, Reply, Request};
+use rmq_protocol::request::table::RequestCode;
+use rmq_remoting::connection::{Connection, Router};
+use rmq_remoting::server::Server;
 use tokio::sync::Notify;
 
 use crate::support::async_connection::AsyncPeer;

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use rmq::engine::remoting::frame::Request;
+use rmq_protocol::frame::Request;
 use tokio::io::AsyncWriteExt;
 
 use crate::remoting::peer::{ECHO, NO_LIMIT, PANIC, connect, echo, echo_server, shown};

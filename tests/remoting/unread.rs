@@ -4,10 +4,10 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use rmq::engine::remoting::client::Client;
-use rmq::engine::remoting::connection::{Connection, Router};
-use rmq::engine::remoting::frame::{Frame, Reply, Request};
-use rmq::engine::remoting::server::Server;
+use rmq_protocol::frame::{Frame, Reply, Request};
+use rmq_remoting::client::Client;
+use rmq_remoting::connection::{Connection, Router};
+use rmq_remoting::server::Server;
 
 use crate::remoting::peer::{
     ASK_BACK, ECHO, EchoRouter, NO_LIMIT, connect, echo, echo_server, shown,

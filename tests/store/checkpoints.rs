@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::path::Path;
 
 use rand::{RngExt, rngs::StdRng};
-use rmq::engine::util::clock::TimestampMs;
+use rmq_util::clock::TimestampMs;
 
 use crate::store::disk::MemDisk;
 

@@ -7,12 +7,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime};
 
-use rmq::engine::protocol::message::record::Record;
-use rmq::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset};
-use rmq::engine::store::{
+use rmq_protocol::message::record::Record;
+use rmq_protocol::names::{PhysicalOffset, QueueId, QueueOffset};
+use rmq_store::{
     Appended, Cleaned, CleaningRules, Moment, ReadLimits, ReadStatus, Store, StoreConfig,
 };
-use rmq::engine::util::clock::TimestampMs;
+use rmq_util::clock::TimestampMs;
 
 use crate::store::waiting::{append, wait_dispatched};
 use crate::support::stores::{Message, open, small_config};

@@ -17,8 +17,8 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
-use rmq::engine::store::{FlushMode, Store, StoreConfig};
-use rmq::engine::util::clock::TimestampMs;
+use rmq_store::{FlushMode, Store, StoreConfig};
+use rmq_util::clock::TimestampMs;
 
 use crate::store::checkpoints::{self, Checkpoint};
 use crate::store::disk::{Crash, EIO, Hook, Image, MemDisk, Op, Verdict};

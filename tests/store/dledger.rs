@@ -2,9 +2,9 @@
 
 use std::path::PathBuf;
 
-use rmq::engine::node::offline_store::{OfflineError, StoreOptions};
-use rmq::engine::store::StoreConfig;
-use rmq::engine::util::clock::TimestampMs;
+use rmq_node::offline_store::{OfflineError, StoreOptions};
+use rmq_store::StoreConfig;
+use rmq_util::clock::TimestampMs;
 
 use crate::store::golden::unpack;
 use crate::support::stores::open;
@@ -29,7 +29,7 @@ fn a_store_of_dledger_becomes_an_ordinary_one() {
     assert!(done > 0);
     let checked = store.open().unwrap().verify(&mut |_| {}).unwrap();
     assert_eq!((checked.summary.records, checked.summary.units), (180, 180));
-    assert_eq!(checked.count(rmq::engine::store::inspect::Severity::Error), 0);
+    assert_eq!(checked.count(rmq_store::inspect::Severity::Error), 0);
     // A second conversion would lose what was stored since.
     assert!(matches!(store.convert(|_| |_| {}), Err(OfflineError::Store(_))));
 }

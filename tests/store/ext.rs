@@ -9,10 +9,10 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
-use rmq::engine::protocol::message::properties::{property, property_value};
-use rmq::engine::protocol::message::record::Record;
-use rmq::engine::protocol::names::{QueueId, QueueOffset};
-use rmq::engine::store::{ExtUnit, ReadLimits, Store, StoreConfig, StoreError, Wanted, tags_hash};
+use rmq_protocol::message::properties::{property, property_value};
+use rmq_protocol::message::record::Record;
+use rmq_protocol::names::{QueueId, QueueOffset};
+use rmq_store::{ExtUnit, ReadLimits, Store, StoreConfig, StoreError, Wanted, tags_hash};
 use serde_json::Value;
 
 use crate::store::golden::{check_all, files_below, messages, unpack};

@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
-use rmq::engine::store::{FlushMode, RefusedReason, Store, StoreConfig};
-use rmq::engine::util::clock::TimestampMs;
+use rmq_store::{FlushMode, RefusedReason, Store, StoreConfig};
+use rmq_util::clock::TimestampMs;
 
 use crate::store::disk::{Crash, EIO, ENOSPC, Hook, MemDisk, Op, Verdict, Works};
 use crate::store::ledger::{Expected, Ledger, Promise};

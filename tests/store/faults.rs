@@ -7,13 +7,13 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use rmq::engine::protocol::message::record::Record;
-use rmq::engine::protocol::names::{QueueId, QueueOffset};
-use rmq::engine::store::{
+use rmq_protocol::message::record::Record;
+use rmq_protocol::names::{QueueId, QueueOffset};
+use rmq_store::{
     AppendStatus, AppendedBy, CleaningRules, Disk, DiskSpace, FlushMode, Moment, ReadLimits,
     RefusedReason, Store, StoreConfig, StoreError,
 };
-use rmq::engine::util::clock::TimestampMs;
+use rmq_util::clock::TimestampMs;
 
 use crate::store::disk::{EIO, ENOSPC, Hook, MemDisk, Op, Verdict, Works};
 use crate::store::waiting::{append, wait_dispatched};

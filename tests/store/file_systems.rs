@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use rand::{SeedableRng, rngs::StdRng};
-use rmq::engine::store::{Store, StoreConfig};
-use rmq::engine::util::clock::TimestampMs;
+use rmq_store::{Store, StoreConfig};
+use rmq_util::clock::TimestampMs;
 
 use crate::store::disk::{Crash, ENOSPC, Hook, MemDisk, Op, Verdict};
 use crate::store::waiting::{append, wait_dispatched};

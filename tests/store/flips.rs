@@ -9,9 +9,9 @@ use std::sync::Arc;
 
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 
-use rmq::engine::protocol::message::record::Record;
-use rmq::engine::protocol::names::{QueueId, QueueOffset};
-use rmq::engine::store::{Appended, ReadLimits, Store, StoreConfig};
+use rmq_protocol::message::record::Record;
+use rmq_protocol::names::{QueueId, QueueOffset};
+use rmq_store::{Appended, ReadLimits, Store, StoreConfig};
 
 use crate::store::disk::{Crash, Image, MemDisk};
 use crate::store::ledger::Ledger;

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
-use rmq::engine::protocol::message::properties::{properties, property, property_value};
-use rmq::engine::protocol::message::record::Record;
-use rmq::engine::protocol::message::sys_flag;
-use rmq::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset};
-use rmq::engine::store::{EndCause, ReadLimits, ReadStatus, Store};
-use rmq::engine::util::clock::TimestampMs;
+use rmq_protocol::message::properties::{properties, property, property_value};
+use rmq_protocol::message::record::Record;
+use rmq_protocol::message::sys_flag;
+use rmq_protocol::names::{PhysicalOffset, QueueId, QueueOffset};
+use rmq_store::{EndCause, ReadLimits, ReadStatus, Store};
+use rmq_util::clock::TimestampMs;
 use serde_json::Value;
 
 use crate::support::stores::{open, small_config};

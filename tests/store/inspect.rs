@@ -3,8 +3,8 @@
 
 use std::path::{Path, PathBuf};
 
-use rmq::engine::store::inspect::{Finding, Inspector, Severity, StoreSizes, VerifyReport};
-use rmq::engine::store::{OsDisk, StoreConfig, StoreError};
+use rmq_store::inspect::{Finding, Inspector, Severity, StoreSizes, VerifyReport};
+use rmq_store::{OsDisk, StoreConfig, StoreError};
 use serde_json::Value;
 
 use crate::store::golden::{messages, unpack};
@@ -294,7 +294,7 @@ fn a_store_in_use_is_left_alone_and_nothing_is_written() {
     store.close().unwrap();
     let looking = inspector(&root);
     assert!(
-        rmq::engine::store::Store::open(
+        rmq_store::Store::open(
             small_config(&root),
             std::sync::Arc::new(crate::support::stores::Deaf)
         )

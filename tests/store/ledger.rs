@@ -9,13 +9,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
-use rmq::engine::protocol::message::record::Record;
-use rmq::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset};
-use rmq::engine::store::{
+use rmq_protocol::message::record::Record;
+use rmq_protocol::names::{PhysicalOffset, QueueId, QueueOffset};
+use rmq_store::{
     AppendSink, AppendStatus, Appended, Arrival, ArrivalListener, Arrivals, ReadLimits, ReadStatus,
     RefusedReason, Store, StoreConfig, tags_hash,
 };
-use rmq::engine::util::clock::TimestampMs;
+use rmq_util::clock::TimestampMs;
 
 use crate::support::stores::{Message, group};
 use crate::support::waiting::until;

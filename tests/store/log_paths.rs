@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use rand::SeedableRng;
 use rand::rngs::StdRng;
-use rmq::engine::protocol::names::{QueueId, QueueOffset};
-use rmq::engine::store::{Disk, Store, StoreConfig, StoreError};
+use rmq_protocol::names::{QueueId, QueueOffset};
+use rmq_store::{Disk, Store, StoreConfig, StoreError};
 
 use crate::store::disk::{Crash, Hook, MemDisk, Op, Verdict};
 use crate::store::own::{check, files, fill};

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use rmq::engine::store::inspect::{DumpFilter, DumpedRecord};
+use rmq_store::inspect::{DumpFilter, DumpedRecord};
 use serde_json::Value;
 
 use crate::store::golden::{check_all, files_below, messages, unpack};
@@ -137,8 +137,7 @@ fn a_file_that_ends_early_is_closed_and_the_next_one_is_read() {
     let kept: Vec<&Value> = expected.iter().filter(whole).collect();
     assert!(kept.len() < expected.len() && kept.len() > 700);
     for message in kept {
-        let at =
-            rmq::engine::protocol::names::PhysicalOffset(message["physical"].as_i64().unwrap());
+        let at = rmq_protocol::names::PhysicalOffset(message["physical"].as_i64().unwrap());
         assert!(store.record_at(at, None).unwrap().is_some(), "{message}");
     }
 }

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use proptest::prelude::*;
-use rmq::engine::protocol::message::record::Record;
-use rmq::engine::protocol::names::QueueId;
-use rmq::engine::store::{AppendStatus, ReadLimits, Store, StoreConfig};
+use rmq_protocol::message::record::Record;
+use rmq_protocol::names::QueueId;
+use rmq_store::{AppendStatus, ReadLimits, Store, StoreConfig};
 
 use crate::store::waiting::{append, wait_dispatched};
 use crate::support::runs::sized;

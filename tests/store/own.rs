@@ -2,13 +2,13 @@
 
 use std::path::Path;
 
-use rmq::engine::protocol::message::record::{BLANK_MAGIC, Record};
-use rmq::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset};
-use rmq::engine::store::{
+use rmq_protocol::message::record::{BLANK_MAGIC, Record};
+use rmq_protocol::names::{PhysicalOffset, QueueId, QueueOffset};
+use rmq_store::{
     AppendStatus, EndCause, FlushMode, ReadLimits, ReadStatus, RefusedReason, Store, StoreConfig,
     StoreError,
 };
-use rmq::engine::util::clock::TimestampMs;
+use rmq_util::clock::TimestampMs;
 
 use crate::store::waiting::{append, wait_dispatched};
 use crate::support::stores::{Message, group, open, small_config};

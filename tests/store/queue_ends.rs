@@ -5,9 +5,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use rmq::engine::protocol::message::record::Record;
-use rmq::engine::protocol::names::{QueueId, QueueOffset};
-use rmq::engine::store::{ReadLimits, ReadStatus, Store, StoreConfig, StoreError};
+use rmq_protocol::message::record::Record;
+use rmq_protocol::names::{QueueId, QueueOffset};
+use rmq_store::{ReadLimits, ReadStatus, Store, StoreConfig, StoreError};
 
 use crate::store::waiting::{append, wait_dispatched};
 use crate::support::stores::{Deaf, Message, open, small_config};

@@ -1,10 +1,10 @@
 //! Tests how the store reads messages from a queue, with all statuses and limits, and how it finds
 //! offsets by time (`store.md` 3.6).
 
-use rmq::engine::protocol::message::record::Record;
-use rmq::engine::protocol::names::{QueueId, QueueOffset};
-use rmq::engine::store::{ReadLimits, ReadResult, ReadStatus, Store, StoreConfig, tags_hash};
-use rmq::engine::util::clock::TimestampMs;
+use rmq_protocol::message::record::Record;
+use rmq_protocol::names::{QueueId, QueueOffset};
+use rmq_store::{ReadLimits, ReadResult, ReadStatus, Store, StoreConfig, tags_hash};
+use rmq_util::clock::TimestampMs;
 
 use crate::store::waiting::{append, wait_dispatched};
 use crate::support::stores::{Message, open, small_config};

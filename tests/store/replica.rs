@@ -4,10 +4,10 @@
 use std::path::Path;
 
 use proptest::prelude::*;
-use rmq::engine::protocol::message::record::Record;
-use rmq::engine::protocol::names::{PhysicalOffset, QueueId};
-use rmq::engine::store::{AppendStatus, RefusedReason, Replica, ReplicaError, Store, StoreConfig};
-use rmq::engine::util::clock::TimestampMs;
+use rmq_protocol::message::record::Record;
+use rmq_protocol::names::{PhysicalOffset, QueueId};
+use rmq_store::{AppendStatus, RefusedReason, Replica, ReplicaError, Store, StoreConfig};
+use rmq_util::clock::TimestampMs;
 
 use crate::store::own::{check, fill};
 use crate::store::waiting::{append, wait_dispatched};

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use rmq::engine::protocol::message::record::Record;
-use rmq::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset};
-use rmq::engine::store::{Disk, EndCause, FlushMode, ReadLimits, ReadStatus, Store, StoreConfig};
+use rmq_protocol::message::record::Record;
+use rmq_protocol::names::{PhysicalOffset, QueueId, QueueOffset};
+use rmq_store::{Disk, EndCause, FlushMode, ReadLimits, ReadStatus, Store, StoreConfig};
 
 use crate::store::disk::{Hook, MemDisk, Op, Verdict};
 use crate::store::waiting::{append, wait_dispatched};

@@ -7,13 +7,13 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc;
 
-use rmq::engine::protocol::message::record::{Record, body_crc};
-use rmq::engine::protocol::message::{properties, sys_flag};
-use rmq::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset, TopicName};
-use rmq::engine::store::{
+use rmq_protocol::message::record::{Record, body_crc};
+use rmq_protocol::message::{properties, sys_flag};
+use rmq_protocol::names::{PhysicalOffset, QueueId, QueueOffset, TopicName};
+use rmq_store::{
     Entries, Entry, Group, Kind, ReadLimits, Store, StoreConfig, Ticket, key_hashes, unit_tag,
 };
-use rmq::engine::util::clock::TimestampMs;
+use rmq_util::clock::TimestampMs;
 
 use crate::store::waiting::wait_dispatched;
 use crate::support::stores::{Channel, open};
@@ -211,8 +211,8 @@ fn write(store: &Store, config: &StoreConfig, turn: &str, journal: &Path) {
 
 struct Deaf;
 
-impl rmq::engine::store::AppendSink for Deaf {
-    fn done(&mut self, _: &[rmq::engine::store::Appended]) {}
+impl rmq_store::AppendSink for Deaf {
+    fn done(&mut self, _: &[rmq_store::Appended]) {}
 }
 
 fn argument(name: &str) -> String {

@@ -1,6 +1,6 @@
 //! Appends messages to a store, and waits until the store has processed them.
 
-use rmq::engine::store::{Appended, Store, StoreConfig};
+use rmq_store::{Appended, Store, StoreConfig};
 
 use crate::support::stores::{Message, group};
 use crate::support::waiting::{PATIENCE, until};

@@ -1,8 +1,8 @@
 //! Opens connections without the client library, to write arbitrary bytes and read frames in a
 //! task. `connection.rs` has the blocking counterpart.
 
-use rmq::engine::protocol::version::Language;
-use rmq::engine::remoting::frame::{Frame, Request};
+use rmq_protocol::frame::{Frame, Request};
+use rmq_protocol::version::Language;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream, ToSocketAddrs};
 

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use bytes::BytesMut;
-use rmq::engine::remoting::frame::Frame;
+use rmq_protocol::frame::Frame;
 
 /// Returns the path of a file or directory with test data.
 pub fn data(part: &str) -> PathBuf {

@@ -7,8 +7,8 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use rand::{RngExt, rngs::StdRng};
-use rmq::engine::protocol::message::received::ReceivedMessage;
-use rmq::engine::store::{Disk, OsDisk};
+use rmq_protocol::message::received::ReceivedMessage;
+use rmq_store::{Disk, OsDisk};
 
 use super::waiting::until_ok;
 

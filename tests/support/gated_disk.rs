@@ -8,10 +8,8 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use parking_lot::{Condvar, Mutex};
-use rmq::engine::store::{
-    DirEntry, Disk, DiskFile, DiskSpace, LockOutcome, OsDisk, WritableRegion,
-};
-use rmq::engine::util::clock::TimestampMs;
+use rmq_store::{DirEntry, Disk, DiskFile, DiskSpace, LockOutcome, OsDisk, WritableRegion};
+use rmq_util::clock::TimestampMs;
 
 /// A failure of the disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::io::Write;
 use std::net::{SocketAddr, TcpStream};
 
-use rmq::engine::protocol::bodies::Body;
-use rmq::engine::protocol::bodies::stats::ConsumeStats;
-use rmq::engine::protocol::request::table::RequestCode;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::stats::ConsumeStats;
+use rmq_protocol::request::table::RequestCode;
 use serde_json::Value;
 
 use super::connection::Peer;

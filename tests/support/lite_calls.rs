@@ -1,6 +1,6 @@
 //! The request of SyncLiteSubscription, which the library does not export.
 
-use rmq::engine::protocol::grpc::definition::Resource;
+use rmq_protocol::grpc::shared::Resource;
 
 use super::grpc_client::resource;
 

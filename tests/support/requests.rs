@@ -1,8 +1,8 @@
 //! Builds frequent requests, and reads their answers. A queue is a topic with a number.
 
-use rmq::engine::protocol::message::received::{ReceivedMessage, decode_records};
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::{Frame, Request};
+use rmq_protocol::frame::{Frame, Request};
+use rmq_protocol::message::received::{ReceivedMessage, decode_records};
+use rmq_protocol::request::table::RequestCode;
 
 /// Builds a request from fields such as `topic=T,queueId=0`.
 pub fn request(code: RequestCode, fields: &str) -> Request {

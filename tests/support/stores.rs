@@ -3,13 +3,13 @@
 use std::path::Path;
 use std::sync::{Arc, mpsc};
 
-use rmq::engine::protocol::message::record::{Record, body_crc};
-use rmq::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset, TopicName};
-use rmq::engine::store::{
+use rmq_protocol::message::record::{Record, body_crc};
+use rmq_protocol::names::{PhysicalOffset, QueueId, QueueOffset, TopicName};
+use rmq_store::{
     AppendSink, Appended, Arrival, ArrivalListener, Arrivals, Entries, Entry, Group, Kind, Store,
     StoreConfig, Ticket, key_hashes, unit_tag,
 };
-use rmq::engine::util::clock::TimestampMs;
+use rmq_util::clock::TimestampMs;
 
 /// Ignores new messages.
 pub struct Deaf;
@@ -70,11 +70,7 @@ impl Message {
     }
 
     pub fn property(mut self, name: &str, value: &str) -> Self {
-        rmq::engine::protocol::message::properties::push_property(
-            &mut self.properties,
-            name,
-            value,
-        );
+        rmq_protocol::message::properties::push_property(&mut self.properties, name, value);
         self
     }
 }

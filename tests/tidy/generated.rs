@@ -4,8 +4,8 @@ use std::fs;
 
 use clap::ValueEnum;
 use clap_complete::{Generator, Shell};
-use rmq::commands::shell::{completions, json_keys, man};
-use rmq::commands::table::COMMANDS;
+use rmq_commands::shell::{completions, json_keys, man};
+use rmq_commands::table::COMMANDS;
 
 use crate::sources::root;
 

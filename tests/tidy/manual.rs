@@ -2,10 +2,10 @@
 
 use std::collections::HashSet;
 
-use rmq::commands::compat::mqadmin;
-use rmq::commands::parser::Help;
-use rmq::commands::table::COMMANDS;
-use rmq::engine::remoting::tls::TlsSettings;
+use rmq_cli::parser::Help;
+use rmq_commands::table::COMMANDS;
+use rmq_compat::mqadmin;
+use rmq_remoting::tls::TlsSettings;
 
 use crate::sources::{Source, check_all, root};
 

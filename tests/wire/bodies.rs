@@ -1,7 +1,7 @@
 //! Every captured body is decoded into its type and encoded again without changes.
 
-use rmq::engine::protocol::bodies::json::fastjson::to_standard;
-use rmq::engine::protocol::request::table::RequestCode;
+use rmq_protocol::bodies::json::fastjson::to_standard;
+use rmq_protocol::request::table::RequestCode;
 use serde_json::Value;
 
 use crate::support::captured_frames::{exchanges, frame};
@@ -95,9 +95,9 @@ fn is_strict_route(code: RequestCode, body: &[u8]) -> bool {
 
 #[test]
 fn strict_routes_come_out_the_same() {
-    use rmq::engine::protocol::bodies::Body;
-    use rmq::engine::protocol::bodies::json::fastjson::Form;
-    use rmq::engine::protocol::bodies::route::TopicRouteData;
+    use rmq_protocol::bodies::Body;
+    use rmq_protocol::bodies::json::fastjson::Form;
+    use rmq_protocol::bodies::route::TopicRouteData;
     let mut seen = 0;
     for exchange in exchanges() {
         let code = RequestCode::from(frame(&exchange.request).code);

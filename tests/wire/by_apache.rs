@@ -1,24 +1,22 @@
 //! Tests bodies that do not occur in the captured frames. Apache's own classes encoded these bodies
 //! (`by_apache/`).
 
-use rmq::engine::protocol::bodies::Body;
-use rmq::engine::protocol::bodies::acl::AclConfig;
-use rmq::engine::protocol::bodies::consume_queue::ConsumeQueueBody;
-use rmq::engine::protocol::bodies::groups::connections::ProducerTable;
-use rmq::engine::protocol::bodies::groups::heartbeat::{
-    ConsumeFromWhere, HeartbeatData, MessageModel,
-};
-use rmq::engine::protocol::bodies::groups::offsets::{
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::acl::AclConfig;
+use rmq_protocol::bodies::consume_queue::ConsumeQueueBody;
+use rmq_protocol::bodies::groups::connections::ProducerTable;
+use rmq_protocol::bodies::groups::heartbeat::{ConsumeFromWhere, HeartbeatData, MessageModel};
+use rmq_protocol::bodies::groups::offsets::{
     ConsumerStatusBody, CorrectionOffsetBody, OffsetMovedEvent, ResetOffsetBody,
 };
-use rmq::engine::protocol::bodies::groups::running_info::{
+use rmq_protocol::bodies::groups::running_info::{
     ConsumerRunningInfo, DirectConsumeOutcome, DirectConsumeResult,
 };
-use rmq::engine::protocol::bodies::json::fastjson::Form;
-use rmq::engine::protocol::bodies::lists::KvTable;
-use rmq::engine::protocol::bodies::register_broker::RegisterBrokerBody;
-use rmq::engine::protocol::bodies::route::TopicRouteData;
-use rmq::engine::protocol::bodies::stats::{ConsumeStats, ConsumeStatsList};
+use rmq_protocol::bodies::json::fastjson::Form;
+use rmq_protocol::bodies::lists::KvTable;
+use rmq_protocol::bodies::register_broker::RegisterBrokerBody;
+use rmq_protocol::bodies::route::TopicRouteData;
+use rmq_protocol::bodies::stats::{ConsumeStats, ConsumeStatsList};
 
 use crate::support::captured_frames::data;
 use crate::wire::bodies::assert_same_json;

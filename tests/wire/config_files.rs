@@ -1,12 +1,12 @@
 //! Configuration files that a Java broker saved are read and written again without changes.
 
-use rmq::engine::protocol::bodies::Body;
-use rmq::engine::protocol::bodies::groups::consumer_filter::ConsumerFilterFile;
-use rmq::engine::protocol::bodies::groups::offsets::{ConsumerOffsetTable, DelayOffsetTable};
-use rmq::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupTable;
-use rmq::engine::protocol::bodies::json::fastjson::Form;
-use rmq::engine::protocol::bodies::lists::KvConfigFile;
-use rmq::engine::protocol::bodies::topic_config::TopicConfigTable;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::groups::consumer_filter::ConsumerFilterFile;
+use rmq_protocol::bodies::groups::offsets::{ConsumerOffsetTable, DelayOffsetTable};
+use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupTable;
+use rmq_protocol::bodies::json::fastjson::Form;
+use rmq_protocol::bodies::lists::KvConfigFile;
+use rmq_protocol::bodies::topic_config::TopicConfigTable;
 
 use crate::support::captured_frames::data;
 use crate::wire::bodies::assert_same_json;

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use rmq::engine::protocol::request::ext::{FieldList, FieldSink, Fields};
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::{Frame, Head, HeaderForm, WriteFields};
+use rmq_protocol::frame::{Frame, Head, HeaderForm, WriteFields};
+use rmq_protocol::request::ext::{FieldList, FieldSink, Fields};
+use rmq_protocol::request::table::RequestCode;
 
 use crate::support::captured_frames::{exchanges, frame};
 use crate::wire::java_order::{bucket, buckets_for};

@@ -3,7 +3,7 @@
 //! `HashMap` and `ConcurrentHashMap` iterate over their buckets from the first to the last. A key
 //! is in bucket `(h ^ h >>> 16) & (buckets - 1)`, and the number of buckets is a power of two.
 
-use rmq::engine::util::java_hash::string_hash;
+use rmq_util::java_hash::string_hash;
 
 /// Returns Java's `hashCode` of a key in a JSON text: a queue, a number, or a string.
 fn hash_code(key: &str) -> i32 {

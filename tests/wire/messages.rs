@@ -2,7 +2,7 @@
 //! Java broker. `records.jsonl` contains the messages that a Java client read from this part.
 
 use bytes::Bytes;
-use rmq::engine::protocol::message::received::{ReceivedMessage, decode_records};
+use rmq_protocol::message::received::{ReceivedMessage, decode_records};
 use serde_json::Value;
 
 use crate::support::captured_frames::data;

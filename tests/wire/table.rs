@@ -1,60 +1,58 @@
 //! Lists the types of header and body for every request code. The match is exhaustive: when the
 //! request table gets a new row, the tests do not compile until the types are added here.
 
-use rmq::engine::protocol::bodies::Body;
-use rmq::engine::protocol::bodies::acl::AclConfig;
-use rmq::engine::protocol::bodies::consume_queue::ConsumeQueueBody;
-use rmq::engine::protocol::bodies::data_version::DataVersion;
-use rmq::engine::protocol::bodies::groups::assignment::{
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::acl::AclConfig;
+use rmq_protocol::bodies::consume_queue::ConsumeQueueBody;
+use rmq_protocol::bodies::data_version::DataVersion;
+use rmq_protocol::bodies::groups::assignment::{
     AssignmentReply, QueryAssignmentBody, ReceiveModeBody, ReceiveModes,
 };
-use rmq::engine::protocol::bodies::groups::batch_ack::BatchAckBody;
-use rmq::engine::protocol::bodies::groups::connections::{
+use rmq_protocol::bodies::groups::batch_ack::BatchAckBody;
+use rmq_protocol::bodies::groups::connections::{
     ConsumerConnection, ProducerConnection, ProducerTable,
 };
-use rmq::engine::protocol::bodies::groups::heartbeat::{CheckClientBody, HeartbeatData};
-use rmq::engine::protocol::bodies::groups::lock_batch::{LockBatchBody, LockBatchReply};
-use rmq::engine::protocol::bodies::groups::offsets::{
+use rmq_protocol::bodies::groups::heartbeat::{CheckClientBody, HeartbeatData};
+use rmq_protocol::bodies::groups::lock_batch::{LockBatchBody, LockBatchReply};
+use rmq_protocol::bodies::groups::offsets::{
     ConsumerOffsetTable, ConsumerStatusBody, CorrectionOffsetBody, DelayOffsetTable,
     ResetOffsetBody,
 };
-use rmq::engine::protocol::bodies::groups::running_info::{
-    ConsumerRunningInfo, DirectConsumeResult,
-};
-use rmq::engine::protocol::bodies::groups::subscription_group::{
+use rmq_protocol::bodies::groups::running_info::{ConsumerRunningInfo, DirectConsumeResult};
+use rmq_protocol::bodies::groups::subscription_group::{
     SubscriptionGroupConfig, SubscriptionGroupTable,
 };
-use rmq::engine::protocol::bodies::groups::time_span::ConsumeTimeSpanBody;
-use rmq::engine::protocol::bodies::lists::{ConsumerList, GroupList, KvTable, TopicList};
-use rmq::engine::protocol::bodies::register_broker::RegisterBrokerBody;
-use rmq::engine::protocol::bodies::route::{ClusterInfo, TopicRouteData};
-use rmq::engine::protocol::bodies::stats::{
+use rmq_protocol::bodies::groups::time_span::ConsumeTimeSpanBody;
+use rmq_protocol::bodies::lists::{ConsumerList, GroupList, KvTable, TopicList};
+use rmq_protocol::bodies::register_broker::RegisterBrokerBody;
+use rmq_protocol::bodies::route::{ClusterInfo, TopicRouteData};
+use rmq_protocol::bodies::stats::{
     BrokerStatsData, ConsumeStats, ConsumeStatsList, TopicStatsTable,
 };
-use rmq::engine::protocol::bodies::topic_config::{TopicConfig, TopicConfigTable};
-use rmq::engine::protocol::headers::acl::*;
-use rmq::engine::protocol::headers::admin::*;
-use rmq::engine::protocol::headers::clients::*;
-use rmq::engine::protocol::headers::groups::*;
-use rmq::engine::protocol::headers::kv::*;
-use rmq::engine::protocol::headers::members::*;
-use rmq::engine::protocol::headers::messages::pop::*;
-use rmq::engine::protocol::headers::messages::pull::*;
-use rmq::engine::protocol::headers::messages::query::*;
-use rmq::engine::protocol::headers::messages::recall::*;
-use rmq::engine::protocol::headers::messages::reply_message::*;
-use rmq::engine::protocol::headers::messages::send::*;
-use rmq::engine::protocol::headers::messages::send_back::*;
-use rmq::engine::protocol::headers::messages::transaction::*;
-use rmq::engine::protocol::headers::offsets::*;
-use rmq::engine::protocol::headers::register::*;
-use rmq::engine::protocol::headers::route::*;
-use rmq::engine::protocol::headers::topics::*;
-use rmq::engine::protocol::headers::users::*;
-use rmq::engine::protocol::message::record::Record;
-use rmq::engine::protocol::request::ext::{FieldError, FieldList, Header, NoFields, Spelling};
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::Frame;
+use rmq_protocol::bodies::topic_config::{TopicConfig, TopicConfigTable};
+use rmq_protocol::frame::Frame;
+use rmq_protocol::headers::acl::*;
+use rmq_protocol::headers::admin::*;
+use rmq_protocol::headers::clients::*;
+use rmq_protocol::headers::groups::*;
+use rmq_protocol::headers::kv::*;
+use rmq_protocol::headers::members::*;
+use rmq_protocol::headers::messages::pop::*;
+use rmq_protocol::headers::messages::pull::*;
+use rmq_protocol::headers::messages::query::*;
+use rmq_protocol::headers::messages::recall::*;
+use rmq_protocol::headers::messages::reply_message::*;
+use rmq_protocol::headers::messages::send::*;
+use rmq_protocol::headers::messages::send_back::*;
+use rmq_protocol::headers::messages::transaction::*;
+use rmq_protocol::headers::offsets::*;
+use rmq_protocol::headers::register::*;
+use rmq_protocol::headers::route::*;
+use rmq_protocol::headers::topics::*;
+use rmq_protocol::headers::users::*;
+use rmq_protocol::message::record::Record;
+use rmq_protocol::request::ext::{FieldError, FieldList, Header, NoFields, Spelling};
+use rmq_protocol::request::table::RequestCode;
 
 /// A body that was decoded and encoded again.
 pub enum Again {

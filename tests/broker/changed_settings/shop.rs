@@ -3,15 +3,15 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use rmq::engine::broker::start::error::StartError;
-use rmq::engine::namesrv::Running;
-use rmq::engine::protocol::headers::messages::pop::PopMessageReply;
-use rmq::engine::protocol::message::received::{ReceivedMessage, decode_records};
-use rmq::engine::protocol::names::QueueId;
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::{Frame, Request};
-use rmq::engine::util::clock::TimestampMs;
+use rmq_broker::config::start_error::StartError;
+use rmq_namesrv::Running;
+use rmq_protocol::frame::{Frame, Request};
+use rmq_protocol::headers::messages::pop::PopMessageReply;
+use rmq_protocol::message::received::{ReceivedMessage, decode_records};
+use rmq_protocol::names::QueueId;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
+use rmq_util::clock::TimestampMs;
 use tempfile::TempDir;
 
 use crate::broker::five::request;

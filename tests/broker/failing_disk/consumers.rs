@@ -1,12 +1,10 @@
 //! Retries, dead letters, acknowledgements, moves and purges meet a failing disk.
 
-use rmq::engine::protocol::grpc::definition::Code;
-use rmq::engine::protocol::grpc::service::{
-    ForwardMessageToDeadLetterQueueRequest, StatusResponse,
-};
-use rmq::engine::protocol::headers::messages::pop::PopMessageReply;
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
+use rmq_protocol::grpc::calls::{ForwardMessageToDeadLetterQueueRequest, StatusResponse};
+use rmq_protocol::grpc::frozen::Code;
+use rmq_protocol::headers::messages::pop::PopMessageReply;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
 
 use super::{APPEND_FAULTS, GatedShop, HOUR, ORDER, Popped, message, send_back};
 use crate::broker::grpc_client::{Client, code, resource};

@@ -2,15 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use rmq::engine::protocol::bodies::Body;
-use rmq::engine::protocol::bodies::lists::KvTable;
-use rmq::engine::protocol::headers::messages::recall::RecallMessageHeader;
-use rmq::engine::protocol::message::recall_handle::RecallHandle;
-use rmq::engine::protocol::names::QueueOffset;
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::Request;
-use rmq::engine::util::clock::TimestampMs;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::lists::KvTable;
+use rmq_protocol::frame::Request;
+use rmq_protocol::headers::messages::recall::RecallMessageHeader;
+use rmq_protocol::message::recall_handle::RecallHandle;
+use rmq_protocol::names::QueueOffset;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
+use rmq_util::clock::TimestampMs;
 
 use super::{APPEND_FAULTS, GatedShop, HOUR, LEVEL, ORDER, TIMER, message};
 use crate::support::gated_disk::Fault;

@@ -1,7 +1,7 @@
 //! No success, message or saved progress gets ahead of a flush that hangs or fails.
 
-use rmq::engine::protocol::names::{PhysicalOffset, QueueId};
-use rmq::engine::protocol::request::responses::ResponseCode;
+use rmq_protocol::names::{PhysicalOffset, QueueId};
+use rmq_protocol::request::responses::ResponseCode;
 
 use super::{GatedShop, HOUR, LEVEL, ORDER, message, send_back};
 use crate::broker::losses::FIRST;

@@ -10,15 +10,15 @@ mod transactions;
 use std::ops::Deref;
 use std::sync::Arc;
 
-use rmq::engine::broker::Broker;
-use rmq::engine::protocol::headers::messages::transaction::EndTransactionHeader;
-use rmq::engine::protocol::message::received::{ReceivedMessage, decode_records};
-use rmq::engine::protocol::names::QueueId;
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::Request;
-use rmq::engine::store::Moment;
-use rmq::engine::util::clock::TimestampMs;
+use rmq_broker::Broker;
+use rmq_protocol::frame::Request;
+use rmq_protocol::headers::messages::transaction::EndTransactionHeader;
+use rmq_protocol::message::received::{ReceivedMessage, decode_records};
+use rmq_protocol::names::QueueId;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
+use rmq_store::Moment;
+use rmq_util::clock::TimestampMs;
 use tempfile::TempDir;
 
 use crate::broker::damaged_store::flip;

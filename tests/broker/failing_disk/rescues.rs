@@ -1,11 +1,11 @@
 //! The log file of waiting messages expires while the disk fails.
 
-use rmq::engine::protocol::headers::messages::recall::RecallMessageHeader;
-use rmq::engine::protocol::message::recall_handle::RecallHandle;
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::Request;
-use rmq::engine::util::clock::TimestampMs;
+use rmq_protocol::frame::Request;
+use rmq_protocol::headers::messages::recall::RecallMessageHeader;
+use rmq_protocol::message::recall_handle::RecallHandle;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
+use rmq_util::clock::TimestampMs;
 
 use super::{COMMIT, GatedShop, HOUR, LEVEL, ORDER, TIMER, end_transaction, message};
 use crate::broker::losses::FIRST;

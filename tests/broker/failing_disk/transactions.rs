@@ -1,10 +1,10 @@
 //! Decisions and checks of transactions meet a failing disk.
 
-use rmq::engine::protocol::bodies::groups::heartbeat::{HeartbeatData, ProducerData};
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::Request;
-use rmq::engine::util::clock::TimestampMs;
+use rmq_protocol::bodies::groups::heartbeat::{HeartbeatData, ProducerData};
+use rmq_protocol::frame::Request;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
+use rmq_util::clock::TimestampMs;
 
 use super::{
     APPEND_FAULTS, COMMIT, GatedShop, HALF, HALF_TOPIC, HOUR, ORDER, ROLLBACK, end_transaction,

@@ -4,8 +4,8 @@ use std::collections::HashMap;
 use std::path::Path;
 
 use bytes::BufMut;
-use rmq::engine::protocol::message::record::body_crc;
-use rmq::engine::util::clock::TimestampMs;
+use rmq_protocol::message::record::body_crc;
+use rmq_util::clock::TimestampMs;
 use serde_json::{Map, Value, json};
 
 pub const TIMER: &str = "rmq_sys_wheel_timer";

@@ -1,6 +1,6 @@
 //! Opens stores of Apache 5 with other settings than Apache had.
 
-use rmq::engine::protocol::names::{QueueId, QueueOffset};
+use rmq_protocol::names::{QueueId, QueueOffset};
 
 use super::apache_store::{ApacheStore, REVIVE, write};
 use super::pops::pop_all;

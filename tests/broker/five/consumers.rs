@@ -1,11 +1,11 @@
 //! Checks what remoting clients get, with the values that Apache 5.5.1 gives.
 
-use rmq::engine::protocol::headers::messages::pop::PopMessageReply;
-use rmq::engine::protocol::message::received::decode_records;
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::Request;
+use rmq_protocol::frame::Request;
+use rmq_protocol::headers::messages::pop::PopMessageReply;
+use rmq_protocol::message::received::decode_records;
 use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
 use serde_json::json;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::net::TcpListener;

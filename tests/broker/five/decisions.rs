@@ -5,16 +5,17 @@
 //! `DefaultCluster`, and have the super user `root` with the password `root-secret`.
 
 use base64::Engine;
-use rmq::engine::protocol::grpc::definition::{Code, MessageQueue};
-use rmq::engine::protocol::grpc::service::{
+use rmq_protocol::frame::Request;
+use rmq_protocol::grpc::calls::{
     AckMessageEntry, AckMessageRequest, EndTransactionRequest, QueryAssignmentRequest,
     QueryRouteRequest, RecallMessageRequest, ReceiveMessageRequest, SendMessageRequest,
     StatusResponse,
 };
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::signature::Credentials;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::Request;
+use rmq_protocol::grpc::frozen::Code;
+use rmq_protocol::grpc::shared::MessageQueue;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::signature::Credentials;
+use rmq_protocol::request::table::RequestCode;
 use serde_json::{Value, json};
 use tokio::net::TcpStream;
 

@@ -4,17 +4,17 @@ use std::io::Write;
 
 use flate2::write::GzEncoder;
 use futures_util::{StreamExt, stream};
-use rmq::engine::protocol::bodies::topic_config::TopicConfig;
-use rmq::engine::protocol::grpc::definition::{
-    Backoff, ClientType, Code, Encoding, Message, MessageQueue, Resource, Role, Settings,
-    Subscription, SubscriptionEntry, SystemProperties,
+use rmq::engine::protocol::grpc::definition::{Role, Settings, Subscription};
+use rmq::engine::protocol::grpc::service::{Command, TelemetryCommand};
+use rmq_protocol::bodies::topic_config::TopicConfig;
+use rmq_protocol::grpc::calls::{ReceiveMessageRequest, ReceiveMessageResponse, Received};
+use rmq_protocol::grpc::frozen::{ClientType, Code};
+use rmq_protocol::grpc::shared::{
+    Backoff, Encoding, Message, MessageQueue, Resource, SubscriptionEntry, SystemProperties,
 };
-use rmq::engine::protocol::grpc::service::{
-    Command, ReceiveMessageRequest, ReceiveMessageResponse, Received, TelemetryCommand,
-};
-use rmq::engine::protocol::message::compression::deflate;
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
+use rmq_protocol::message::compression::deflate;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
 use serde_json::json;
 use tonic_prost::ProstCodec;
 

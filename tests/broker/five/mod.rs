@@ -14,10 +14,10 @@ mod stores;
 mod timers;
 pub mod users;
 
-use rmq::engine::protocol::bodies::json::fastjson;
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::remoting::frame::{Frame, Request};
+use rmq_protocol::bodies::json::fastjson;
+use rmq_protocol::frame::{Frame, Request};
 use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::responses::ResponseCode;
 use serde_json::Value;
 
 use crate::broker::support::TestBroker;

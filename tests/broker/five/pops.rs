@@ -1,12 +1,12 @@
 //! Delivers the messages that POP consumers of Apache 5 have not acknowledged, and messages with
 //! priorities.
 
-use rmq::engine::protocol::headers::messages::pop::PopMessageReply;
-use rmq::engine::protocol::message::received::decode_records;
-use rmq::engine::protocol::names::{QueueId, QueueOffset};
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::util::clock::TimestampMs;
+use rmq_protocol::headers::messages::pop::PopMessageReply;
+use rmq_protocol::message::received::decode_records;
+use rmq_protocol::names::{QueueId, QueueOffset};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
+use rmq_util::clock::TimestampMs;
 use serde_json::json;
 
 use super::apache_store::{ApacheStore, REVIVE, TIMER, write, write_timer_checkpoint};

@@ -1,12 +1,12 @@
 //! Sends the requests of the remoting clients and tools of RocketMQ 5.
 
-use rmq::engine::protocol::bodies::Body;
-use rmq::engine::protocol::bodies::groups::offsets::ResetOffsetBody;
-use rmq::engine::protocol::message::received::decode_records;
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::{Frame, Request};
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::groups::offsets::ResetOffsetBody;
+use rmq_protocol::frame::{Frame, Request};
+use rmq_protocol::message::received::decode_records;
 use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
 use serde_json::{Value, json};
 
 use super::{field, json, properties, request};

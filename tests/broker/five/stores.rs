@@ -2,13 +2,13 @@
 
 use std::path::{Path, PathBuf};
 
-use rmq::engine::node::BrokerOptions;
-use rmq::engine::node::settings::config_lint::lint;
-use rmq::engine::protocol::names::{QueueId, QueueOffset};
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::store::inspect::{Inspector, Severity};
-use rmq::engine::store::{UnitTag, key_hash, tags_hash};
+use rmq_node::BrokerOptions;
+use rmq_node::settings::config_lint::lint;
+use rmq_protocol::names::{QueueId, QueueOffset};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
+use rmq_store::inspect::{Inspector, Severity};
+use rmq_store::{UnitTag, key_hash, tags_hash};
 
 use super::apache_store::{ApacheStore, LOG_FILE, TIMER, write};
 use super::{bodies, request};

@@ -3,11 +3,11 @@
 use std::path::Path;
 
 use bytes::Buf;
-use rmq::engine::protocol::message::recall_handle::RecallHandle;
-use rmq::engine::protocol::names::QueueId;
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::util::clock::TimestampMs;
+use rmq_protocol::message::recall_handle::RecallHandle;
+use rmq_protocol::names::QueueId;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
+use rmq_util::clock::TimestampMs;
 
 use super::apache_store::{ApacheStore, TIMER, write, write_timer_checkpoint};
 use super::{HOUR, bodies, field, properties, request};

@@ -4,12 +4,12 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-use rmq::engine::broker::Broker;
-use rmq::engine::protocol::grpc::definition::Code;
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::signature::Credentials;
-use rmq::engine::protocol::request::table::RequestCode;
+use rmq_broker::Broker;
+use rmq_protocol::grpc::frozen::Code;
 use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::signature::Credentials;
+use rmq_protocol::request::table::RequestCode;
 use serde_json::{Value, json};
 
 use super::decisions::grpc_client;

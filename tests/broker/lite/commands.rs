@@ -1,8 +1,8 @@
 //! The everyday commands show lite topics, find a stuck one, and free it.
 
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
 use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
 
 use super::client::{GROUP, PARENT, bodies, group, parent};
 use super::{Scene, TestBroker, TestClient, request};

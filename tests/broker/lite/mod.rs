@@ -9,13 +9,13 @@ pub mod plain;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rmq::engine::namesrv::Running;
-use rmq::engine::protocol::grpc::definition::Message;
-use rmq::engine::protocol::names::QueueId;
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::{Frame, Request};
-use rmq::engine::store::Store;
+use rmq_namesrv::Running;
+use rmq_protocol::frame::{Frame, Request};
+use rmq_protocol::grpc::shared::Message;
+use rmq_protocol::names::QueueId;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
+use rmq_store::Store;
 use tempfile::TempDir;
 
 pub use self::operating::standing;

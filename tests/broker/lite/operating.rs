@@ -1,9 +1,9 @@
 //! What operators see of lite topics, and what their commands do to them.
 
-use rmq::engine::protocol::grpc::definition::Message;
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
+use rmq_protocol::grpc::shared::Message;
 use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
 use serde_json::{Value, json};
 
 use super::client::{GROUP, LiteClient, OK, PARENT, bodies, group, lite_message, parent};

@@ -2,10 +2,10 @@
 
 use std::path::Path;
 
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::{Frame, Request};
+use rmq_protocol::frame::{Frame, Request};
 use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -282,7 +282,7 @@ fn write(root: &Path, file: &str, text: &str) {
 
 fn saved_offsets(root: &Path) -> Value {
     let text = std::fs::read(root.join(OFFSETS)).unwrap();
-    rmq::engine::protocol::bodies::json::fastjson::read(&text).unwrap()
+    rmq_protocol::bodies::json::fastjson::read(&text).unwrap()
 }
 
 /// The log offsets in the first file of the folder of `queue`.

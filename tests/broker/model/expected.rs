@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use rmq::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset};
-use rmq::engine::util::clock::TimestampMs;
+use rmq_protocol::names::{PhysicalOffset, QueueId, QueueOffset};
+use rmq_util::clock::TimestampMs;
 
 use super::Finding;
 use super::steps::{GROUPS, Group, selects};

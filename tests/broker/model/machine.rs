@@ -7,9 +7,9 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use rand::{SeedableRng, rngs::StdRng};
-use rmq::engine::broker::start::error::StartError;
-use rmq::engine::store::{DiskSpace, Moment};
-use rmq::engine::util::clock::TimestampMs;
+use rmq_broker::config::start_error::StartError;
+use rmq_store::{DiskSpace, Moment};
+use rmq_util::clock::TimestampMs;
 use tempfile::TempDir;
 
 use super::steps::Stop;

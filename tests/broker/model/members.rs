@@ -9,14 +9,13 @@ use std::time::{Duration, Instant};
 
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::TransferLeaderRequest;
-use rmq::engine::consensus::doubt::Doubt;
-use rmq::engine::consensus::member::Member;
-use rmq::engine::consensus::pair::Contact;
-use rmq::engine::consensus::pair::Redundancy;
-use rmq::engine::protocol::headers::members::TransferLeaderHeader;
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::Request;
+use rmq_consensus::doubt::Doubt;
+use rmq_consensus::member::Member;
+use rmq_consensus::pair::{Contact, Redundancy};
+use rmq_protocol::frame::Request;
+use rmq_protocol::headers::members::TransferLeaderHeader;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
 use tempfile::TempDir;
 
 use super::machine::{Clock, Machine};

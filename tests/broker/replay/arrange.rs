@@ -1,26 +1,26 @@
 //! Brings a broker to the state in which the captured response is correct.
 
-use rmq::engine::protocol::bodies::Body;
-use rmq::engine::protocol::bodies::consume_queue::ConsumeQueueBody;
-use rmq::engine::protocol::bodies::groups::connections::{ConsumerConnection, ProducerConnection};
-use rmq::engine::protocol::bodies::groups::heartbeat::{
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::consume_queue::ConsumeQueueBody;
+use rmq_protocol::bodies::groups::connections::{ConsumerConnection, ProducerConnection};
+use rmq_protocol::bodies::groups::heartbeat::{
     ConsumerData, HeartbeatData, ProducerData, SubscriptionData,
 };
-use rmq::engine::protocol::bodies::groups::offsets::ConsumerOffsetTable;
-use rmq::engine::protocol::bodies::groups::subscription_group::{
+use rmq_protocol::bodies::groups::offsets::ConsumerOffsetTable;
+use rmq_protocol::bodies::groups::subscription_group::{
     SubscriptionGroupConfig, SubscriptionGroupTable,
 };
-use rmq::engine::protocol::bodies::groups::time_span::ConsumeTimeSpanBody;
-use rmq::engine::protocol::bodies::lists::{ConsumerList, GroupList};
-use rmq::engine::protocol::bodies::stats::{ConsumeStats, ConsumeStatsList, TopicStatsTable};
-use rmq::engine::protocol::bodies::topic_config::TopicConfigTable;
-use rmq::engine::protocol::headers::messages::send::SendMessageHeader;
-use rmq::engine::protocol::message::received::decode_records;
-use rmq::engine::protocol::message::sys_flag::PULL_SUBSCRIPTION;
-use rmq::engine::protocol::names::{ClientId, GroupName, QueueId, QueueOffset, TopicName};
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::{Frame, Request};
-use rmq::engine::util::clock::TimestampMs;
+use rmq_protocol::bodies::groups::time_span::ConsumeTimeSpanBody;
+use rmq_protocol::bodies::lists::{ConsumerList, GroupList};
+use rmq_protocol::bodies::stats::{ConsumeStats, ConsumeStatsList, TopicStatsTable};
+use rmq_protocol::bodies::topic_config::TopicConfigTable;
+use rmq_protocol::frame::{Frame, Request};
+use rmq_protocol::headers::messages::send::SendMessageHeader;
+use rmq_protocol::message::received::decode_records;
+use rmq_protocol::message::sys_flag::PULL_SUBSCRIPTION;
+use rmq_protocol::names::{ClientId, GroupName, QueueId, QueueOffset, TopicName};
+use rmq_protocol::request::table::RequestCode;
+use rmq_util::clock::TimestampMs;
 
 use crate::broker::support::{TestBroker, TestClient};
 use crate::support::waiting::{self, in_task::until};

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use rmq::engine::protocol::bodies::json::fastjson::to_standard;
-use rmq::engine::protocol::message::received::{ReceivedMessage, decode_records};
-use rmq::engine::protocol::names::{QueueId, QueueOffset};
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::Frame;
+use rmq_protocol::bodies::json::fastjson::to_standard;
+use rmq_protocol::frame::Frame;
+use rmq_protocol::message::received::{ReceivedMessage, decode_records};
+use rmq_protocol::names::{QueueId, QueueOffset};
+use rmq_protocol::request::table::RequestCode;
 use serde_json::Value;
 
 use super::arrange::field;

@@ -6,11 +6,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use rand::SeedableRng;
 use rand::rngs::StdRng;
-use rmq::engine::protocol::headers::members::TransferLeaderHeader;
-use rmq::engine::protocol::headers::messages::send::SendMessageReply;
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::{Reply, Request};
+use rmq_protocol::frame::{Reply, Request};
+use rmq_protocol::headers::members::TransferLeaderHeader;
+use rmq_protocol::headers::messages::send::SendMessageReply;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
 use serde_json::Value;
 use tokio::net::TcpListener;
 

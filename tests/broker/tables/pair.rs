@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use rmq::engine::namesrv::Running;
+use rmq_namesrv::Running;
 
 use super::{Files, Node, commit, files_in, restore, send, topic};
 use crate::broker::replication::{SLAVE, start_namesrv};

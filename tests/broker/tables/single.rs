@@ -4,11 +4,11 @@ use std::fs;
 
 use rand::SeedableRng;
 use rand::rngs::StdRng;
-use rmq::engine::broker::topics::Topics;
-use rmq::engine::protocol::bodies::topic_config::TopicConfig;
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::util::text_file;
+use rmq_broker::state::catalog::Topics;
+use rmq_protocol::bodies::topic_config::TopicConfig;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
+use rmq_util::text_file;
 
 use super::{Node, commit, files_in, replace_in, request, restore, send, super_user, topic};
 use crate::broker::five::users::{ON, as_user};

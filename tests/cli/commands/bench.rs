@@ -7,9 +7,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use rmq::engine::bench::load::{Limit, Load};
-use rmq::engine::bench::measure;
-use rmq::engine::bench::measure::Live;
+use rmq_client::bench::load::{Limit, Load};
+use rmq_client::bench::measure::{self, Live};
 use serde_json::Value;
 
 use crate::common::output::text;

@@ -1,9 +1,9 @@
 //! Checks that `rmq compare` finds each kind of difference in copies that the tests make
 //! themselves.
 
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::util::clock::TimestampMs;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
+use rmq_util::clock::TimestampMs;
 use serde_json::Value;
 
 use crate::common::messages::{produce_numbered, send_requests, until_stored};

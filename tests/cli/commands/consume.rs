@@ -6,13 +6,13 @@ use std::io::{BufRead, BufReader, Read};
 use std::sync::Arc;
 use std::time::Duration;
 
-use rmq::engine::protocol::headers::messages::send::SendMessageHeader;
-use rmq::engine::protocol::message::sys_flag;
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::client::Client;
-use rmq::engine::remoting::connection::NoRequests;
-use rmq::engine::remoting::frame::Request;
+use rmq_protocol::frame::Request;
+use rmq_protocol::headers::messages::send::SendMessageHeader;
+use rmq_protocol::message::sys_flag;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
+use rmq_remoting::client::Client;
+use rmq_remoting::connection::NoRequests;
 
 use crate::common::clusters::group_names;
 use crate::common::disguise::Disguise;

@@ -9,9 +9,9 @@ use crate::support::connection::Peer;
 use crate::support::requests::{commit, pull, request, send};
 use crate::support::waiting::until;
 use crate::world::{World, assert_ends};
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::{Reply, Request};
-use rmq::engine::util::clock::TimestampMs;
+use rmq_protocol::frame::{Reply, Request};
+use rmq_protocol::request::table::RequestCode;
+use rmq_util::clock::TimestampMs;
 
 #[test]
 fn handled_dead_letters_no_longer_count() {

@@ -3,10 +3,10 @@
 
 use std::net::SocketAddr;
 
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::protocol::version::version_number;
-use rmq::engine::remoting::frame::{Frame, HeaderForm, Request};
+use rmq_protocol::frame::{Frame, HeaderForm, Request};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
+use rmq_protocol::version::version_number;
 use serde_json::{Value, json};
 
 use crate::common::output::{code_and_text, rows};

@@ -1,7 +1,7 @@
 //! Checks the memory limit of `rmq message list`.
 
-use rmq::engine::protocol::message::compression::{DEFLATED_FLAGS, deflate};
-use rmq::engine::protocol::request::responses::ResponseCode;
+use rmq_protocol::message::compression::{DEFLATED_FLAGS, deflate};
+use rmq_protocol::request::responses::ResponseCode;
 
 use crate::common::messages::until_stored;
 use crate::common::output::{json_when_ready, values_at};

@@ -7,9 +7,9 @@ use std::net::{TcpListener, TcpStream};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use rmq::engine::protocol::request::ext::FieldList;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::{Frame, Reply};
+use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::request::ext::FieldList;
+use rmq_protocol::request::table::RequestCode;
 
 use crate::support::connection::read_frame;
 use crate::world::World;

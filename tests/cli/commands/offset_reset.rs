@@ -6,8 +6,8 @@ use std::io::{BufRead, BufReader};
 use std::net::SocketAddr;
 
 use nix::sys::signal::Signal;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::Request;
+use rmq_protocol::frame::Request;
+use rmq_protocol::request::table::RequestCode;
 use serde_json::json;
 
 use crate::common::apache_broker::{ApacheBroker, SKIPPED_TO_END, run_on_apache};

@@ -5,7 +5,7 @@ use std::io::Write;
 use std::path::Path;
 use std::process::Output;
 
-use rmq::engine::util::file_lock::FileLock;
+use rmq_util::file_lock::FileLock;
 
 use crate::common::files::{read_file, write_file};
 use crate::common::stores::java_store;

@@ -1,6 +1,6 @@
 //! Starts clusters that have the topics, messages and consumer groups that several tests need.
 
-use rmq::engine::protocol::request::responses::ResponseCode;
+use rmq_protocol::request::responses::ResponseCode;
 
 use crate::common::messages::{produce_numbered, unconsumed_ids};
 use crate::common::output::text;

@@ -8,10 +8,10 @@ use std::sync::Arc;
 use std::thread;
 
 use parking_lot::Mutex;
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::protocol::version::version_number;
-use rmq::engine::remoting::frame::{Frame, Reply};
+use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
+use rmq_protocol::version::version_number;
 use serde_json::Value;
 
 use crate::support::connection::read_frame;

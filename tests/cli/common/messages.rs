@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::ops::Range;
 
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::remoting::frame::Request;
+use rmq_protocol::frame::Request;
+use rmq_protocol::request::responses::ResponseCode;
 
 use crate::common::output::{assert_code, jsonl_rows, text, total};
 use crate::common::processes::run_with_input;

@@ -7,8 +7,8 @@ use std::net::{Shutdown, TcpListener, TcpStream};
 use std::sync::mpsc::Sender;
 use std::thread;
 
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::Frame;
+use rmq_protocol::frame::Frame;
+use rmq_protocol::request::table::RequestCode;
 
 const KNOWN_TO_APACHE: [RequestCode; 20] = [
     RequestCode::PutKvConfig,

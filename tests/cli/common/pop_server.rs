@@ -5,12 +5,12 @@
 
 use std::sync::Arc;
 
-use rmq::engine::protocol::message::record::{Record, body_crc};
-use rmq::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset};
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::{Frame, Reply};
-use rmq::engine::util::clock::TimestampMs;
+use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::message::record::{Record, body_crc};
+use rmq_protocol::names::{PhysicalOffset, QueueId, QueueOffset};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
+use rmq_util::clock::TimestampMs;
 
 use crate::common::disguise::{Disguise, header_field};
 use crate::common::scripted::{serve, with_numbers};

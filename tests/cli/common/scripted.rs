@@ -4,8 +4,8 @@ use std::io::Write;
 use std::net::TcpListener;
 use std::thread;
 
-use rmq::engine::protocol::request::ext::FieldList;
-use rmq::engine::remoting::frame::{Frame, Reply};
+use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::request::ext::FieldList;
 
 use crate::support::connection::read_frame;
 

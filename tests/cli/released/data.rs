@@ -4,15 +4,15 @@
 
 use std::fmt::Debug;
 
-use rmq::engine::protocol::headers::messages::pop::PopMessageHeader;
-use rmq::engine::protocol::headers::messages::transaction::EndTransactionHeader;
-use rmq::engine::protocol::message::received::{ReceivedMessage, decode_records};
-use rmq::engine::protocol::message::sys_flag::TRANSACTION_COMMIT;
-use rmq::engine::protocol::names::{PhysicalOffset, QueueOffset};
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::Request;
-use rmq::engine::util::clock::TimestampMs;
-use rmq::engine::util::platform::boot_id;
+use rmq_protocol::frame::Request;
+use rmq_protocol::headers::messages::pop::PopMessageHeader;
+use rmq_protocol::headers::messages::transaction::EndTransactionHeader;
+use rmq_protocol::message::received::{ReceivedMessage, decode_records};
+use rmq_protocol::message::sys_flag::TRANSACTION_COMMIT;
+use rmq_protocol::names::{PhysicalOffset, QueueOffset};
+use rmq_protocol::request::table::RequestCode;
+use rmq_util::clock::TimestampMs;
+use rmq_util::platform::boot_id;
 use serde_json::{Value, json};
 
 use super::archive::{mark_as_original, set_boot, unpack, unpack_each};

@@ -3,14 +3,15 @@
 use std::collections::{HashMap, HashSet};
 
 use clap::{Arg, Command};
-use rmq::commands::cli::error::Kind;
-use rmq::commands::parser::{Help, Row};
-use rmq::commands::shell::json_keys;
-use rmq::commands::table::COMMANDS;
-use rmq::engine::broker::config::added::BrokerSettings;
-use rmq::engine::namesrv::config::{AddedKeys as NamesrvKeys, NamesrvConfig};
+use rmq::engine::namesrv::config::AddedKeys as NamesrvKeys;
 use rmq::engine::node::proxy::config::{AddedKeys as ProxyKeys, ProxyConfig};
-use rmq::engine::util::config_keys::SetError;
+use rmq_broker::config::added::BrokerSettings;
+use rmq_cli::error::Kind;
+use rmq_cli::parser::{Help, Row};
+use rmq_commands::shell::json_keys;
+use rmq_commands::table::COMMANDS;
+use rmq_namesrv::config::NamesrvConfig;
+use rmq_util::config_keys::SetError;
 use serde_json::Value;
 
 use super::{Verdict, assert_reported, assert_true, files_below, list, repository};

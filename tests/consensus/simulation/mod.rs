@@ -18,11 +18,11 @@ use std::time::{Duration, Instant};
 
 use rand::RngExt;
 use rand::seq::{IndexedRandom, SliceRandom};
-use rmq::engine::consensus::doubt::Doubt;
-use rmq::engine::consensus::local::{LocalLog, LocalSettings};
-use rmq::engine::consensus::members::Step;
-use rmq::engine::consensus::peers::Dial;
-use rmq::engine::store::FlushMode;
+use rmq_consensus::doubt::Doubt;
+use rmq_consensus::local::{LocalLog, LocalSettings};
+use rmq_consensus::members::Step;
+use rmq_consensus::peers::Dial;
+use rmq_store::FlushMode;
 use tokio::time::sleep;
 
 use super::controllers::{Bug, CONTROLLERS};

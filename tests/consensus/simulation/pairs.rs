@@ -5,10 +5,11 @@ use std::path::Path;
 use openraft::async_runtime::WatchReceiver;
 use rand::RngExt;
 use rand::seq::{IndexedRandom, IteratorRandom};
-use rmq::engine::consensus::doubt::Doubt;
-use rmq::engine::consensus::local::LocalLog;
-use rmq::engine::consensus::member::{Member, Timing};
-use rmq::engine::consensus::pair::WitnessAt;
+use rmq_consensus::doubt::Doubt;
+use rmq_consensus::local::LocalLog;
+use rmq_consensus::member::Member;
+use rmq_consensus::pair::WitnessAt;
+use rmq_consensus::types::timing::Timing;
 use tokio::time::sleep;
 
 use super::Fault::*;

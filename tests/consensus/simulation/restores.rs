@@ -17,11 +17,11 @@ use std::time::Duration;
 
 use rand::RngExt;
 use rand::seq::{IndexedRandom, SliceRandom};
-use rmq::engine::consensus::doubt::Doubt;
-use rmq::engine::consensus::journal::Journal;
-use rmq::engine::consensus::local::LocalLog;
-use rmq::engine::consensus::types::LogId;
-use rmq::engine::store::FlushMode;
+use rmq_consensus::doubt::Doubt;
+use rmq_consensus::journal::Journal;
+use rmq_consensus::local::LocalLog;
+use rmq_consensus::types::LogId;
+use rmq_store::FlushMode;
 use tokio::time::sleep;
 
 use super::{Outcome, check_histories};

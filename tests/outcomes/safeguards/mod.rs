@@ -8,9 +8,9 @@ mod order;
 mod reading;
 mod retiring;
 
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode::{self, *};
-use rmq::engine::remoting::frame::{Frame, Reply, Request};
+use rmq_protocol::frame::{Frame, Reply, Request};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode::{self, *};
 use serde_json::json;
 
 use crate::outcomes::cluster::{Extra, Outage, RelayedCluster, Setup};

@@ -1,7 +1,7 @@
 //! A retirement releases only the messages that it has moved, and moves delayed ones with their times.
 
-use rmq::engine::protocol::message::received::decode_records;
-use rmq::engine::util::clock::TimestampMs;
+use rmq_protocol::message::received::decode_records;
+use rmq_util::clock::TimestampMs;
 
 use super::*;
 use crate::outcomes::dump::READ_LOG;

@@ -1,7 +1,7 @@
 //! The safeguards of `broker retire` and `broker drain`.
 
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
 
 use super::*;
 

@@ -6,7 +6,7 @@
 mod mqadmin;
 mod native;
 
-use rmq::commands::table::COMMANDS;
+use rmq_commands::table::COMMANDS;
 
 use crate::outcomes::case::Case;
 use crate::outcomes::effects::expand;

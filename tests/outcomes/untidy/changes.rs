@@ -2,8 +2,8 @@
 
 use std::fs;
 
-use rmq::engine::protocol::request::table::RequestCode::{GetBrokerConfig, PullMessage};
-use rmq::engine::remoting::frame::Request;
+use rmq_protocol::frame::Request;
+use rmq_protocol::request::table::RequestCode::{GetBrokerConfig, PullMessage};
 
 use super::questions::sum;
 use super::truth::{QUEUES, Truth};

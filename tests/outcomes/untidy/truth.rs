@@ -5,8 +5,8 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use rmq::engine::protocol::request::table::RequestCode::*;
-use rmq::engine::remoting::frame::Request;
+use rmq_protocol::frame::Request;
+use rmq_protocol::request::table::RequestCode::*;
 use serde_json::{Value, json};
 
 use crate::outcomes::cluster::RelayedCluster;

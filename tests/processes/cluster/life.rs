@@ -5,13 +5,12 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use nix::sys::signal::Signal;
-use rmq::engine::cluster::conf_dir;
-use rmq::engine::cluster::{
-    ClusterError, Clusters, NodeState, NodeView, Place, TailFrom, Topology, UpRequest,
+use rmq_cluster::{
+    ClusterError, Clusters, NodeState, NodeView, Place, TailFrom, Topology, UpRequest, conf_dir,
 };
-use rmq::engine::node::RunDir;
-use rmq::engine::node::host::process::ProcessId;
-use rmq::engine::util::file_lock::FileLock;
+use rmq_node::RunDir;
+use rmq_node::host::process::ProcessId;
+use rmq_util::file_lock::FileLock;
 use tempfile::TempDir;
 
 use crate::cluster::stand_in::{self, BEHAVIOUR};

@@ -3,11 +3,11 @@
 
 use std::path::Path;
 
-use rmq::engine::broker::config::BrokerConfig;
-use rmq::engine::cluster::plan::PortPurpose;
-use rmq::engine::cluster::{ConfFile, Plan, PlanError, Spec, Topology};
-use rmq::engine::namesrv::config::NamesrvConfig;
-use rmq::engine::util::properties;
+use rmq_broker::config::BrokerConfig;
+use rmq_cluster::plan::PortPurpose;
+use rmq_cluster::{ConfFile, Plan, PlanError, Spec, Topology};
+use rmq_namesrv::config::NamesrvConfig;
+use rmq_util::properties;
 
 fn spec(topology: Topology) -> Spec {
     Spec { topology, ..Spec::new("test", "/clusters/test") }

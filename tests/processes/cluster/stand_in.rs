@@ -12,21 +12,21 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use rmq::engine::node::host::signals::StopSignals;
 use rmq::engine::node::run_dir::{self, Announcement};
-use rmq::engine::node::{NamesrvNode, NamesrvOptions, Role};
-use rmq::engine::protocol::bodies::Body;
-use rmq::engine::protocol::bodies::register_broker::RegisterBrokerBody;
-use rmq::engine::protocol::bodies::topic_config::TopicConfig;
-use rmq::engine::protocol::headers::register::RegisterBrokerHeader;
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::client::Client;
-use rmq::engine::remoting::connection::NoRequests;
-use rmq::engine::remoting::frame::Request;
-use rmq::engine::remoting::server::Server;
-use rmq::engine::util::file_lock::FileLock;
-use rmq::engine::util::properties::{self, Property};
+use rmq_node::host::signals::StopSignals;
+use rmq_node::{NamesrvNode, NamesrvOptions, Role};
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::register_broker::RegisterBrokerBody;
+use rmq_protocol::bodies::topic_config::TopicConfig;
+use rmq_protocol::frame::Request;
+use rmq_protocol::headers::register::RegisterBrokerHeader;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
+use rmq_remoting::client::Client;
+use rmq_remoting::connection::NoRequests;
+use rmq_remoting::server::Server;
+use rmq_util::file_lock::FileLock;
+use rmq_util::properties::{self, Property};
 
 /// Configuration key that tells the simulated broker how to behave. The key has no other meaning
 /// for it.

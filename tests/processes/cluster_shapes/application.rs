@@ -3,14 +3,16 @@
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
-use rmq::engine::protocol::grpc::definition::{
-    Broker, ClientType, Code, Message, MessageQueue, Publishing, Role, Settings, Subscription,
-    SubscriptionEntry, SystemProperties,
-};
-use rmq::engine::protocol::grpc::service::{
-    AckMessageEntry, AckMessageRequest, AckMessageResponse, Command, EndTransactionRequest,
+use rmq::engine::protocol::grpc::definition::{Role, Settings, Subscription};
+use rmq::engine::protocol::grpc::service::{Command, TelemetryCommand};
+use rmq_protocol::grpc::calls::{
+    AckMessageEntry, AckMessageRequest, AckMessageResponse, EndTransactionRequest,
     HeartbeatRequest, ReceiveMessageRequest, ReceiveMessageResponse, Received, SendMessageRequest,
-    SendMessageResponse, StatusResponse, TelemetryCommand, TransactionResolution,
+    SendMessageResponse, StatusResponse, TransactionResolution,
+};
+use rmq_protocol::grpc::frozen::{ClientType, Code};
+use rmq_protocol::grpc::shared::{
+    Broker, Message, MessageQueue, Publishing, SubscriptionEntry, SystemProperties,
 };
 use tokio::net::TcpStream;
 use tonic::Streaming;

@@ -5,19 +5,20 @@ use std::net::{Shutdown, TcpStream};
 use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
-use rmq::engine::protocol::bodies::Body;
-use rmq::engine::protocol::bodies::route::TopicRouteData;
-use rmq::engine::protocol::grpc::definition::{
-    Broker, Code, Message, MessageQueue, MessageType, Role,
+use rmq::engine::protocol::grpc::definition::Role;
+use rmq::engine::protocol::grpc::service::{Command, TelemetryCommand};
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::route::TopicRouteData;
+use rmq_protocol::frame::Request;
+use rmq_protocol::grpc::calls::{
+    QueryRouteRequest, QueryRouteResponse, ReceiveMessageRequest, ReceiveMessageResponse, Received,
+    SendMessageRequest, SendMessageResponse, StatusResponse,
 };
-use rmq::engine::protocol::grpc::service::{
-    Command, QueryRouteRequest, QueryRouteResponse, ReceiveMessageRequest, ReceiveMessageResponse,
-    Received, SendMessageRequest, SendMessageResponse, StatusResponse, TelemetryCommand,
-};
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::Request;
+use rmq_protocol::grpc::frozen::{Code, MessageType};
+use rmq_protocol::grpc::shared::{Broker, Message, MessageQueue};
 use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
 
 use super::application::{Part, message_with, send, subscription, synchronize};
 use super::cluster::{Entrance, GROUP, LITE_GROUP, PARENT, Shape, ShapedCluster, TOPIC};

@@ -1,10 +1,10 @@
 //! A cluster of a given shape, as processes, with the addresses through which clients enter it.
 
 use nix::sys::signal::Signal;
-use rmq::engine::protocol::bodies::Body;
-use rmq::engine::protocol::bodies::route::ClusterInfo;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::Request;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::route::ClusterInfo;
+use rmq_protocol::frame::Request;
+use rmq_protocol::request::table::RequestCode;
 
 use crate::support::connection::Peer;
 use crate::support::harness::Harness;

@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-use rmq::engine::protocol::bodies::Body;
-use rmq::engine::protocol::bodies::groups::offsets::ConsumerOffsetTable;
-use rmq::engine::protocol::message::received::ReceivedMessage;
-use rmq::engine::protocol::names::QueueOffset;
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::{Frame, Request};
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::groups::offsets::ConsumerOffsetTable;
+use rmq_protocol::frame::{Frame, Request};
+use rmq_protocol::message::received::ReceivedMessage;
+use rmq_protocol::names::QueueOffset;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
 use serde_json::Value;
 
 use crate::full_disk::SmallDisk;

@@ -11,10 +11,10 @@ mod requests;
 
 use nodes::BrokerAndNameServer;
 use requests::{LONGEST_NAME, NUMBERS, Template};
-use rmq::engine::broker::config::BrokerConfig;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::Request;
-use rmq::engine::util::config_keys::When;
+use rmq_broker::config::BrokerConfig;
+use rmq_protocol::frame::Request;
+use rmq_protocol::request::table::RequestCode;
+use rmq_util::config_keys::When;
 
 use crate::support::node_process::{ON_ANY_DISK, PATIENT};
 use crate::support::runs::number;

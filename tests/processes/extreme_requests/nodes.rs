@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use rmq::engine::protocol::headers::route::GetRouteInfoHeader;
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::Request;
+use rmq_protocol::frame::Request;
+use rmq_protocol::headers::route::GetRouteInfoHeader;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
 
 use crate::ordinary_client::{send_and_pull, until_success};
 use crate::support::connection::Peer;

@@ -4,9 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use rmq::engine::protocol::bodies::topic_config::MAX_QUEUES;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::{MAX_FRAME_LEN, Request};
+use rmq_protocol::bodies::topic_config::MAX_QUEUES;
+use rmq_protocol::frame::{MAX_FRAME_LEN, Request};
+use rmq_protocol::request::table::RequestCode;
 
 use crate::support::captured_frames;
 

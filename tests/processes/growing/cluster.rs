@@ -3,14 +3,12 @@
 use std::collections::BTreeSet;
 use std::process::{Command, Stdio};
 
-use rmq::engine::protocol::headers::messages::pop::{
-    AckMessageHeader, PopMessageHeader, PopMessageReply,
-};
-use rmq::engine::protocol::message::received::{ReceivedMessage, decode_records};
-use rmq::engine::protocol::names::QueueId;
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::{Frame, Request};
+use rmq_protocol::frame::{Frame, Request};
+use rmq_protocol::headers::messages::pop::{AckMessageHeader, PopMessageHeader, PopMessageReply};
+use rmq_protocol::message::received::{ReceivedMessage, decode_records};
+use rmq_protocol::names::QueueId;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
 use serde_json::Value;
 
 use crate::support::connection::Peer;

@@ -1,8 +1,8 @@
 //! Single cases of joining, aligning and retiring, which a random history does not have.
 
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::Request;
+use rmq_protocol::frame::Request;
 use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::table::RequestCode;
 use serde_json::{Value, json};
 
 use super::cluster::{AUTO_JOIN, CLOSED, GrowingCluster};

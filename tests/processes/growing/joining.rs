@@ -1,7 +1,7 @@
 //! A master joins while consumers are online, and while other masters are new too.
 
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::Request;
+use rmq_protocol::frame::Request;
+use rmq_protocol::request::table::RequestCode;
 use serde_json::{Value, json};
 
 use super::cluster::{AUTO_JOIN, GrowingCluster};

@@ -1,8 +1,8 @@
 //! Retiring and joining under consumers that start later, broadcast, stop, or commit late.
 
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::Request;
+use rmq_protocol::frame::Request;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
 use serde_json::json;
 
 use super::cluster::GrowingCluster;

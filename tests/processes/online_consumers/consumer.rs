@@ -1,15 +1,15 @@
 //! A consumer of one queue that behaves like Apache's Java client, one step at a time.
 
-use rmq::engine::protocol::bodies::Body;
-use rmq::engine::protocol::bodies::groups::heartbeat::{
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::groups::heartbeat::{
     ConsumeType, ConsumerData, HeartbeatData, MessageModel, SubscriptionData,
 };
-use rmq::engine::protocol::headers::messages::pull::PullMessageHeader;
-use rmq::engine::protocol::message::sys_flag::{PULL_COMMIT_OFFSET, PULL_LITE, PULL_SUBSCRIPTION};
-use rmq::engine::protocol::names::{QueueId, QueueOffset};
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::{Frame, Request};
+use rmq_protocol::frame::{Frame, Request};
+use rmq_protocol::headers::messages::pull::PullMessageHeader;
+use rmq_protocol::message::sys_flag::{PULL_COMMIT_OFFSET, PULL_LITE, PULL_SUBSCRIPTION};
+use rmq_protocol::names::{QueueId, QueueOffset};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
 
 use crate::pairs::cluster::{PairCluster, QUEUE};
 use crate::support::connection::Peer;

@@ -11,8 +11,8 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 
-use rmq::engine::protocol::names::QueueOffset;
-use rmq::engine::protocol::request::table::RequestCode;
+use rmq_protocol::names::QueueOffset;
+use rmq_protocol::request::table::RequestCode;
 
 use self::consumer::{Consumer, Kind};
 use crate::pairs::cluster::{PairCluster, QUEUE};

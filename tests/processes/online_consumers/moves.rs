@@ -1,8 +1,8 @@
 //! A reset or a release lasts, however long a running consumer repeats its old commit.
 
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::Request;
+use rmq_protocol::frame::Request;
 use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::table::RequestCode;
 
 use super::consumer::{COMMITTING_KINDS, Consumer, Kind};
 use super::{SLAVE, offset_of, restart, send, start, until_copied, with_master};

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::PathBuf;
 
-use rmq::engine::protocol::bodies::Body;
-use rmq::engine::protocol::bodies::lists::KvTable;
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::{Frame, Request};
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::lists::KvTable;
+use rmq_protocol::frame::{Frame, Request};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
 
 use crate::support::connection::Peer;
 use crate::support::harness::{Ending, Harness, Log, Node};

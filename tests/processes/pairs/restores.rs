@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use rmq::engine::protocol::request::responses::ResponseCode;
+use rmq_protocol::request::responses::ResponseCode;
 
 use super::cluster::{PairCluster, QUEUE};
 use super::last_copy::without;

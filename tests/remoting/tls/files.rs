@@ -4,8 +4,8 @@
 use std::fs;
 use std::path::Path;
 
-use rmq::engine::remoting::tls::{ClientTls, ServerTls, TlsSettings};
-use rmq::engine::util::config_keys::SetError;
+use rmq_remoting::tls::{ClientTls, ServerTls, TlsSettings};
+use rmq_util::config_keys::SetError;
 
 use super::{calling, echo, file, serve, settings, showing, trusting_file};
 use crate::support::waiting::Wait;

@@ -11,11 +11,11 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use rmq::engine::remoting::client::Client;
-use rmq::engine::remoting::connection::CallError;
-use rmq::engine::remoting::frame::Request;
-use rmq::engine::remoting::server::Server;
-use rmq::engine::remoting::tls::{
+use rmq_protocol::frame::Request;
+use rmq_remoting::client::Client;
+use rmq_remoting::connection::CallError;
+use rmq_remoting::server::Server;
+use rmq_remoting::tls::{
     ClientTls, Dialling, Files, Named, ServerTls, ServerTrust, TlsError, TlsSettings, certificates,
 };
 

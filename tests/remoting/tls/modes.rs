@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use rmq::engine::remoting::connection::CallError;
-use rmq::engine::remoting::frame::{Frame, Request};
-use rmq::engine::remoting::server::Server;
-use rmq::engine::remoting::tls::{Mode, Refusal, ServerTls, TlsSettings, certificates};
+use rmq_protocol::frame::{Frame, Request};
+use rmq_remoting::connection::CallError;
+use rmq_remoting::server::Server;
+use rmq_remoting::tls::{Mode, Refusal, ServerTls, TlsSettings, certificates};
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};

@@ -1,8 +1,8 @@
 //! Tests which servers a client trusts, and which clients a server accepts.
 
-use rmq::engine::remoting::connection::CallError;
-use rmq::engine::remoting::server::Server;
-use rmq::engine::remoting::tls::{ClientTls, ServerTrust, TlsSettings};
+use rmq_remoting::connection::CallError;
+use rmq_remoting::server::Server;
+use rmq_remoting::tls::{ClientTls, ServerTrust, TlsSettings};
 
 use super::{
     believing, calling, echo, serve, settings, showing, trusting, trusting_file, with_own,

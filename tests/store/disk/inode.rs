@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use rand::{RngExt, rngs::StdRng};
-use rmq::engine::store::{Disk, DiskFile, OsDisk};
+use rmq_store::{Disk, DiskFile, OsDisk};
 
 /// Size of a page in bytes. The page cache usually writes whole pages to the device.
 const PAGE: usize = 4096;

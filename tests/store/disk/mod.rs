@@ -22,11 +22,11 @@ use std::time::Instant;
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 use rand::{RngExt, SeedableRng, rngs::StdRng};
-use rmq::engine::store::{
+use rmq_store::{
     DirEntry, Disk, DiskFile, DiskLock, DiskSpace, LockOutcome, Replacing, WritableRegion,
 };
-use rmq::engine::util::clock::TimestampMs;
-use rmq::engine::util::text_file::backup_path;
+use rmq_util::clock::TimestampMs;
+use rmq_util::text_file::backup_path;
 
 pub use self::image::{Crash, Image};
 use self::inode::Inode;

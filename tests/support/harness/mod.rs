@@ -23,7 +23,7 @@ use std::sync::Arc;
 
 use nix::sys::statvfs::statvfs;
 use parking_lot::Mutex;
-use rmq::engine::util::platform::bytes_of;
+use rmq_util::platform::bytes_of;
 use tempfile::TempDir;
 
 #[allow(unused_imports, reason = "no test binary uses all of it")]

@@ -4,15 +4,15 @@ use std::sync::LazyLock;
 
 use bytes::{Bytes, BytesMut};
 use proptest::prelude::*;
-use rmq::engine::protocol::bodies::Body;
-use rmq::engine::protocol::bodies::groups::heartbeat::HeartbeatData;
-use rmq::engine::protocol::bodies::groups::offsets::ResetOffsetBody;
-use rmq::engine::protocol::bodies::json::fastjson::to_standard;
-use rmq::engine::protocol::bodies::register_broker::RegisterBrokerBody;
-use rmq::engine::protocol::bodies::route::TopicRouteData;
-use rmq::engine::protocol::message::record::Record;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::Frame;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::groups::heartbeat::HeartbeatData;
+use rmq_protocol::bodies::groups::offsets::ResetOffsetBody;
+use rmq_protocol::bodies::json::fastjson::to_standard;
+use rmq_protocol::bodies::register_broker::RegisterBrokerBody;
+use rmq_protocol::bodies::route::TopicRouteData;
+use rmq_protocol::frame::Frame;
+use rmq_protocol::message::record::Record;
+use rmq_protocol::request::table::RequestCode;
 
 use crate::support::captured_frames::{Exchange, exchanges, frame};
 use crate::support::runs::sized;

@@ -5,34 +5,34 @@
 use std::net::Ipv4Addr;
 
 use bytes::{Bytes, BytesMut};
-use rmq::commands::cli::values;
-use rmq::commands::messages::message_format::MessageFormat;
-use rmq::commands::messages::payload::Payload;
-use rmq::engine::broker::acl::Acl;
-use rmq::engine::broker::filter::Expression;
-use rmq::engine::protocol::bodies::Body;
-use rmq::engine::protocol::bodies::groups::consumer_filter::ConsumerFilterFile;
-use rmq::engine::protocol::bodies::groups::heartbeat::{HeartbeatData, SubscriptionData};
-use rmq::engine::protocol::bodies::groups::offsets::{
+use rmq_broker::acl::Acl;
+use rmq_broker::filter::Expression;
+use rmq_cli::values;
+use rmq_messages::message_format::MessageFormat;
+use rmq_messages::payload::Payload;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::groups::consumer_filter::ConsumerFilterFile;
+use rmq_protocol::bodies::groups::heartbeat::{HeartbeatData, SubscriptionData};
+use rmq_protocol::bodies::groups::offsets::{
     ConsumerOffsetTable, DelayOffsetTable, ResetOffsetBody,
 };
-use rmq::engine::protocol::bodies::groups::running_info::ConsumerRunningInfo;
-use rmq::engine::protocol::bodies::groups::subscription_group::SubscriptionGroupTable;
-use rmq::engine::protocol::bodies::json::fastjson::to_standard;
-use rmq::engine::protocol::bodies::lists::KvConfigFile;
-use rmq::engine::protocol::bodies::register_broker::RegisterBrokerBody;
-use rmq::engine::protocol::bodies::route::TopicRouteData;
-use rmq::engine::protocol::bodies::stats::{ConsumeStatsList, TopicStatsTable};
-use rmq::engine::protocol::bodies::topic_config::TopicConfigTable;
-use rmq::engine::protocol::message::batch::decode_batch;
-use rmq::engine::protocol::message::compression::Compression;
-use rmq::engine::protocol::message::properties;
-use rmq::engine::protocol::message::received::decode_records;
-use rmq::engine::protocol::message::record::{Record, parse_offset_message_id};
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::{Frame, Request};
-use rmq::engine::remoting::tls::{ClientTls, Dialling, Files, Named, ServerTrust};
-use rmq::engine::util::properties as properties_text;
+use rmq_protocol::bodies::groups::running_info::ConsumerRunningInfo;
+use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupTable;
+use rmq_protocol::bodies::json::fastjson::to_standard;
+use rmq_protocol::bodies::lists::KvConfigFile;
+use rmq_protocol::bodies::register_broker::RegisterBrokerBody;
+use rmq_protocol::bodies::route::TopicRouteData;
+use rmq_protocol::bodies::stats::{ConsumeStatsList, TopicStatsTable};
+use rmq_protocol::bodies::topic_config::TopicConfigTable;
+use rmq_protocol::frame::{Frame, Request};
+use rmq_protocol::message::batch::decode_batch;
+use rmq_protocol::message::compression::Compression;
+use rmq_protocol::message::properties;
+use rmq_protocol::message::received::decode_records;
+use rmq_protocol::message::record::{Record, parse_offset_message_id};
+use rmq_protocol::request::table::RequestCode;
+use rmq_remoting::tls::{ClientTls, Dialling, Files, Named, ServerTrust};
+use rmq_util::properties as properties_text;
 
 use super::table::{Again, Retold, retell_request, retell_response};
 
@@ -150,8 +150,8 @@ pub fn times(bytes: &[u8]) {
 pub fn text_file(bytes: &[u8]) {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), bytes).unwrap();
-    let _ = rmq::engine::node::settings::gather(&[], Some(file.path()), &[]);
-    let _ = rmq::engine::node::settings::config_lint::lint(&[file.path().to_owned()]);
+    let _ = rmq_node::settings::gather(&[], Some(file.path()), &[]);
+    let _ = rmq_node::settings::config_lint::lint(&[file.path().to_owned()]);
     let mut payload = Payload::file(file.path(), "%g=%v".parse().ok()).unwrap();
     while let Ok(Some(_)) = payload.next(1) {}
 }

@@ -4,22 +4,22 @@
 use std::path::Path;
 use std::time::Instant;
 
-use rmq::engine::broker::config::BrokerConfig;
-use rmq::engine::broker::peers::register::Wake;
-use rmq::engine::broker::topics::Topics;
-use rmq::engine::broker::topics::groups::Groups;
-use rmq::engine::client::session::route::TopicRoute;
-use rmq::engine::namesrv::routes::{ConnectionId, Registration, Routes};
-use rmq::engine::protocol::bodies::Body;
-use rmq::engine::protocol::bodies::data_version::DataVersion;
-use rmq::engine::protocol::bodies::groups::subscription_group::{
+use rmq_broker::config::BrokerConfig;
+use rmq_broker::state::catalog::Topics;
+use rmq_broker::state::catalog::groups::Groups;
+use rmq_broker::state::catalog::wake::Wake;
+use rmq_client::session::route::TopicRoute;
+use rmq_namesrv::routes::{ConnectionId, Registration, Routes};
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::data_version::DataVersion;
+use rmq_protocol::bodies::groups::subscription_group::{
     SubscriptionGroupConfig, SubscriptionGroupTable,
 };
-use rmq::engine::protocol::bodies::route::{BrokerData, QueueData, TopicRouteData};
-use rmq::engine::protocol::bodies::topic_config::{MAX_QUEUES, TopicConfig, TopicConfigTable};
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::remoting::frame::{Frame, HeaderForm, Reply};
-use rmq::engine::util::clock::TimestampMs;
+use rmq_protocol::bodies::route::{BrokerData, QueueData, TopicRouteData};
+use rmq_protocol::bodies::topic_config::{MAX_QUEUES, TopicConfig, TopicConfigTable};
+use rmq_protocol::frame::{Frame, HeaderForm, Reply};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_util::clock::TimestampMs;
 
 /// A table with one topic that has 2^31-1 queues.
 fn topics() -> TopicConfigTable {

@@ -60,7 +60,7 @@ fn seeds() -> Vec<Seed> {
     let pem = |kind| format!("-----BEGIN {kind}-----\r\nMAMCAQE=\r\n-----END {kind}-----\r\n");
     add("pem", (pem("CERTIFICATE") + &pem("PRIVATE KEY")).into(), decoders::pem);
     add("time", "2026/12/26 2:00:00.5 UTC+08:00".into(), decoders::times);
-    let zlib = rmq::engine::protocol::message::compression::deflate(&[7; 5000]);
+    let zlib = rmq_protocol::message::compression::deflate(&[7; 5000]);
     let expression =
         "a > 5.5 AND (b IN ('x', 'y''s') OR NOT c BETWEEN -1 AND 0xFL) AND d IS NOT NULL";
     add("sql", expression.into(), decoders::expression);

@@ -6,18 +6,18 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
-use rmq::engine::broker::Broker;
-use rmq::engine::protocol::headers::messages::pop::{
+use rmq_broker::Broker;
+use rmq_protocol::frame::{Frame, Request};
+use rmq_protocol::headers::messages::pop::{
     ChangeInvisibleTimeReply, PopMessageHeader, PopMessageReply,
 };
-use rmq::engine::protocol::message::received::{ReceivedMessage, decode_records};
-use rmq::engine::protocol::names::QueueId;
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::signature::Credentials;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::client::Client;
-use rmq::engine::remoting::connection::NoRequests;
-use rmq::engine::remoting::frame::{Frame, Request};
+use rmq_protocol::message::received::{ReceivedMessage, decode_records};
+use rmq_protocol::names::QueueId;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::signature::Credentials;
+use rmq_protocol::request::table::RequestCode;
+use rmq_remoting::client::Client;
+use rmq_remoting::connection::NoRequests;
 use tokio::sync::RwLock;
 use tokio::time::sleep;
 

@@ -8,11 +8,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use rand::rngs::StdRng;
-use rmq::engine::broker::config::BrokerConfig;
-use rmq::engine::consensus::doubt::Doubt;
-use rmq::engine::namesrv::Running;
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::remoting::client::Client;
+use rmq_broker::config::BrokerConfig;
+use rmq_consensus::doubt::Doubt;
+use rmq_namesrv::Running;
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_remoting::client::Client;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};

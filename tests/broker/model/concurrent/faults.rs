@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
-use rmq::engine::protocol::request::table::RequestCode;
+use rmq_protocol::request::table::RequestCode;
 use tokio::time::sleep;
 
 use super::clients::PACE;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
-use rmq::engine::protocol::message::received::ReceivedMessage;
+use rmq_protocol::message::received::ReceivedMessage;
 
 use super::clients::Tenure;
 use crate::broker::model::Finding;

@@ -26,8 +26,8 @@ use std::time::Instant;
 
 use futures_util::future::join_all;
 use parking_lot::Mutex;
-use rmq::engine::protocol::message::received::ReceivedMessage;
-use rmq::engine::protocol::names::{QueueId, QueueOffset};
+use rmq_protocol::message::received::ReceivedMessage;
+use rmq_protocol::names::{QueueId, QueueOffset};
 use rmq_protocol::request::kinds::RequestKind;
 use serde_json::Value;
 

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use rand::{RngExt, rngs::StdRng, seq::IteratorRandom};
-use rmq::engine::protocol::bodies::Body;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::client::Client;
-use rmq::engine::remoting::frame::{Frame, Request};
+use rmq_protocol::bodies::Body;
+use rmq_protocol::frame::{Frame, Request};
+use rmq_protocol::request::table::RequestCode;
+use rmq_remoting::client::Client;
 
 use super::clients::{ADMIN, Clients, SECRET, connect};
 use super::ledger::QUEUES;

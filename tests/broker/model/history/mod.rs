@@ -9,32 +9,28 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::{join_all, try_join_all};
-use rmq::engine::namesrv::Running;
-use rmq::engine::protocol::bodies::Body;
-use rmq::engine::protocol::bodies::stats::ConsumeStats;
-use rmq::engine::protocol::grpc::definition::Code;
-use rmq::engine::protocol::headers::groups::{
-    DeleteSubscriptionGroupHeader, GetConsumeStatsHeader,
-};
-use rmq::engine::protocol::headers::messages::pop::{
-    AckMessageHeader, PopMessageHeader, PopMessageReply,
-};
-use rmq::engine::protocol::headers::messages::pull::{PullMessageHeader, PullMessageReply};
-use rmq::engine::protocol::headers::messages::recall::RecallMessageHeader;
-use rmq::engine::protocol::headers::messages::send::{SendMessageHeader, SendMessageReply};
-use rmq::engine::protocol::headers::messages::transaction::EndTransactionHeader;
-use rmq::engine::protocol::headers::offsets::{ResetOffsetHeader, UpdateConsumerOffsetHeader};
-use rmq::engine::protocol::headers::topics::{TopicHeader, UpdateTopicHeader};
-use rmq::engine::protocol::message::batch::BatchMessage;
-use rmq::engine::protocol::message::properties::push_property;
-use rmq::engine::protocol::message::recall_handle::RecallHandle;
-use rmq::engine::protocol::message::received::{ReceivedMessage, decode_records};
-use rmq::engine::protocol::message::sys_flag;
-use rmq::engine::protocol::names::{PhysicalOffset, QueueId, QueueOffset};
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::protocol::request::table::RequestCode;
-use rmq::engine::remoting::frame::{Frame, Request};
-use rmq::engine::util::clock::TimestampMs;
+use rmq_namesrv::Running;
+use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::stats::ConsumeStats;
+use rmq_protocol::frame::{Frame, Request};
+use rmq_protocol::grpc::frozen::Code;
+use rmq_protocol::headers::groups::{DeleteSubscriptionGroupHeader, GetConsumeStatsHeader};
+use rmq_protocol::headers::messages::pop::{AckMessageHeader, PopMessageHeader, PopMessageReply};
+use rmq_protocol::headers::messages::pull::{PullMessageHeader, PullMessageReply};
+use rmq_protocol::headers::messages::recall::RecallMessageHeader;
+use rmq_protocol::headers::messages::send::{SendMessageHeader, SendMessageReply};
+use rmq_protocol::headers::messages::transaction::EndTransactionHeader;
+use rmq_protocol::headers::offsets::{ResetOffsetHeader, UpdateConsumerOffsetHeader};
+use rmq_protocol::headers::topics::{TopicHeader, UpdateTopicHeader};
+use rmq_protocol::message::batch::BatchMessage;
+use rmq_protocol::message::properties::push_property;
+use rmq_protocol::message::recall_handle::RecallHandle;
+use rmq_protocol::message::received::{ReceivedMessage, decode_records};
+use rmq_protocol::message::sys_flag;
+use rmq_protocol::names::{PhysicalOffset, QueueId, QueueOffset};
+use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::table::RequestCode;
+use rmq_util::clock::TimestampMs;
 
 use self::receivers::Receivers;
 use super::Finding;

@@ -1,6 +1,6 @@
 //! Plays purges, retention, and the marks of groups.
 
-use rmq::engine::protocol::names::{QueueId, QueueOffset};
+use rmq_protocol::names::{QueueId, QueueOffset};
 
 use super::History;
 use crate::broker::model::Finding;

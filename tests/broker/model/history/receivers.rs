@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
-use rmq::engine::broker::Broker;
-use rmq::engine::protocol::bodies::groups::heartbeat::SubscriptionData;
+use rmq_broker::Broker;
+use rmq_protocol::bodies::groups::heartbeat::SubscriptionData;
 
 use crate::broker::model::steps::{Group, TOPICS};
 use crate::broker::support::{TestBroker, TestClient, consumer};

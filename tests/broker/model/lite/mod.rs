@@ -12,9 +12,9 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
-use rmq::engine::namesrv::Running;
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::remoting::frame::Request;
+use rmq_namesrv::Running;
+use rmq_protocol::frame::Request;
+use rmq_protocol::request::responses::ResponseCode;
 
 use self::expected::{EXPIRY_MS, Expected};
 use self::plain::PlainQueues;

@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use rmq::engine::protocol::request::responses::ResponseCode;
-use rmq::engine::remoting::frame::{Frame, Request};
+use rmq_protocol::frame::{Frame, Request};
+use rmq_protocol::request::responses::ResponseCode;
 
 use super::MOMENT;
 use crate::broker::lite::plain::listing;
