@@ -10,7 +10,7 @@ use rmq_protocol::headers::messages::transaction::EndTransactionHeader;
 use rmq_protocol::message::received::{ReceivedMessage, decode_records};
 use rmq_protocol::message::sys_flag::TRANSACTION_COMMIT;
 use rmq_protocol::names::{PhysicalOffset, QueueOffset};
-use rmq_protocol::request::table::RequestCode;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_util::clock::TimestampMs;
 use rmq_util::platform::boot_id;
 use serde_json::{Value, json};
@@ -118,7 +118,7 @@ impl Cluster {
         );
         let queues = ["readQueueNums", "writeQueueNums", "perm"];
         self.expect_rows("topic route Orders", &queues, json!([[2, 2, 6]]));
-        let groups = self.master().ask(&Request::bare(RequestCode::GetAllSubscriptionGroupConfig));
+        let groups = self.master().ask(&Request::of(RequestCode::GetAllSubscriptionGroupConfig));
         let groups: Value = serde_json::from_slice(groups.body()).unwrap();
         assert_eq!(groups["subscriptionGroupTable"]["Billing"]["retryMaxTimes"], 5);
         self.expect_rows("kv list shop", &["key", "value"], json!([["region", "north"]]));
@@ -182,7 +182,7 @@ impl Cluster {
         };
         let mut received = Vec::new();
         eventually("five jobs are delivered", || {
-            let answer = self.master().ask(&Request::new(RequestCode::PopMessage, &header));
+            let answer = self.master().ask(&Request::with_header(RequestCode::PopMessage, &header));
             let (messages, _) = decode_records(answer.body_bytes());
             received.extend(messages.iter().map(|job| (body(job), job.reconsume_times)));
             (received.len() >= 5).then_some(())
@@ -204,7 +204,7 @@ impl Cluster {
             msg_id: "0A".repeat(16),
             ..EndTransactionHeader::default()
         };
-        let answer = self.master().ask(&Request::new(RequestCode::EndTransaction, &header));
+        let answer = self.master().ask(&Request::with_header(RequestCode::EndTransaction, &header));
         assert_eq!(answer.code, 0, "{:?}", answer.remark);
         until_equal("committed", || self.bodies("Payments"), &vec!["open".to_owned()]);
     }
@@ -306,32 +306,6 @@ fn killed_masters_and_slaves_of_ec4eeba_open_whole() {
     Cluster::open("ec4eeba-slaves-killed", 2).check_ec4eeba();
 }
 
-#[test]
-fn a_stopped_lone_leader_needs_no_other_server() {
-    open_lone_leader("0dd4006e-alone-stopped").check_all();
-}
-
-#[test]
-fn a_killed_lone_leader_needs_no_other_server() {
-    open_lone_leader("0dd4006e-alone-killed").check_all();
-}
-
-/// The follower lacks the last messages, and gets them from the leader.
-#[test]
-fn a_pair_whose_leader_was_alone_opens_whole() {
-    Cluster::start(unpack_lone_leader("0dd4006e-alone-stopped"), 2).check_all();
-}
-
-#[test]
-fn a_copy_of_a_pair_whose_leader_was_alone_opens_whole() {
-    open_pair("0dd4006e-alone-stopped", None).check_all();
-}
-
-#[test]
-fn a_pair_whose_lone_leader_was_killed_opens_whole() {
-    Cluster::start(unpack_lone_leader("0dd4006e-alone-killed"), 2).check_all();
-}
-
 /// The slave has the waiting messages only in its folder `rescued`. Its store replaces the master's.
 #[test]
 fn rescued_messages_are_delivered_after_a_promotion() {
@@ -415,6 +389,43 @@ macro_rules! pair {
     };
 }
 
+/// Defines the tests of the archives `$release-alone-ENDING`.
+macro_rules! alone {
+    ($module:ident, $release:literal) => {
+        mod $module {
+            use super::{Cluster, open_lone_leader, open_pair, unpack_lone_leader};
+
+            #[test]
+            fn a_stopped_lone_leader_needs_no_other_server() {
+                open_lone_leader(concat!($release, "-alone-stopped")).check_all();
+            }
+
+            #[test]
+            fn a_killed_lone_leader_needs_no_other_server() {
+                open_lone_leader(concat!($release, "-alone-killed")).check_all();
+            }
+
+            /// The follower lacks the last messages, and gets them from the leader.
+            #[test]
+            fn a_pair_whose_leader_was_alone_opens_whole() {
+                Cluster::start(unpack_lone_leader(concat!($release, "-alone-stopped")), 2)
+                    .check_all();
+            }
+
+            #[test]
+            fn a_copy_of_a_pair_whose_leader_was_alone_opens_whole() {
+                open_pair(concat!($release, "-alone-stopped"), None).check_all();
+            }
+
+            #[test]
+            fn a_pair_whose_lone_leader_was_killed_opens_whole() {
+                Cluster::start(unpack_lone_leader(concat!($release, "-alone-killed")), 2)
+                    .check_all();
+            }
+        }
+    };
+}
+
 release!(format_2, "bf524d3");
 release!(format_3, "17a4d60");
 release!(format_4, "format4");
@@ -422,3 +433,7 @@ release!(version_0_1_2, "385247a");
 pair!(pair_of_0_1_2, "385247a");
 release!(version_0_1_3, "0dd4006e");
 pair!(pair_of_0_1_3, "0dd4006e");
+alone!(alone_of_0_1_3, "0dd4006e");
+release!(version_0_1_4, "a200a84f");
+pair!(pair_of_0_1_4, "a200a84f");
+alone!(alone_of_0_1_4, "a200a84f");
