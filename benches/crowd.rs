@@ -19,7 +19,7 @@ use rmq_protocol::frame::Request;
 use rmq_protocol::headers::messages::pull::PullMessageHeader;
 use rmq_protocol::headers::messages::send::SendMessageHeader;
 use rmq_protocol::names::{ClientId, GroupName, TopicName};
-use rmq_protocol::request::table::RequestCode;
+use rmq_protocol::request::codes::RequestCode;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::task::JoinSet;
 
@@ -155,7 +155,7 @@ async fn connect(address: &str) -> tokio::net::TcpStream {
 
 /// Opens connections, waits for one response on each, and leaves them idle.
 async fn idle(address: &str, connections: usize) -> Vec<tokio::net::TcpStream> {
-    let question = Request::bare(RequestCode::GetSystemTopicListFromBroker).encode(1, false);
+    let question = Request::of(RequestCode::GetSystemTopicListFromBroker).encode(1, false);
     let mut crowd = Vec::with_capacity(connections);
     for _ in 0..connections {
         let mut stream = connect(address).await;
@@ -170,7 +170,7 @@ async fn idle(address: &str, connections: usize) -> Vec<tokio::net::TcpStream> {
 /// Writes a request at one byte a second.
 async fn trickle(address: String) {
     let mut stream = connect(&address).await;
-    for byte in Request::bare(RequestCode::GetBrokerConfig).encode(1, false) {
+    for byte in Request::of(RequestCode::GetBrokerConfig).encode(1, false) {
         stream.write_all(&[byte]).await.expect("written");
         tokio::time::sleep(Duration::from_secs(1)).await;
     }
@@ -180,7 +180,7 @@ async fn trickle(address: String) {
 /// early when the broker closes the connection.
 async fn ask_only(address: String) {
     let mut stream = connect(&address).await;
-    let question = Request::bare(RequestCode::GetBrokerConfig).encode(1, false);
+    let question = Request::of(RequestCode::GetBrokerConfig).encode(1, false);
     for _ in 0..QUESTIONS {
         if stream.write_all(&question).await.is_err() {
             return;
@@ -196,7 +196,7 @@ fn send_to(topic: &str, bytes: usize) -> Request {
         default_topic_queue_nums: 1,
         ..SendMessageHeader::default()
     };
-    Request::short(RequestCode::SendMessageV2, &header).with_body(vec![b'x'; bytes])
+    Request::with_short_header(RequestCode::SendMessageV2, &header).with_body(vec![b'x'; bytes])
 }
 
 /// Stores [`PULLABLE`] messages in queue 0 of `topic`.
@@ -222,7 +222,7 @@ async fn pull_only(address: String, topic: String) {
         subscription: Some("*".into()),
         ..PullMessageHeader::default()
     };
-    let pull = Request::new(RequestCode::PullMessage, &header).encode(1, false);
+    let pull = Request::with_header(RequestCode::PullMessage, &header).encode(1, false);
     for _ in 0..QUESTIONS {
         if stream.write_all(&pull).await.is_err() {
             return;
@@ -252,7 +252,7 @@ async fn heartbeats(address: String) {
             }],
             producer_data_set: Vec::new(),
         };
-        let beat = Request::bare(RequestCode::HeartBeat).with_body(data.encode());
+        let beat = Request::of(RequestCode::HeartBeat).with_body(data.encode());
         stream.write_all(&beat.encode(1, false)).await.expect("written");
         // A notification may arrive before the response; any frame is enough to continue.
         let length = stream.read_u32().await.expect("an answer");

@@ -17,8 +17,8 @@ use rmq_protocol::bodies::topic_config::{TopicConfig, TopicConfigTable};
 use rmq_protocol::frame::{Frame, Request};
 use rmq_protocol::headers::register::RegisterBrokerHeader;
 use rmq_protocol::message::record::body_crc;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 use rmq_remoting::client::Client;
 use rmq_remoting::connection::{Connection, Router};
 use tokio::task::JoinSet;
@@ -82,7 +82,7 @@ fn request(broker: usize, body: &[u8]) -> Request {
         body_crc32: body_crc(body),
         advertise: None,
     };
-    Request::new(RequestCode::RegisterBroker, &header).with_body(body.to_vec())
+    Request::with_header(RequestCode::RegisterBroker, &header).with_body(body.to_vec())
 }
 
 /// Processor time of a process so far, in seconds.

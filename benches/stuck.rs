@@ -16,7 +16,7 @@ use rmq_broker::Broker;
 use rmq_node::BrokerOptions;
 use rmq_protocol::frame::{Frame, Request};
 use rmq_protocol::headers::messages::send::SendMessageHeader;
-use rmq_protocol::request::table::RequestCode;
+use rmq_protocol::request::codes::RequestCode;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
@@ -108,8 +108,9 @@ async fn start(gate: &Arc<Gate>, root: &std::path::Path) -> (Arc<Broker>, String
         settings: vec![("storePathRootDir".to_owned(), root.display().to_string())],
         ..BrokerOptions::default()
     };
-    let (config, _) = options.load().expect("a configuration");
-    let broker = Broker::start_on(GatedDisk::behind(gate), config, None).await.expect("a broker");
+    let (config, ..) = options.load().expect("a configuration");
+    let broker =
+        Broker::start(GatedDisk::behind(gate), config, None, None, None).await.expect("a broker");
     (broker, format!("127.0.0.1:{port}"))
 }
 
@@ -120,7 +121,8 @@ fn send(opaque: i32) -> Vec<u8> {
         default_topic_queue_nums: 4,
         ..SendMessageHeader::default()
     };
-    let send = Request::short(RequestCode::SendMessageV2, &header).with_body(vec![b'x'; BODY]);
+    let send =
+        Request::with_short_header(RequestCode::SendMessageV2, &header).with_body(vec![b'x'; BODY]);
     send.encode(opaque, false).to_vec()
 }
 

@@ -5,7 +5,7 @@ pub mod decoders;
 #[path = "../tests/wire/table.rs"]
 pub mod table;
 
-use rmq_cli::contexts::frozen::{Context, Contexts};
+use rmq_cli::contexts::{Context, Contexts};
 
 /// A file of contexts that can be read can be changed, and then has the changed content. Tests cannot
 /// share this function, because the environment names the file.

@@ -1,4 +1,4 @@
-//! Apache RocketMQ in Rust: a client, and the name server and broker of the `rmq` binary.
+//! Apache RocketMQ in Rust: producers, consumers, administration, and a broker for tests.
 //!
 //! Use this library to send and consume messages on any RocketMQ cluster, to administer a cluster,
 //! or to run a real broker inside a test without Java or containers. All of it runs on tokio.
@@ -63,27 +63,18 @@
 //!
 //! # The rest
 //!
-//! `examples/` has programs with transactions, ordered consumption and administration.
+//! `examples/` has programs with transactions, ordered consumption and administration, and one that
+//! connects with an account, TLS and a SOCKS proxy.
 //!
 //! [`engine::client`] and [`engine::admin`] have all of the clients and of the administration, and
 //! [`engine::protocol`] has the names, messages and bodies that they exchange.
 //!
-//! This crate also offers the servers, the store and the command line, but not on these pages.
-//! `ARCHITECTURE.md` in the repository describes them, and
-//! `RUSTDOCFLAGS='--cfg rmq_internals' cargo doc` documents them.
-//!
-//! The crates named `rmq-*` contain the code. They are internal: only the paths of this crate stay
-//! the same from one release to the next.
+//! The crates named `rmq-*` contain the code. They are internal, and any release can change them.
 
-mod facade;
+pub mod engine;
 #[cfg(test)]
 #[path = "../tests/support/isolation.rs"]
 mod isolation;
-
-#[cfg_attr(not(rmq_internals), doc(hidden))]
-pub use facade::commands;
-pub use facade::engine;
-pub use rmq_protocol::for_each_request;
 
 pub use engine::admin::Admin;
 pub use engine::client::consume::push::{Delivery, PushConfig, PushConsumer, StartAt};
@@ -92,4 +83,4 @@ pub use engine::client::error::ClientError;
 pub use engine::client::produce::outgoing::Message;
 pub use engine::client::produce::producer::{Producer, ProducerConfig, SendResult, SendStatus};
 pub use engine::client::session::config::{ClientConfig, NamesrvAddrs};
-pub use engine::node::ThrowawayBroker;
+pub use rmq_node::{StartError, ThrowawayBroker};

@@ -1,4 +1,4 @@
-//! Tests the library inside the test process. All parts share one binary, because each further
+//! Tests the crates of the engine inside the test process. All parts share one binary, because each further
 //! binary would compile the same generic code again.
 
 mod broker;
@@ -6,6 +6,8 @@ mod client;
 mod consensus;
 mod namesrv;
 mod node;
+#[path = "released/library/mod.rs"]
+mod released_library;
 mod remoting;
 mod store;
 mod support;

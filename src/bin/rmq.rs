@@ -1,5 +1,5 @@
 //! The `rmq` binary. Runs the command line and returns its exit code.
 
 fn main() -> std::process::ExitCode {
-    rmq::commands::main(std::env::args_os())
+    rmq_commands::main(std::env::args_os())
 }

@@ -55,7 +55,7 @@ def start(program, base, is_five, has_lite):
 
 def served():
     """The requests and calls that rmq serves."""
-    table = (nodes.ROOT / "src/engine/protocol/request/kinds.rs").read_text()
+    table = (nodes.ROOT / "src/engine/protocol/request/codes.rs").read_text()
     codes = [code for code, *handlers in re.findall(r"(\d+) +\w+ +\".*namesrv +\[(.*?)\] +broker +\[(.*?)\]", table) if handlers != ["-", "-"]]
     return codes + re.findall(r'(?m)^ +"(\w+)" =>', (nodes.ROOT / "src/engine/broker/handlers/grpc/calls/mod.rs").read_text())
 

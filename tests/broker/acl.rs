@@ -5,7 +5,6 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-use rmq_broker::Broker;
 use rmq_broker::config::start_error::StartError;
 use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::acl::AclConfig;
@@ -15,13 +14,13 @@ use rmq_protocol::headers::acl::{
 };
 use rmq_protocol::headers::messages::send::SendMessageHeader;
 use rmq_protocol::names::QueueId;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::ext::FieldList;
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_protocol::request::signature::{Credentials, SIGNATURE};
-use rmq_protocol::request::table::RequestCode;
 
 use crate::broker::golden::{exchanges, frame, replay};
-use crate::broker::support::{TestBroker, TestClient, consumer};
+use crate::broker::support::{TestBroker, TestClient, consumer, start_error};
 use crate::support::waiting::in_task::until;
 
 /// Accounts of the broker whose answers were captured.
@@ -90,15 +89,15 @@ pub fn send(code: RequestCode, topic: &str) -> Request {
         ..SendMessageHeader::default()
     };
     if code == RequestCode::SendMessage {
-        Request::new(code, &header).with_body("x")
+        Request::with_header(code, &header).with_body("x")
     } else {
-        Request::short(code, &header).with_body("x")
+        Request::with_short_header(code, &header).with_body("x")
     }
 }
 
 /// Builds a request with the given header fields.
 pub fn with(code: RequestCode, fields: &[(&'static str, &str)]) -> Request {
-    let mut request = Request::bare(code);
+    let mut request = Request::of(code);
     for (name, value) in fields {
         request.fields.set(*name, *value);
     }
@@ -178,7 +177,7 @@ async fn administration_is_answered_as_by_apache() {
 async fn who_has_no_account_gets_nothing() {
     let place = Place::new(FILE);
     let broker = place.start().await;
-    let info = Request::bare(RequestCode::GetBrokerRuntimeInfo);
+    let info = Request::of(RequestCode::GetBrokerRuntimeInfo);
     let nobody = TestClient::new(&broker.address);
     refused(&nobody.call(info.clone()).await, "No accessKey is configured");
     refused(
@@ -193,7 +192,7 @@ async fn who_has_no_account_gets_nothing() {
     let unsigned = with(RequestCode::GetBrokerRuntimeInfo, &[("AccessKey", "RocketMQ")]);
     refused(&nobody.call(unsigned).await, "Check signature failed for accessKey=RocketMQ");
     assert_eq!(user(&broker).call(info).await.response_code(), ResponseCode::Success);
-    assert_eq!(broker.broker.store.max_physical_offset().0, 0);
+    assert_eq!(broker.broker.store().max_physical_offset().0, 0);
     broker.broker.stop().await;
 }
 
@@ -202,7 +201,7 @@ async fn an_account_may_do_what_its_rights_say() {
     let place = Place::new(FILE);
     let broker = place.start().await;
     for topic in ["topicA", "topicB", "topicC", "other"] {
-        broker.broker.topics.create_if_absent(topic, 1, 6, 0).unwrap();
+        broker.broker.topics().create_if_absent(topic, 1, 6, 0).unwrap();
     }
     let user = user(&broker);
     let admin = admin(&broker);
@@ -222,7 +221,7 @@ async fn an_account_may_do_what_its_rights_say() {
     both.fields.0.push(("topic".into(), "topicC".into()));
     let stored = || {
         broker.dispatched();
-        broker.broker.store.max_offset("topicC", QueueId(0))
+        broker.broker.store().max_offset("topicC", QueueId(0))
     };
     let before = stored();
     refused(&user.call(both).await, reason);
@@ -262,12 +261,12 @@ async fn an_account_may_do_what_its_rights_say() {
             "topic:topicA",
         ),
         (
-            Request::bare(RequestCode::HeartBeat)
+            Request::of(RequestCode::HeartBeat)
                 .with_body(consumer("c", "groupC", &["topicC", "topicA"]).encode()),
             "topic:topicA",
         ),
         (
-            Request::bare(RequestCode::HeartBeat)
+            Request::of(RequestCode::HeartBeat)
                 .with_body(consumer("c", "groupA", &["topicC"]).encode()),
             "group:groupA",
         ),
@@ -297,7 +296,7 @@ async fn only_an_administrator_changes_things() {
         RequestCode::DeleteSubscriptionGroup,
         RequestCode::DeleteTopicInBroker,
     ] {
-        let answer = user.call(Request::bare(code)).await;
+        let answer = user.call(Request::of(code)).await;
         let code = code.code();
         let reason =
             format!("Need admin permission for request code={code}, but accessKey=RocketMQ is not");
@@ -310,7 +309,7 @@ async fn only_an_administrator_changes_things() {
         ..UpdateAclConfigHeader::default()
     };
     let update = |header: &UpdateAclConfigHeader| {
-        admin.call(Request::new(RequestCode::UpdateAndCreateAclConfig, header))
+        admin.call(Request::with_header(RequestCode::UpdateAndCreateAclConfig, header))
     };
     assert_eq!(update(&header).await.response_code(), ResponseCode::Success);
     let newcomer =
@@ -348,7 +347,7 @@ async fn only_an_administrator_changes_things() {
 
     let delete = |name: &str| {
         let header = DeleteAclConfigHeader { access_key: name.to_owned() };
-        admin.call(Request::new(RequestCode::DeleteAclConfig, &header))
+        admin.call(Request::with_header(RequestCode::DeleteAclConfig, &header))
     };
     assert_eq!(delete("newcomer").await.response_code(), ResponseCode::Success);
     let answer = delete("newcomer").await;
@@ -365,7 +364,7 @@ async fn only_an_administrator_changes_things() {
             global_white_addrs: addresses.to_owned(),
             acl_file_full_path: file.map(|file| file.display().to_string()),
         };
-        admin.call(Request::new(RequestCode::UpdateGlobalWhiteAddrsConfig, &header))
+        admin.call(Request::with_header(RequestCode::UpdateGlobalWhiteAddrsConfig, &header))
     };
     assert_eq!(
         white("nonsense", None).await.response_code(),
@@ -394,7 +393,7 @@ async fn changed_files_count_soon_and_broken_ones_never() {
     let place = Place::new(FILE);
     fs::set_permissions(place.file(), fs::Permissions::from_mode(0o600)).unwrap();
     let broker = place.start().await;
-    let acl = broker.broker.acl.clone().unwrap();
+    let acl = broker.broker.acl().clone().unwrap();
     let names = || -> Vec<String> {
         let accounts = acl.config().plain_access_configs.unwrap();
         accounts.into_iter().filter_map(|account| account.access_key).collect()
@@ -404,7 +403,7 @@ async fn changed_files_count_soon_and_broken_ones_never() {
     let account = "accounts:\n- accessKey: another\n  secretKey: another-secret\n- accessKey: RocketMQ\n  secretKey: 99999999\n";
     fs::write(&other, account).unwrap();
     until("reading the new file", || names() == ["another", "RocketMQ", "rocketmq2"]).await;
-    let info = Request::bare(RequestCode::GetBrokerRuntimeInfo);
+    let info = Request::of(RequestCode::GetBrokerRuntimeInfo);
     refused(
         &user(&broker).call(info.clone()).await,
         "Check signature failed for accessKey=RocketMQ",
@@ -437,10 +436,10 @@ async fn a_broker_does_not_start_without_knowing_who_may_do_what() {
     );
     let mut config = crate::broker::support::config(&text);
     config.rocketmq_home = None;
-    let error = Broker::start(config.clone(), None).await.err().unwrap();
+    let error = start_error(config.clone()).await;
     assert!(matches!(error, StartError::NoHome));
     config.rocketmq_home = Some(place.root.path().join("home").display().to_string());
-    let error = Broker::start(config, None).await.err().unwrap();
+    let error = start_error(config).await;
     let text = error.to_string();
     assert!(text.contains("plain_acl.yml") && text.contains("account7"), "{text}");
     assert!(!text.contains("short"), "{text}");

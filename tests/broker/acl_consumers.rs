@@ -3,9 +3,9 @@
 use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::groups::batch_ack::{BatchAck, BatchAckBody};
 use rmq_protocol::frame::Request;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_protocol::request::signature::Credentials;
-use rmq_protocol::request::table::RequestCode;
 
 use crate::broker::acl::{Place, refused};
 use crate::broker::support::TestClient;
@@ -25,7 +25,7 @@ fn batch_ack(topic: &str, group: &str) -> Request {
     };
     let acks = vec![ack("mine", "mine"), ack(topic, group)];
     let body = BatchAckBody { acks, broker_name: "broker-a".to_owned() };
-    Request::bare(RequestCode::BatchAckMessage).with_body(body.encode())
+    Request::of(RequestCode::BatchAckMessage).with_body(body.encode())
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -13,9 +13,9 @@ use rmq_protocol::message::record::offset_message_id;
 use rmq_protocol::names::{
     ClientId, GroupName, MessageQueue, PhysicalOffset, QueueId, QueueOffset, TopicName,
 };
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_protocol::request::signature::Credentials;
-use rmq_protocol::request::table::RequestCode;
 use rmq_util::clock::TimestampMs;
 
 use crate::broker::acl::{Place, refused, send, with};
@@ -61,7 +61,7 @@ impl World {
         let place = Place::new(ACCOUNTS);
         let broker = place.start().await;
         for topic in ["mine", "theirs"] {
-            broker.broker.topics.create_if_absent(topic, 1, 6, 0).unwrap();
+            broker.broker.topics().create_if_absent(topic, 1, 6, 0).unwrap();
         }
         let me = account(&broker, "my-account", "my-secret");
         let them = account(&broker, "their-account", "their-secret");
@@ -168,7 +168,7 @@ async fn a_query_by_key_finds_messages_of_its_topic_only() {
             end_timestamp: TimestampMs(i64::MAX),
             unique_key: None,
         };
-        Request::new(RequestCode::QueryMessage, &header)
+        Request::with_header(RequestCode::QueryMessage, &header)
     };
     accepted(&world.them.call(query("Aa")).await);
     let answer = world.me.call(query("BB")).await;
@@ -231,7 +231,7 @@ async fn what_concerns_the_whole_broker_is_for_administrators() {
         RequestCode::ResumeCheckHalfMessage,
         RequestCode::DeleteExpiredCommitLog,
     ] {
-        let answer = world.me.call(Request::bare(code)).await;
+        let answer = world.me.call(Request::of(code)).await;
         let code = code.code();
         let reason = format!(
             "Need admin permission for request code={code}, but accessKey=my-account is not"
@@ -251,7 +251,7 @@ async fn queues_are_locked_for_own_groups_only() {
             consumer_group: GroupName::from(group),
             mq_set: vec![queue],
         };
-        Request::bare(code).with_body(body.encode())
+        Request::of(code).with_body(body.encode())
     };
     for code in [RequestCode::LockBatchMq, RequestCode::UnlockBatchMq] {
         refused(&world.me.call(lock(code, "theirs")).await, NO_GROUP);
@@ -267,7 +267,7 @@ async fn members_of_other_groups_are_not_commanded() {
     let mut world = World::start().await;
     world.them.heartbeat(&consumer("them", "theirs", &["theirs"])).await;
     assert_eq!(world.them.pushed().await.request_code(), RequestCode::NotifyConsumerIdsChanged);
-    world.broker.broker.offsets.commit("theirs", "theirs", QueueId(0), QueueOffset(0));
+    world.broker.broker.offsets().commit("theirs", "theirs", QueueId(0), QueueOffset(0));
     let reset = ResetOffsetHeader {
         topic: TopicName::from("theirs"),
         group: GroupName::from("theirs"),
@@ -276,14 +276,19 @@ async fn members_of_other_groups_are_not_commanded() {
     };
     let group = [("consumerGroup", "theirs"), ("clientId", "them")];
     for (request, reason) in [
-        (Request::new(RequestCode::InvokeBrokerToResetOffset, &reset), NO_TOPIC),
+        (Request::with_header(RequestCode::InvokeBrokerToResetOffset, &reset), NO_TOPIC),
         (with(RequestCode::InvokeBrokerToGetConsumerStatus, &[("group", "theirs")]), NO_GROUP),
         (with(RequestCode::GetConsumerRunningInfo, &group), NO_GROUP),
     ] {
         refused(&world.me.call(request).await, reason);
     }
     assert!(world.them.heard_nothing().await);
-    accepted(&world.them.call(Request::new(RequestCode::InvokeBrokerToResetOffset, &reset)).await);
+    accepted(
+        &world
+            .them
+            .call(Request::with_header(RequestCode::InvokeBrokerToResetOffset, &reset))
+            .await,
+    );
     assert_eq!(world.them.pushed().await.request_code(), RequestCode::ResetConsumerClientOffset);
     world.end().await;
 }
@@ -310,7 +315,7 @@ async fn transactions_are_ended_by_who_may_publish() {
                 commit_or_rollback: decision,
                 ..EndTransactionHeader::default()
             };
-            Request::new(RequestCode::EndTransaction, &header)
+            Request::with_header(RequestCode::EndTransaction, &header)
         };
         if topic == "theirs" {
             refused(&world.me.call(end(12)).await, NO_TOPIC);
@@ -328,7 +333,7 @@ async fn transactions_are_checked_with_who_may_publish() {
     let place = Place::new(ACCOUNTS);
     let properties = "fileReservedTime=1000000\ntransactionCheckInterval=50\ntransactionTimeOut=0\ntransactionCheckMax=1000000\ntransactionMaxUnaskedHours=1000000\n";
     let broker = place.start_with(properties).await;
-    broker.broker.topics.create_if_absent("theirs", 1, 6, 0).unwrap();
+    broker.broker.topics().create_if_absent("theirs", 1, 6, 0).unwrap();
     let mut me = account(&broker, "my-account", "my-secret");
     let mut them = account(&broker, "their-account", "their-secret");
     me.heartbeat(&producer("me")).await;

@@ -1,7 +1,7 @@
 //! Tests the record of changes and refusals.
 
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::signature::Credentials;
-use rmq_protocol::request::table::RequestCode;
 use serde_json::{Value, json};
 
 use crate::broker::support::{TestBroker, TestClient};

@@ -8,8 +8,8 @@ use std::time::{Duration, SystemTime};
 use rmq_protocol::frame::Request;
 use rmq_protocol::name_rules::{HALF_TOPIC, OP_HALF_TOPIC, SCHEDULE_TOPIC};
 use rmq_protocol::names::{QueueId, QueueOffset};
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 
 use crate::broker::support::{TestBroker, TestClient};
 use crate::support::waiting::in_task::until;
@@ -20,7 +20,7 @@ const FILE: i64 = 1_048_576;
 const OF_THE_BROKER: [&str; 3] = [HALF_TOPIC, OP_HALF_TOPIC, SCHEDULE_TOPIC];
 
 async fn ask(broker: &TestBroker, code: RequestCode) {
-    let answer = TestClient::new(&broker.address).call(Request::bare(code)).await;
+    let answer = TestClient::new(&broker.address).call(Request::of(code)).await;
     assert_eq!(
         (answer.response_code(), answer.remark.as_deref()),
         (ResponseCode::Success, None),
@@ -48,15 +48,15 @@ async fn operators_remove_files_queues_and_topics() {
         other_hours.join(";")
     );
     let broker = TestBroker::start(root.path(), &rules).await;
-    let store = &broker.broker.store;
-    broker.broker.topics.create_if_absent("Known", 1, 6, 0);
+    let store = &broker.broker.store();
+    broker.broker.topics().create_if_absent("Known", 1, 6, 0);
     broker.store("Known", 0, b"old", "");
     broker.store("Unknown", 0, b"old", "");
     for topic in OF_THE_BROKER {
         broker.store(topic, 0, b"old", "");
     }
     while store.max_physical_offset().0 <= FILE {
-        broker.broker.topics.create_if_absent("Other", 1, 6, 0);
+        broker.broker.topics().create_if_absent("Other", 1, 6, 0);
         broker.store("Other", 0, &[b'x'; 100_000], "");
     }
     age_first_file(root.path());

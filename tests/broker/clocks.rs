@@ -8,8 +8,8 @@ use rmq_protocol::frame::Request;
 use rmq_protocol::headers::messages::send::SendMessageHeader;
 use rmq_protocol::message::properties::property_value;
 use rmq_protocol::names::QueueId;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 use rmq_util::clock::TimestampMs;
 
 use crate::broker::delays::message;
@@ -45,7 +45,7 @@ async fn delayed_messages_come_whatever_the_clock_is_set_to() {
                 ResponseCode::Success
             );
         }
-        let delivered = || broker.broker.store.max_offset("T", QueueId(3)).0;
+        let delivered = || broker.broker.store().max_offset("T", QueueId(3)).0;
         until("the first message", || delivered() >= i64::from(sent) - 1).await;
         ahead = jump;
         gate.set_clock_ahead(ahead);
@@ -69,7 +69,7 @@ fn half(later: i64, properties: &str) -> Request {
         properties: Some(properties.into()),
         ..SendMessageHeader::default()
     };
-    Request::short(RequestCode::SendMessageV2, &header).with_body(&b"half"[..])
+    Request::with_short_header(RequestCode::SendMessageV2, &header).with_body(&b"half"[..])
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -91,7 +91,7 @@ async fn transactions_are_checked_whatever_the_clock_is_set_to() {
         );
     }
     gate.set_clock_ahead(0);
-    let change = Request::bare(RequestCode::UpdateBrokerConfig);
+    let change = Request::of(RequestCode::UpdateBrokerConfig);
     let change = change.with_body("transactionCheckInterval=20");
     assert_eq!(raw.ask(&change, 2).await.response_code(), ResponseCode::Success);
     let mut asked = BTreeSet::new();
@@ -103,6 +103,6 @@ async fn transactions_are_checked_whatever_the_clock_is_set_to() {
     gate.set_clock_ahead(TEN_YEARS);
     producer.pushed().await;
     producer.pushed().await;
-    assert_eq!(broker.broker.store.max_offset("TRANS_CHECK_MAX_TIME_TOPIC", QueueId(0)).0, 0);
+    assert_eq!(broker.broker.store().max_offset("TRANS_CHECK_MAX_TIME_TOPIC", QueueId(0)).0, 0);
     broker.broker.stop().await;
 }

@@ -2,8 +2,8 @@
 
 use rmq_namesrv::Running;
 use rmq_protocol::frame::Request;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 use serde_json::{Value, json};
 
 use crate::broker::losses::{FIRST, Shop};

@@ -2,25 +2,25 @@
 
 use std::fs;
 
-use rmq_broker::config::BrokerConfig;
+use rmq_broker::config::keys::BrokerConfig;
 use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::data_version::DataVersion;
 use rmq_protocol::frame::{Frame, Request};
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 
 use crate::broker::support::{TestBroker, TestClient};
 use crate::support::ports::free_port;
 use crate::support::runs::sized;
 
 async fn update(peer: &TestClient, text: &str) -> (ResponseCode, String) {
-    let request = Request::bare(RequestCode::UpdateBrokerConfig).with_body(text.to_owned());
+    let request = Request::of(RequestCode::UpdateBrokerConfig).with_body(text.to_owned());
     let answer = peer.call(request).await;
     (answer.response_code(), answer.remark.clone().unwrap_or_default().to_string())
 }
 
 async fn shown(peer: &TestClient) -> Frame {
-    peer.call(Request::bare(RequestCode::GetBrokerConfig)).await
+    peer.call(Request::of(RequestCode::GetBrokerConfig)).await
 }
 
 fn has_line(answer: &Frame, line: &str) -> bool {
@@ -241,12 +241,12 @@ async fn without_a_file_only_live_keys_change() {
     let root = tempfile::tempdir().unwrap();
     let broker = TestBroker::start(root.path(), "").await;
     let peer = TestClient::new(&broker.address);
-    let topics = broker.broker.topics.version();
+    let topics = broker.broker.topics().version();
     let (code, remark) = update(&peer, "brokerPermission=4\n").await;
     assert_eq!(code, ResponseCode::Success, "{remark}");
     assert!(remark.ends_with("(it was started without -c FILE)"), "{remark}");
     // The version of the topics has changed, so that name servers accept the new registration.
-    assert_eq!(broker.broker.topics.version().counter, topics.counter + 1);
+    assert_eq!(broker.broker.topics().version().counter, topics.counter + 1);
     let (code, remark) = update(&peer, "brokerClusterName=other\n").await;
     assert!(
         code == ResponseCode::SystemError && remark.contains("read at the start only"),

@@ -3,7 +3,8 @@
 
 use std::path::Path;
 
-use rmq_broker::config::BrokerConfig;
+use crate::broker::support::tables_of;
+use rmq_broker::config::keys::BrokerConfig;
 use rmq_broker::state::catalog::Topics;
 use rmq_broker::state::catalog::groups::Groups;
 use rmq_broker::state::catalog::offsets::Offsets;
@@ -13,9 +14,11 @@ use rmq_broker::state::catalog::wake::Wake;
 type Open = fn(&BrokerConfig) -> Result<(), String>;
 
 const FILES: [(&str, Open); 3] = [
-    ("topics.json", |config| text(Topics::open(config, Wake::default()).map(drop))),
-    ("subscriptionGroup.json", |config| text(Groups::open(config).map(drop))),
-    ("consumerOffset.json", |config| text(Offsets::open(config).map(drop))),
+    ("topics.json", |config| {
+        text(Topics::open(&tables_of(config), config, Wake::default()).map(drop))
+    }),
+    ("subscriptionGroup.json", |config| text(Groups::open(&tables_of(config)).map(drop))),
+    ("consumerOffset.json", |config| text(Offsets::open(&tables_of(config), config).map(drop))),
 ];
 
 fn text(result: std::io::Result<()>) -> Result<(), String> {

@@ -12,9 +12,8 @@ use rmq_protocol::bodies::lists::KvTable;
 use rmq_protocol::frame::Request;
 use rmq_protocol::message::record::Record;
 use rmq_protocol::names::{QueueId, QueueOffset};
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 use rmq_store::{ReadLimits, ReadStatus, Store, tags_hash};
 use rmq_util::clock::TimestampMs;
 use tempfile::TempDir;
@@ -55,12 +54,12 @@ impl Node {
     }
 
     fn store(&self) -> &Store {
-        &self.running.broker.store
+        &self.running.broker.store()
     }
 
     /// Stores messages in three log files, and returns their log offsets.
     fn fill(&self, numbers: std::ops::Range<i64>) -> Vec<i64> {
-        self.running.broker.topics.create_if_absent("T", 4, 6, 0).unwrap();
+        self.running.broker.topics().create_if_absent("T", 4, 6, 0).unwrap();
         let store = |n| self.running.store("T", 0, &body(n), &properties(n)).physical_offset.0;
         let places = numbers.map(store).collect();
         self.running.dispatched();
@@ -75,7 +74,7 @@ impl Node {
         flip(&self.path("commitlog", at - at % 16384), at % 16384);
     }
 
-    async fn call(&self, kind: RequestKind) {
+    async fn call(&self, kind: RequestCode) {
         let answer = TestClient::new(&self.running.address).call(Request::of(kind)).await;
         assert_eq!(answer.response_code(), ResponseCode::Success, "{:?}", answer.remark);
     }
@@ -85,7 +84,7 @@ impl Node {
         let peer = TestClient::new(&self.running.address);
         let mut wait = Wait::begin();
         loop {
-            let mut request = Request::bare(RequestCode::GetBrokerRuntimeInfo);
+            let mut request = Request::of(RequestCode::GetBrokerRuntimeInfo);
             request.fields.set("damage", "true".to_owned());
             let answer = peer.call(request).await;
             let table = KvTable::decode(answer.body()).unwrap().table;
@@ -97,7 +96,7 @@ impl Node {
     }
 
     async fn scrub(&self) -> BTreeMap<String, String> {
-        self.call(RequestKind::ScrubStore).await;
+        self.call(RequestCode::ScrubStore).await;
         self.figures("scrubRemainingBytes", |left| left == 0).await;
         self.figures("damagedBytes", |damaged| damaged == 0).await;
         // A repair can start another pass.
@@ -260,7 +259,7 @@ async fn a_damaged_queue_entry_does_not_outweigh_an_intact_copy() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_queue_file_that_ends_inside_an_entry_costs_no_message() {
     let mut node = Node::start("").await;
-    node.running.broker.topics.create_if_absent("T", 4, 6, 0).unwrap();
+    node.running.broker.topics().create_if_absent("T", 4, 6, 0).unwrap();
     for _ in 0..30 {
         node.running.store("T", 0, b"body", "TAGS\u{1}ordered");
     }
@@ -301,7 +300,7 @@ async fn consumers_wait_for_a_slave_that_is_down_until_it_returns_or_an_operator
         if returns {
             slave = slave.start_again().await;
         } else {
-            master.call(RequestKind::SkipDamaged).await;
+            master.call(RequestCode::SkipDamaged).await;
         }
         assert_eq!(master.missing().await, if returns { vec![] } else { vec![30] });
     }
@@ -368,6 +367,7 @@ async fn index_and_checksums_are_made_again() {
     let finds = |n| {
         node.store()
             .query_index("T", &format!("k{n}"), 9, TimestampMs(0), TimestampMs(i64::MAX))
+            .0
             .records
             .len()
             == 1
@@ -534,7 +534,7 @@ fn a_failed_open_or_read_moves_no_reader() {
             || store.read("T", QueueId(0), QueueOffset(3), &ReadLimits::default(), &|_| true);
         failing.begin(calls, 1.0, 0);
         assert_eq!((read().status, read().next_offset.0), (ReadStatus::OffsetFoundNull, 3));
-        assert_eq!(store.offset_by_time("T", QueueId(0), TimestampMs(0)).0, 0);
+        assert_eq!(store.offset_by_time("T", QueueId(0), TimestampMs(0)).unwrap().0, 0);
         failing.end();
         assert_eq!(read().records.len(), 7);
         store.close().unwrap();

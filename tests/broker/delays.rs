@@ -10,8 +10,8 @@ use rmq_protocol::frame::Request;
 use rmq_protocol::headers::messages::send::{SendMessageHeader, SendMessageReply};
 use rmq_protocol::message::properties::property_value;
 use rmq_protocol::names::{QueueId, QueueOffset};
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 use rmq_util::clock::TimestampMs;
 
 use crate::broker::java_store;
@@ -33,11 +33,11 @@ pub fn message(properties: &str) -> Request {
         properties: Some(properties.into()),
         ..SendMessageHeader::default()
     };
-    Request::short(RequestCode::SendMessageV2, &header).with_body(&b"late"[..])
+    Request::with_short_header(RequestCode::SendMessageV2, &header).with_body(&b"late"[..])
 }
 
 async fn arrived(broker: &TestBroker, topic: &str, queue: i32, count: i64) {
-    let end = || broker.broker.store.max_offset(topic, QueueId(queue)) >= QueueOffset(count);
+    let end = || broker.broker.store().max_offset(topic, QueueId(queue)) >= QueueOffset(count);
     until(&format!("message {count} in {topic}"), end).await;
 }
 
@@ -69,9 +69,9 @@ async fn a_delayed_message_waits_and_is_delivered_when_it_is_due() {
     assert_eq!(came.properties, waiting.properties);
     assert_eq!((&came.body[..], came.born_timestamp.0), (&b"late"[..], 1_700_000_000_000));
     // The consume queue entry has the hash of the tag, and no longer the due time.
-    let units = broker.broker.store.units("T", QueueId(3), QueueOffset(0), 9).unwrap();
+    let units = broker.broker.store().units("T", QueueId(3), QueueOffset(0), 9).unwrap();
     assert_eq!(units[0].tags_code, 65);
-    let units = broker.broker.store.units(SCHEDULE, QueueId(1), QueueOffset(0), 9).unwrap();
+    let units = broker.broker.store().units(SCHEDULE, QueueId(1), QueueOffset(0), 9).unwrap();
     assert_eq!(units[0].tags_code, waiting.store_timestamp.0 + 1000);
     broker.broker.stop().await;
 }
@@ -147,13 +147,13 @@ async fn progress_goes_on_where_it_was_saved_and_stays_within_the_queue() {
     let mut raw = AsyncPeer::connect(&broker.address).await;
     let expected = r#"{"offsetTable":{1:1,2:1,18:1,40:3}}"#;
     until("the progress of level 18", || {
-        broker.broker.delay.to_table().offset_table.contains_key(&18)
+        broker.broker.delay().to_table().offset_table.contains_key(&18)
     })
     .await;
-    let answer = raw.ask(&Request::bare(RequestCode::GetAllDelayOffset), 2).await;
+    let answer = raw.ask(&Request::of(RequestCode::GetAllDelayOffset), 2).await;
     assert_eq!(answer.response_code(), ResponseCode::Success);
     assert_eq!(std::str::from_utf8(answer.body()).unwrap(), expected);
-    let answer = raw.ask(&Request::bare(RequestCode::GetBrokerRuntimeInfo), 3).await;
+    let answer = raw.ask(&Request::of(RequestCode::GetBrokerRuntimeInfo), 3).await;
     let table = KvTable::decode(answer.body()).unwrap().table;
     assert_eq!(table["scheduleMessageOffset_2"], "1,1");
     assert_eq!(table["scheduleMessageOffset_18"], "1,1");
@@ -172,7 +172,7 @@ async fn progress_is_saved_while_running_only_as_far_as_the_log_is_flushed() {
     let end = broker.stored("T", 3)[0].physical_offset;
     let file = root.path().join("config/delayOffset.json");
     until("the file", || file.exists()).await;
-    assert!(broker.broker.store.flushed_to() > end);
+    assert!(broker.broker.store().flushed_to() > end);
     assert_eq!(saved(root.path()).offset_table[&1], QueueOffset(1));
     broker.broker.stop().await;
 }
@@ -194,7 +194,7 @@ async fn a_message_that_says_nothing_of_its_target_does_not_stop_the_others() {
     assert_eq!(broker.stored("T", 2).len(), 1);
     assert!(broker.stored("RMQ_SYS_TRANS_HALF_TOPIC", 0).is_empty());
     until("progress", || {
-        broker.broker.delay.to_table().offset_table.get(&1) == Some(&QueueOffset(5))
+        broker.broker.delay().to_table().offset_table.get(&1) == Some(&QueueOffset(5))
     })
     .await;
     broker.broker.stop().await;
@@ -215,7 +215,7 @@ async fn many_due_messages_come_once_each_and_in_order() {
     }
     arrived(&broker, "T", 3, 1000).await;
     let delivered =
-        || broker.broker.delay.to_table().offset_table.get(&1) == Some(&QueueOffset(1000));
+        || broker.broker.delay().to_table().offset_table.get(&1) == Some(&QueueOffset(1000));
     until("the progress", delivered).await;
     let stored = broker.stored("T", 3);
     let numbers: Vec<_> =

@@ -68,7 +68,7 @@ impl Copied {
             };
             tokio::time::timeout(PATIENCE, leaving).await.expect("the slave stays");
         }
-        assert_eq!(slave.broker.store.max_physical_offset().0 as usize, self.end);
+        assert_eq!(slave.broker.store().max_physical_offset().0 as usize, self.end);
         slave.broker.stop().await;
     }
 }
@@ -160,7 +160,7 @@ async fn under_sync_flush_slaves_get_new_messages_at_once() {
     let mut received = 0;
     for body in ["first", "second"] {
         broker.store("T", 0, body.as_bytes(), "");
-        while received < broker.broker.store.max_physical_offset().0 {
+        while received < broker.broker.store().max_physical_offset().0 {
             let (at, bytes) = slave.transfer().await.unwrap();
             assert_eq!(at, received);
             received += bytes.len() as i64;

@@ -10,15 +10,15 @@ use rmq_protocol::headers::messages::pull::PullMessageHeader;
 use rmq_protocol::headers::messages::send::SendMessageHeader;
 use rmq_protocol::headers::messages::send_back::SendMessageBackHeader;
 use rmq_protocol::names::{GroupName, QueueId};
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 
 use crate::broker::support::{TestBroker, TestClient};
 use crate::support::waiting::in_task::until;
 
 async fn ask(peer: &TestClient, name: &str, key: &str) -> Frame {
     let header = ViewBrokerStatsHeader { stats_name: name.to_owned(), stats_key: key.to_owned() };
-    peer.call(Request::new(RequestCode::ViewBrokerStatsData, &header)).await
+    peer.call(Request::with_header(RequestCode::ViewBrokerStatsData, &header)).await
 }
 
 /// Sends a message to queue 1 of `topic`.
@@ -32,7 +32,8 @@ async fn send(peer: &TestClient, topic: &str, properties: &str) {
         properties: Some(properties.into()),
         ..SendMessageHeader::default()
     };
-    let request = Request::short(RequestCode::SendMessageV2, &header).with_body(b"body".to_vec());
+    let request =
+        Request::with_short_header(RequestCode::SendMessageV2, &header).with_body(b"body".to_vec());
     assert_eq!(peer.call(request).await.response_code(), ResponseCode::Success);
 }
 
@@ -63,7 +64,7 @@ async fn what_was_counted_is_told_under_apaches_names() {
         ..PullMessageHeader::default()
     };
     assert_eq!(
-        peer.call(Request::new(RequestCode::PullMessage, &pull)).await.response_code(),
+        peer.call(Request::with_header(RequestCode::PullMessage, &pull)).await.response_code(),
         ResponseCode::Success
     );
     let back = SendMessageBackHeader {
@@ -71,16 +72,16 @@ async fn what_was_counted_is_told_under_apaches_names() {
         group: GroupName::from("G"),
         ..SendMessageBackHeader::default()
     };
-    let answer = peer.call(Request::new(RequestCode::ConsumerSendMsgBack, &back)).await;
+    let answer = peer.call(Request::with_header(RequestCode::ConsumerSendMsgBack, &back)).await;
     assert_eq!(answer.response_code(), ResponseCode::Success);
     // The broker counts after it has answered: three sends, the retry, and the pulled messages.
     let is_counted = || {
-        let totals = broker.broker.stats.totals();
+        let totals = broker.broker.stats().totals();
         (totals.puts, totals.got) == (4, 2)
     };
     until("everything is counted", is_counted).await;
     // The broker takes a sample every ten seconds; ten samples cover the statistics of a minute.
-    (0..10).for_each(|_| broker.broker.stats.tick(Instant::now()));
+    (0..10).for_each(|_| broker.broker.stats().tick(Instant::now()));
 
     let bytes: i64 = stored.iter().map(|message| message.store_size as i64).sum();
     for (name, key, sum, average) in [

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use rmq_broker::config::BrokerConfig;
+use crate::broker::support::tables_of;
+use rmq_broker::config::keys::BrokerConfig;
 use rmq_broker::state::catalog::Topics;
 use rmq_broker::state::catalog::groups::Groups;
 use rmq_broker::state::catalog::offsets::Offsets;
@@ -49,7 +50,7 @@ fn offsets_of_a_java_broker_are_read_and_written_back() {
     let path = config.config_file("consumerOffset.json");
     let before = lines(&path);
     assert!(before.len() > 3, "the captured file is empty");
-    let offsets = Offsets::open(&config).unwrap();
+    let offsets = Offsets::open(&tables_of(&config), &config).unwrap();
     let table = offsets.to_table();
     assert!(!table.offset_table.is_empty());
     // Without changes, the file is not written.
@@ -62,7 +63,10 @@ fn offsets_of_a_java_broker_are_read_and_written_back() {
     let (queue, offset) = queues.iter().next().unwrap();
     offsets.commit(group, topic, *queue, offset.plus(1));
     offsets.save();
-    assert_eq!(Offsets::open(&config).unwrap().get(group, topic, *queue), Some(offset.plus(1)));
+    assert_eq!(
+        Offsets::open(&tables_of(&config), &config).unwrap().get(group, topic, *queue),
+        Some(offset.plus(1))
+    );
     offsets.commit(group, topic, *queue, *offset);
     offsets.save();
     assert_eq!(lines(&path), before);
@@ -75,10 +79,13 @@ fn unknown_keys_of_the_offsets_are_kept() {
     let path = config.config_file("consumerOffset.json");
     std::fs::write(&path, r#"{"offsetTable":{"T@G":{0:1}},"later":{"T@G":{0:"订单"}}}"#).unwrap();
     for offset in [2, 3].map(QueueOffset) {
-        let offsets = Offsets::open(&config).unwrap();
+        let offsets = Offsets::open(&tables_of(&config), &config).unwrap();
         offsets.commit("G", "T", QueueId(0), offset);
         offsets.save();
-        assert_eq!(Offsets::open(&config).unwrap().get("G", "T", QueueId(0)), Some(offset));
+        assert_eq!(
+            Offsets::open(&tables_of(&config), &config).unwrap().get("G", "T", QueueId(0)),
+            Some(offset)
+        );
         let text = std::fs::read_to_string(&path).unwrap();
         assert_eq!(text.matches(r#""later":{"T@G":{"0":"订单"}},"#).count(), 1, "{text}");
     }
@@ -90,7 +97,7 @@ fn settings_of_a_java_broker_are_kept() {
     let config = config(root.path());
     let path = config.config_file("topics.json");
     let before = lines(&path);
-    let topics = Topics::open(&config, Wake::default()).unwrap();
+    let topics = Topics::open(&tables_of(&config), &config, Wake::default()).unwrap();
     let version = topics.version();
     topics.create_if_absent("new", 1, 6, 0).unwrap();
     topics.remove("new");
@@ -104,9 +111,9 @@ fn settings_of_a_java_broker_are_kept() {
 
     let path = config.config_file("subscriptionGroup.json");
     if path.exists() {
-        let groups = Groups::open(&config).unwrap();
+        let groups = Groups::open(&tables_of(&config)).unwrap();
         let before = without(lines(&path));
-        groups.find(&config, "new").unwrap();
+        groups.get_or_create(&config, "new").unwrap();
         groups.remove("new");
         assert_eq!(without(lines(&path)), before);
     }
@@ -115,7 +122,7 @@ fn settings_of_a_java_broker_are_kept() {
 #[test]
 fn groups_forget_their_offsets_when_told() {
     let root = tempfile::tempdir().unwrap();
-    let offsets = Offsets::open(&config(root.path())).unwrap();
+    let offsets = Offsets::open(&tables_of(&config(root.path())), &config(root.path())).unwrap();
     for (group, topic) in [("g", "t"), ("g", "u"), ("other", "t")] {
         offsets.commit(group, topic, QueueId(0), QueueOffset(5));
     }

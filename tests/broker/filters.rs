@@ -17,11 +17,11 @@ use rmq_protocol::headers::clients::UnregisterClientHeader;
 use rmq_protocol::headers::messages::pull::{PullMessageHeader, PullMessageReply};
 use rmq_protocol::message::received::decode_records;
 use rmq_protocol::names::{ClientId, GroupName, QueueOffset, TopicName};
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 use rmq_util::clock::TimestampMs;
 
-use crate::broker::support::{TestBroker, TestClient, consumer};
+use crate::broker::support::{TestBroker, TestClient, consumer, tables_of};
 use crate::support::async_connection::AsyncPeer;
 
 const SUSPEND: i32 = 2;
@@ -178,7 +178,7 @@ fn pull_by<'a>(kind: &'a str, expression: &'a str, offset: i64) -> PullMessageHe
 }
 
 async fn ask(peer: &TestClient, header: &PullMessageHeader<'_>) -> Frame {
-    peer.call(Request::new(RequestCode::PullMessage, header)).await
+    peer.call(Request::with_header(RequestCode::PullMessage, header)).await
 }
 
 /// Returns code, message bodies and next offset of a pull response.
@@ -194,8 +194,8 @@ fn found(answer: &Frame) -> (ResponseCode, Vec<String>, i64) {
 /// message `5` has no such property.
 async fn broker(root: &Path, properties: &str) -> TestBroker {
     let broker = TestBroker::start(root, properties).await;
-    broker.broker.groups.find(&broker.broker.config(), "G");
-    broker.broker.topics.create_if_absent("T", 1, 6, 0).unwrap();
+    broker.broker.groups().get_or_create(&broker.broker.config(), "G");
+    broker.broker.topics().create_if_absent("T", 1, 6, 0).unwrap();
     for n in 0..5 {
         broker.store("T", 0, n.to_string().as_bytes(), &format!("a\u{1}{n}\u{2}TAGS\u{1}x\u{2}"));
     }
@@ -299,7 +299,7 @@ async fn check(peer: &TestClient, subscription_data: SubscriptionData) -> Frame 
     let client_id = ClientId::from("c");
     let group = GroupName::from("G");
     let body = CheckClientBody { client_id, group, subscription_data };
-    peer.call(Request::bare(RequestCode::CheckClientConfig).with_body(body.encode())).await
+    peer.call(Request::of(RequestCode::CheckClientConfig).with_body(body.encode())).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -330,12 +330,12 @@ async fn a_held_pull_waits_for_what_its_expression_selects() {
     let mut raw = AsyncPeer::connect(&broker.address).await;
     let header = pull_by("SQL92", "a = 7", 6);
     let header = PullMessageHeader { sys_flag: SUBSCRIPTION | SUSPEND, ..header };
-    raw.send(&Request::new(RequestCode::PullMessage, &header), 1).await;
+    raw.send(&Request::with_header(RequestCode::PullMessage, &header), 1).await;
     // The response to a later request proves that the broker holds the pull.
-    raw.ask(&Request::bare(RequestCode::GetSystemTopicListFromBroker), 2).await;
+    raw.ask(&Request::of(RequestCode::GetSystemTopicListFromBroker), 2).await;
     broker.store("T", 0, b"6", "a\u{1}6\u{2}");
     broker.dispatched();
-    raw.ask(&Request::bare(RequestCode::GetSystemTopicListFromBroker), 3).await;
+    raw.ask(&Request::of(RequestCode::GetSystemTopicListFromBroker), 3).await;
     broker.store("T", 0, b"7", "a\u{1}7\u{2}");
     let answer = raw.frame().await;
     assert_eq!(answer.opaque, 1);
@@ -363,7 +363,7 @@ async fn a_retry_topic_can_have_the_filter_of_the_topic_before_it() {
     }
     let pulled = async || found(&ask(&peer, &pull("%RETRY%G", 0, 1)).await).1;
     assert_eq!(pulled().await, ["lost", "kept", "other"]);
-    let change = Request::bare(RequestCode::UpdateBrokerConfig);
+    let change = Request::of(RequestCode::UpdateBrokerConfig);
     assert_eq!(
         peer.call(change.with_body("filterSupportRetry=true")).await.response_code(),
         ResponseCode::Success
@@ -380,19 +380,19 @@ async fn filters_outlive_a_restart() {
     peer.heartbeat(&heartbeat(&[subscription("T", "a > 3", 7)])).await;
     broker.broker.stop().await;
     let broker = TestBroker::start(root.path(), "").await;
-    let filter = broker.broker.filters.get("G", "T").unwrap();
+    let filter = broker.broker.filters().get("G", "T").unwrap();
     assert!(filter.is_dead());
     let peer = TestClient::new(&broker.address);
     peer.heartbeat(&heartbeat(&[subscription("T", "a > 3", 7)])).await;
-    assert!(!broker.broker.filters.get("G", "T").unwrap().is_dead());
+    assert!(!broker.broker.filters().get("G", "T").unwrap().is_dead());
     assert_eq!(found(&ask(&peer, &pull("T", 0, 7)).await).1, ["4"]);
     let header = UnregisterClientHeader {
         client_id: ClientId::from("c"),
         producer_group: None,
         consumer_group: Some(GroupName::from("G")),
     };
-    peer.call(Request::new(RequestCode::UnregisterClient, &header)).await;
-    assert!(broker.broker.filters.get("G", "T").unwrap().is_dead());
+    peer.call(Request::with_header(RequestCode::UnregisterClient, &header)).await;
+    assert!(broker.broker.filters().get("G", "T").unwrap().is_dead());
     broker.broker.stop().await;
 }
 
@@ -409,7 +409,7 @@ fn filters_of_a_java_broker_are_read_and_written_back() {
     let theirs = ConsumerFilterFile::decode(text.as_bytes()).unwrap();
     let day = Duration::from_secs(24 * 3600);
     let now = TimestampMs(1_795_221_700_000);
-    let filters = Filters::open(&config, now).unwrap();
+    let filters = Filters::open(&tables_of(&config), &config, now).unwrap();
     let kept = filters.get("G1", "TopicA").unwrap();
     assert!(kept.is_dead() && kept.expression.is_some());
     // When the groups subscribe again, their filters are alive, and nothing else changes.
@@ -431,7 +431,12 @@ fn filters_of_a_java_broker_are_read_and_written_back() {
     // New filters get the same bits as from Java.
     let fresh = tempfile::tempdir().unwrap();
     let text = format!("brokerName=broker-a\nstorePathRootDir={}\n", fresh.path().display());
-    let filters = Filters::open(&crate::broker::support::config(&text), now).unwrap();
+    let filters = Filters::open(
+        &tables_of(&crate::broker::support::config(&text)),
+        &crate::broker::support::config(&text),
+        now,
+    )
+    .unwrap();
     for (group, data) in &theirs.filter_data_by_topic["TopicA"].group_filter_data {
         filters.register(group, &[subscription("TopicA", "a = 1", 1)], now);
         let made = filters.get(group, "TopicA").unwrap();
@@ -448,6 +453,11 @@ fn filters_of_a_java_broker_are_read_and_written_back() {
         "{}maxErrorRateOfBloomFilter=1\n",
         format_args!("brokerName=broker-a\nstorePathRootDir={}\n", root.path().display())
     );
-    let filters = Filters::open(&crate::broker::support::config(&text), now).unwrap();
+    let filters = Filters::open(
+        &tables_of(&crate::broker::support::config(&text)),
+        &crate::broker::support::config(&text),
+        now,
+    )
+    .unwrap();
     assert!(filters.get("G1", "TopicA").is_none() && filters.get("G2", "TopicA").is_none());
 }

@@ -11,8 +11,8 @@ use rmq_protocol::bodies::lists::KvTable;
 use rmq_protocol::frame::{Frame, Reply, Request};
 use rmq_protocol::headers::messages::send::{SendMessageHeader, SendMessageReply};
 use rmq_protocol::headers::messages::transaction::EndTransactionHeader;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 use rmq_remoting::connection::{Connection, Router};
 use rmq_remoting::server::Server;
 
@@ -37,7 +37,8 @@ fn send_with(body: &str, properties: &str) -> Request {
         properties: Some(properties.into()),
         ..SendMessageHeader::default()
     };
-    Request::short(RequestCode::SendMessageV2, &header).with_body(body.as_bytes().to_vec())
+    Request::with_short_header(RequestCode::SendMessageV2, &header)
+        .with_body(body.as_bytes().to_vec())
 }
 
 fn send(body: &str) -> Request {
@@ -45,7 +46,7 @@ fn send(body: &str) -> Request {
 }
 
 async fn change(raw: &mut AsyncPeer, properties: &str) {
-    let request = Request::bare(RequestCode::UpdateBrokerConfig).with_body(properties.to_owned());
+    let request = Request::of(RequestCode::UpdateBrokerConfig).with_body(properties.to_owned());
     assert_eq!(raw.ask(&request, 1_000_000).await.response_code(), ResponseCode::Success);
 }
 
@@ -63,7 +64,7 @@ fn cleaned(answer: &Frame) -> (&str, u64, usize) {
 }
 
 async fn runtime_info(raw: &mut AsyncPeer) -> BTreeMap<String, String> {
-    let answer = raw.ask(&Request::bare(RequestCode::GetBrokerRuntimeInfo), 1_000_001).await;
+    let answer = raw.ask(&Request::of(RequestCode::GetBrokerRuntimeInfo), 1_000_001).await;
     KvTable::decode(answer.body()).unwrap().table
 }
 
@@ -188,7 +189,7 @@ async fn a_stuck_append_clears_the_queue_and_refuses_what_comes() {
     for opaque in 0..3 {
         raw.send(&send("queued"), opaque).await;
     }
-    until("they wait", || broker.broker.store.waiting_appends().requests == 3).await;
+    until("they wait", || broker.broker.store().waiting_appends().requests == 3).await;
     let mut other = AsyncPeer::connect(&broker.address).await;
     let info = runtime_info(&mut other).await;
     assert_eq!(
@@ -218,7 +219,7 @@ async fn a_stuck_append_clears_the_queue_and_refuses_what_comes() {
     drop(shut);
     assert_eq!(stuck.frame().await.response_code(), ResponseCode::Success);
     change(&mut other, PATIENT).await;
-    until("the disk is trusted again", || !broker.broker.store.is_stuck()).await;
+    until("the disk is trusted again", || !broker.broker.store().is_stuck()).await;
     assert_eq!(raw.ask(&send("after"), 20).await.response_code(), ResponseCode::Success);
     assert_eq!(stored(&broker, "T"), ["after", "before", "hangs"].map(str::to_owned).into());
     broker.broker.stop().await;
@@ -234,13 +235,13 @@ async fn without_fast_failure_sends_wait_as_long_as_it_takes() {
     assert_eq!(raw.ask(&send("before"), 0).await.response_code(), ResponseCode::Success);
     let (mut stuck, shut) = hang(&broker, &gate, &send("hangs")).await;
     raw.send(&send("waits"), 1).await;
-    until("it waits", || broker.broker.store.waiting_appends().requests == 1).await;
+    until("it waits", || broker.broker.store().waiting_appends().requests == 1).await;
     // Like Apache, the broker still rejects new sends when a write hangs for too long.
     let mut other = AsyncPeer::connect(&broker.address).await;
     change(&mut other, "osPageCacheBusyTimeOutMills=20").await;
-    until("the disk counts as stuck", || broker.broker.store.is_stuck()).await;
+    until("the disk counts as stuck", || broker.broker.store().is_stuck()).await;
     assert_eq!(other.ask(&send("refused"), 2).await.response_code(), ResponseCode::SystemBusy);
-    assert_eq!(broker.broker.store.waiting_appends().requests, 1);
+    assert_eq!(broker.broker.store().waiting_appends().requests, 1);
     drop(shut);
     assert_eq!(stuck.frame().await.response_code(), ResponseCode::Success);
     assert_eq!(raw.frame().await.response_code(), ResponseCode::Success);
@@ -259,7 +260,7 @@ async fn no_more_sends_wait_than_the_queue_holds() {
         one.send(&send("x"), opaque).await;
         if opaque < 5 {
             let waiting = opaque as usize + 1;
-            until("it waits", || broker.broker.store.waiting_appends().requests == waiting).await;
+            until("it waits", || broker.broker.store().waiting_appends().requests == waiting).await;
         } else {
             let answer = one.frame().await;
             let remark = "[OVERLOAD]system busy, start flow control for a while";
@@ -289,7 +290,7 @@ async fn the_end_of_a_transaction_waits_for_its_own_time() {
         commit_or_rollback: 8,
         ..EndTransactionHeader::default()
     };
-    let end = Request::new(RequestCode::EndTransaction, &end);
+    let end = Request::with_header(RequestCode::EndTransaction, &end);
     let (mut stuck, shut) = hang(&broker, &gate, &send("hangs")).await;
     let mut other = AsyncPeer::connect(&broker.address).await;
     change(&mut other, "waitTimeMillsInTransactionQueue=20").await;
@@ -344,8 +345,10 @@ async fn requests_that_wait_for_a_thread_are_given_up_too() {
         server.local_addr()
     );
     let broker = TestBroker::start(root.path(), &properties).await;
-    until("the registration", || broker.broker.registration.status().values().any(|known| *known))
-        .await;
+    until("the registration", || {
+        broker.broker.registration().status().values().any(|known| *known)
+    })
+    .await;
     let mut clients = Vec::new();
     for _ in 0..TOPICS {
         clients.push(AsyncPeer::connect(&broker.address).await);
@@ -359,7 +362,8 @@ async fn requests_that_wait_for_a_thread_are_given_up_too() {
             default_topic_queue_nums: 1,
             ..SendMessageHeader::default()
         };
-        let send = Request::short(RequestCode::SendMessageV2, &header).with_body(&b"x"[..]);
+        let send =
+            Request::with_short_header(RequestCode::SendMessageV2, &header).with_body(&b"x"[..]);
         client.write(&send.encode(opaque, false)).await;
     }
     let mut given_up = BTreeSet::new();

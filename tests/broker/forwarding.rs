@@ -12,12 +12,13 @@ use rmq_protocol::grpc::calls::{
     ReceiveMessageRequest, ReceiveMessageResponse, Received, SendMessageRequest,
     SendMessageResponse, StatusResponse, TransactionResolution,
 };
-use rmq_protocol::grpc::frozen::{Code, MessageType};
-use rmq_protocol::grpc::shared::{Broker, Message, MessageQueue, SystemProperties};
+use rmq_protocol::grpc::shared::{
+    Broker, Code, Message, MessageQueue, MessageType, SystemProperties,
+};
 use rmq_protocol::headers::messages::pop::AckMessageHeader;
 use rmq_protocol::names::{QueueId, QueueOffset};
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 use rmq_store::Moment;
 use rmq_util::clock::TimestampMs;
 use tokio::net::TcpSocket;
@@ -45,13 +46,13 @@ impl Pair {
         let (a, first_disk) = TestBroker::start_gated(roots[0].path(), &common).await;
         let b = TestBroker::start(roots[1].path(), &format!("{common}{second}")).await;
         for broker in [&a, &b].into_iter().filter(|one| !one.broker.config().is_slave()) {
-            broker.broker.topics.create_if_absent("T", 1, 6, 0);
+            broker.broker.topics().create_if_absent("T", 1, 6, 0);
         }
         let clients = [Client::connect(&a, Some("c")).await, Client::connect(&b, Some("c")).await];
         let masters = if second == SLAVE { 1 } else { 2 };
         for (client, broker) in clients.iter().zip([&a, &b]) {
             until("the broker is registered", || {
-                broker.broker.registration.status().values().any(|is| *is)
+                broker.broker.registration().status().values().any(|is| *is)
             })
             .await;
             let mut wait = Wait::begin();
@@ -74,7 +75,7 @@ impl Pair {
     }
 
     fn committed(&self, broker: usize) -> Option<i64> {
-        self.brokers[broker].broker.offsets.get("G", "T", QueueId(0)).map(|offset| offset.0)
+        self.brokers[broker].broker.offsets().get("G", "T", QueueId(0)).map(|offset| offset.0)
     }
 }
 
@@ -142,7 +143,7 @@ async fn a_receipt_handle_acts_on_the_broker_that_it_names() {
         offset: QueueOffset(0),
     };
     let answer = TestClient::new(&pair.brokers[0].address)
-        .call(Request::new(RequestCode::AckMessage, &header))
+        .call(Request::with_header(RequestCode::AckMessage, &header))
         .await;
     assert_eq!(answer.remark.as_deref(), Some("the receipt handle is of another broker"));
 
@@ -201,7 +202,7 @@ async fn a_message_group_has_one_broker_once_earlier_messages_are_consumed() {
     send_to(0).await;
     assert_eq!(pair.brokers.each_ref().map(|broker| broker.stored("T", 0).len()), [21, 0]);
 
-    pair.brokers[0].broker.offsets.commit("G", "T", QueueId(0), QueueOffset(21));
+    pair.brokers[0].broker.offsets().commit("G", "T", QueueId(0), QueueOffset(21));
     send_to(0).await;
     send_to(1).await;
     let placed = [pair.brokers[0].stored("T", 0).split_off(21), pair.brokers[1].stored("T", 0)];
@@ -249,7 +250,7 @@ async fn a_broker_that_has_never_had_the_route_refuses_only_message_groups() {
     let root = tempfile::tempdir().unwrap();
     let absent = format!("namesrvAddr=127.0.0.1:{}\n", crate::support::ports::free_port());
     let broker = TestBroker::start(root.path(), &absent).await;
-    broker.broker.topics.create_if_absent("T", 1, 6, 0);
+    broker.broker.topics().create_if_absent("T", 1, 6, 0);
     let client = Client::connect(&broker, Some("c")).await;
     let ordered = with("ordered", |system| system.message_group = Some("k".into()));
     assert_eq!(client.send(vec![ordered]).await, Code::ProxyTimeout);
@@ -261,7 +262,7 @@ async fn a_broker_that_has_never_had_the_route_refuses_only_message_groups() {
 async fn a_message_is_renewed_only_while_its_path_lives() {
     let root = tempfile::tempdir().unwrap();
     let (broker, clock) = TestBroker::start_gated(root.path(), "").await;
-    broker.broker.topics.create_if_absent("T", 1, 6, 0);
+    broker.broker.topics().create_if_absent("T", 1, 6, 0);
     let connect = || Client::connect(&broker, Some("c"));
     let kept = connect().await;
     let closed = connect().await;
@@ -294,7 +295,7 @@ async fn neither_a_client_id_nor_a_header_gives_the_rights_of_a_white_listed_add
     std::fs::write(root.path().join("conf/plain_acl.yml"), rules).unwrap();
     let settings = format!("aclEnable=true\nrocketmqHome={}\n", root.path().display());
     let broker = TestBroker::start(&root.path().join("store"), &settings).await;
-    broker.broker.topics.create_if_absent("T", 1, 6, 0);
+    broker.broker.topics().create_if_absent("T", 1, 6, 0);
     assert_eq!(Client::connect(&broker, Some("c")).await.send(vec![message("T")]).await, Code::Ok);
 
     let socket = TcpSocket::new_v4().unwrap();
@@ -313,7 +314,7 @@ async fn neither_a_client_id_nor_a_header_gives_the_rights_of_a_white_listed_add
 async fn message_groups_are_spread_over_all_brokers_as_by_the_proxy_of_apache() {
     let pair = Pair::of_masters().await;
     for broker in &pair.brokers {
-        broker.broker.topics.create_if_absent("F", 4, 6, 0);
+        broker.broker.topics().create_if_absent("F", 4, 6, 0);
     }
     let mut wait = Wait::begin();
     let route = QueryRouteRequest { topic: resource("F"), endpoints: None };
@@ -336,7 +337,7 @@ async fn message_groups_stay_where_the_previous_owner_of_the_store_has_put_them(
     for (mark, expected) in [("\u{2}PGROUP\u{1}F", "032321003111"), ("", "321032103223")] {
         let root = tempfile::tempdir().unwrap();
         let broker = TestBroker::start(root.path(), "").await;
-        broker.broker.topics.create_if_absent("F", 4, 6, 0);
+        broker.broker.topics().create_if_absent("F", 4, 6, 0);
         broker.store("F", 0, b"earlier", &format!("__SHARDINGKEY\u{1}other{mark}"));
         let brokers = [broker.restart(root.path(), "").await];
         assert_eq!(
@@ -400,7 +401,7 @@ async fn a_master_with_a_full_disk_passes_on_a_message_without_order() {
     pair.first_disk.set_fault(Some(Fault::Full));
     // A round of cleaning measures the free space.
     let moment = Moment { time: TimestampMs::now(), hour: 12 };
-    tokio::task::block_in_place(|| pair.brokers[0].broker.store.clean(moment)).unwrap();
+    tokio::task::block_in_place(|| pair.brokers[0].broker.store().clean(moment)).unwrap();
     assert_eq!(pair.clients[0].send(vec![message("T")]).await, Code::Ok);
     assert_eq!(pair.brokers.each_ref().map(|broker| broker.stored("T", 0).len()), [0, 1]);
 }
@@ -410,7 +411,7 @@ async fn a_restarted_broker_renews_nothing_for_a_client_behind_a_proxy() {
     let root = tempfile::tempdir().unwrap();
     for is_restarted in [false, true] {
         let (broker, clock) = TestBroker::start_gated(root.path(), "").await;
-        broker.broker.topics.create_if_absent("T", 1, 6, 0);
+        broker.broker.topics().create_if_absent("T", 1, 6, 0);
         if is_restarted {
             clock.skip(30_000);
         } else {

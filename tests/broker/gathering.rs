@@ -9,7 +9,7 @@ use rmq_protocol::headers::offsets::TopicQueueHeader;
 use rmq_protocol::message::received::decode_records;
 use rmq_protocol::message::sys_flag::PULL_COMMIT_OFFSET;
 use rmq_protocol::names::{QueueId, QueueOffset};
-use rmq_protocol::request::table::RequestCode;
+use rmq_protocol::request::codes::RequestCode;
 
 use crate::broker::pulls::{header, held, pull};
 use crate::broker::support::TestBroker;
@@ -20,8 +20,8 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// A broker with the longest pause, the group `G`, and the topic `T` of one queue.
 async fn broker(root: &tempfile::TempDir) -> TestBroker {
     let broker = TestBroker::start(root.path(), "gatherMessagesMillis=100").await;
-    broker.broker.topics.create_if_absent("T", 1, 6, 0).unwrap();
-    broker.broker.groups.find(&broker.broker.config(), "G");
+    broker.broker.topics().create_if_absent("T", 1, 6, 0).unwrap();
+    broker.broker.groups().get_or_create(&broker.broker.config(), "G");
     broker
 }
 
@@ -43,7 +43,7 @@ async fn a_pull_for_a_quiet_or_long_queue_and_a_pull_that_does_not_wait_are_answ
     store(&broker, 20);
     let mut raw = AsyncPeer::connect(&broker.address).await;
     let queue = TopicQueueHeader { topic: "T".into(), queue_id: QueueId(0) };
-    let later = Request::new(RequestCode::GetMaxOffset, &queue);
+    let later = Request::with_header(RequestCode::GetMaxOffset, &queue);
     for (asked, messages) in [(held("T", 19), 1), (held("T", 4), 16), (header("T", 17), 3)] {
         raw.send(&pull(&asked), 1).await;
         raw.send(&later, 2).await;
@@ -66,7 +66,7 @@ async fn a_pull_that_finds_a_few_messages_pauses_and_commits_its_offset() {
     let began = Instant::now();
     assert_eq!(count(&raw.ask(&pull(&asked), 1).await), 3);
     assert!(began.elapsed() >= PAUSE);
-    assert_eq!(broker.broker.offsets.get("G", "T", QueueId(0)), Some(QueueOffset(2)));
+    assert_eq!(broker.broker.offsets().get("G", "T", QueueId(0)), Some(QueueOffset(2)));
     broker.broker.stop().await;
 }
 
@@ -84,7 +84,7 @@ async fn a_receive_that_finds_a_few_messages_pauses() {
         poll_time: 60_000,
         ..PopMessageHeader::default()
     };
-    let receive = Request::new(RequestCode::PopMessage, &asked);
+    let receive = Request::with_header(RequestCode::PopMessage, &asked);
     store(&broker, 1);
     assert_eq!(count(&raw.ask(&receive, 1).await), 1);
     store(&broker, 3);

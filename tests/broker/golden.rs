@@ -15,7 +15,7 @@ use rmq_protocol::bodies::topic_config::TopicConfigTable;
 use rmq_protocol::frame::{Frame, HeaderForm, Request};
 use rmq_protocol::headers::clients::{ConsumerGroupHeader, ProducerGroupHeader};
 use rmq_protocol::names::{GroupName, MessageQueue, QueueId, QueueOffset};
-use rmq_protocol::request::table::RequestCode;
+use rmq_protocol::request::codes::RequestCode;
 
 use crate::broker::support::{TestBroker, TestClient, config};
 use crate::support::async_connection::AsyncPeer;
@@ -386,7 +386,7 @@ async fn connected_clients_are_listed_the_same() {
 
 async fn same_list(broker: &TestBroker, group: &GroupName, theirs: &ConsumerConnection) {
     let header = ConsumerGroupHeader { consumer_group: group.clone() };
-    let request = Request::new(RequestCode::GetConsumerListByGroup, &header);
+    let request = Request::with_header(RequestCode::GetConsumerListByGroup, &header);
     let ours = replay(broker, &request.encode(7, false)).await;
     let expected = format!(r#"{{"consumerIdList":["{}"]}}"#, theirs.connection_set[0].client_id);
     assert_eq!(std::str::from_utf8(ours.body()).unwrap(), expected);
@@ -408,7 +408,7 @@ async fn progress_is_reported_the_same() {
         let theirs = TopicStatsTable::decode(frame(&exchange.response).body()).unwrap();
         let topic = theirs.offset_table.keys().next().unwrap().topic.clone();
         let queues = theirs.offset_table.len() as i32;
-        broker.broker.topics.create_if_absent(&topic, queues, 6, 0).unwrap();
+        broker.broker.topics().create_if_absent(&topic, queues, 6, 0).unwrap();
         theirs.offset_table.iter().for_each(|(queue, ends)| fill(&broker, queue, ends.max_offset));
         theirs_by_topic.push((exchange, theirs));
     }
@@ -438,14 +438,14 @@ async fn a_groups_progress_is_reported_the_same() {
         *queues_of.entry(queue.topic.clone()).or_default() += 1;
     }
     for (topic, queues) in queues_of {
-        broker.broker.topics.create_if_absent(&topic, queues, 6, 0).unwrap();
+        broker.broker.topics().create_if_absent(&topic, queues, 6, 0).unwrap();
         // Any committed offset makes the topic one of the group's.
-        broker.broker.offsets.commit(&group, &topic, QueueId(0), QueueOffset(0));
+        broker.broker.offsets().commit(&group, &topic, QueueId(0), QueueOffset(0));
     }
     for (queue, progress) in theirs.offset_table.iter() {
         fill(&broker, queue, progress.broker_offset);
         let consumed = progress.consumer_offset;
-        broker.broker.offsets.commit(&group, &queue.topic, queue.queue_id, consumed);
+        broker.broker.offsets().commit(&group, &queue.topic, queue.queue_id, consumed);
     }
     let (ours, _) = same_head(&broker, exchange).await;
     let ours = ConsumeStats::decode(ours.body()).unwrap();

@@ -4,25 +4,23 @@
 use std::time::{Duration, SystemTime};
 
 use futures_util::stream;
-use rmq::engine::protocol::grpc::definition::{Role, Settings, Subscription};
-use rmq::engine::protocol::grpc::service::{Command, TelemetryCommand};
 use rmq_protocol::bodies::Body as _;
 use rmq_protocol::bodies::groups::running_info::{
     ConsumerRunningInfo, DirectConsumeOutcome, DirectConsumeResult,
 };
 use rmq_protocol::frame::Request;
 use rmq_protocol::grpc::calls::{
-    AckMessageEntry, AckMessageRequest, AckMessageResponse, HeartbeatRequest,
+    AckMessageEntry, AckMessageRequest, AckMessageResponse, Command, HeartbeatRequest,
     NotifyClientTerminationRequest, ReceiveMessageRequest, ReceiveMessageResponse, Received,
-    StatusResponse, ThreadStackTrace, VerifyMessageResult,
+    StatusResponse, TelemetryCommand, ThreadStackTrace, VerifyMessageResult,
 };
-use rmq_protocol::grpc::frozen::{ClientType, Code};
 use rmq_protocol::grpc::shared::{
-    Digest, DigestType, Message, MessageQueue, Status, SubscriptionEntry, SystemProperties,
+    ClientType, Code, Digest, DigestType, Message, MessageQueue, Role, Settings, Status,
+    Subscription, SubscriptionEntry, SystemProperties,
 };
 use rmq_protocol::headers::clients::{ConsumeMessageDirectlyHeader, ConsumerRunningInfoHeader};
 use rmq_protocol::names::{QueueId, QueueOffset};
-use rmq_protocol::request::table::RequestCode;
+use rmq_protocol::request::codes::RequestCode;
 use tokio::sync::mpsc;
 use tonic::Streaming;
 use tonic_prost::ProstCodec;
@@ -41,8 +39,8 @@ fn in_two_years() -> prost_types::Timestamp {
 async fn wrong_messages_are_refused_and_none_is_stored() {
     let root = tempfile::tempdir().unwrap();
     let broker = TestBroker::start(root.path(), "").await;
-    broker.broker.topics.create_if_absent("T", 8, 6, 0);
-    broker.broker.topics.create_if_absent("Other", 8, 6, 0);
+    broker.broker.topics().create_if_absent("T", 8, 6, 0);
+    broker.broker.topics().create_if_absent("Other", 8, 6, 0);
     let client = Client::connect(&broker, Some("c")).await;
     let with = |change: fn(&mut Message, &mut SystemProperties)| {
         let mut message = message("T");
@@ -92,7 +90,7 @@ async fn wrong_messages_are_refused_and_none_is_stored() {
 async fn calls_without_what_they_need_are_refused() {
     let root = tempfile::tempdir().unwrap();
     let broker = TestBroker::start(root.path(), "").await;
-    broker.broker.topics.create_if_absent("T", 8, 6, 0);
+    broker.broker.topics().create_if_absent("T", 8, 6, 0);
     let client = Client::connect(&broker, Some("c")).await;
     let first = |answers: Result<Vec<StatusResponse>, _>| {
         code(answers.unwrap().into_iter().next().unwrap().status)
@@ -169,10 +167,11 @@ async fn a_goodbye_ends_the_receive_calls_of_the_client() {
     let root = tempfile::tempdir().unwrap();
     let settings = "grpcClientConsumerMaxLongPollingTimeoutMillis=3600000\n";
     let broker = TestBroker::start(root.path(), settings).await;
-    broker.broker.topics.create_if_absent("T", 1, 6, 0);
+    broker.broker.topics().create_if_absent("T", 1, 6, 0);
     let leaving = Client::connect(&broker, Some("leaving")).await;
     let goodbye = async {
-        until("the call waits", || broker.broker.offsets.get("G", "T", QueueId(0)).is_some()).await;
+        until("the call waits", || broker.broker.offsets().get("G", "T", QueueId(0)).is_some())
+            .await;
         let request = NotifyClientTerminationRequest::default();
         leaving.ask::<_, StatusResponse>("NotifyClientTermination", request).await
     };
@@ -191,8 +190,8 @@ async fn a_goodbye_ends_the_receive_calls_of_the_client() {
 async fn a_consumer_learns_the_host_of_the_producer_and_the_end_of_a_delay() {
     let root = tempfile::tempdir().unwrap();
     let broker = TestBroker::start(root.path(), "").await;
-    broker.broker.topics.create_if_absent("T", 1, 6, 0);
-    broker.broker.offsets.commit("G", "T", QueueId(0), QueueOffset(0));
+    broker.broker.topics().create_if_absent("T", 1, 6, 0);
+    broker.broker.offsets().commit("G", "T", QueueId(0), QueueOffset(0));
     let client = Client::connect(&broker, Some("c")).await;
     let mut named = message("T");
     named.system_properties.as_mut().unwrap().born_host = "shop-pod-7".to_owned();
@@ -208,8 +207,8 @@ async fn a_consumer_learns_the_host_of_the_producer_and_the_end_of_a_delay() {
 async fn a_body_that_cannot_be_decompressed_is_a_dead_letter_before_later_messages_arrive() {
     let root = tempfile::tempdir().unwrap();
     let broker = TestBroker::start(root.path(), "").await;
-    broker.broker.topics.create_if_absent("T", 1, 6, 0);
-    broker.broker.offsets.commit("G", "T", QueueId(0), QueueOffset(0));
+    broker.broker.topics().create_if_absent("T", 1, 6, 0);
+    broker.broker.offsets().commit("G", "T", QueueId(0), QueueOffset(0));
     let mut wrongly_marked = send(("T", 0), 0, "not compressed".to_owned());
     wrongly_marked.fields.set("sysFlag", "1");
     TestClient::new(&broker.address).call(wrongly_marked).await;
@@ -219,7 +218,7 @@ async fn a_body_that_cannot_be_decompressed_is_a_dead_letter_before_later_messag
     let [later] = receive(&client, PATIENCE).await.try_into().unwrap();
     assert_eq!(later.queue_offset, Some(1));
     broker.dispatched();
-    assert_eq!(broker.broker.store.max_offset("%DLQ%G", QueueId(0)), QueueOffset(1));
+    assert_eq!(broker.broker.store().max_offset("%DLQ%G", QueueId(0)), QueueOffset(1));
     broker.broker.stop().await;
 }
 
@@ -272,7 +271,7 @@ impl Telemetry {
 async fn operators_ask_for_the_stacks_of_a_consumer_and_let_it_consume_a_message() {
     let root = tempfile::tempdir().unwrap();
     let broker = TestBroker::start(root.path(), "").await;
-    broker.broker.topics.create_if_absent("T", 8, 6, 0);
+    broker.broker.topics().create_if_absent("T", 8, 6, 0);
     broker.store("T", 0, b"body", "");
     let client = Client::connect(&broker, Some("c")).await;
     let mut telemetry = Telemetry::open(&client).await;
@@ -283,7 +282,7 @@ async fn operators_ask_for_the_stacks_of_a_consumer_and_let_it_consume_a_message
             client_id: "c".into(),
             jstack_enable,
         };
-        operator.call(Request::new(RequestCode::GetConsumerRunningInfo, &header))
+        operator.call(Request::with_header(RequestCode::GetConsumerRunningInfo, &header))
     };
     let info = ConsumerRunningInfo::decode(ask(false).await.body()).unwrap();
     assert_eq!((info.mq_table.len(), info.subscription_set.len(), info.jstack), (8, 1, None));
@@ -311,7 +310,7 @@ async fn operators_ask_for_the_stacks_of_a_consumer_and_let_it_consume_a_message
         let result = Command::VerifyMessageResult(VerifyMessageResult { nonce: asked.nonce });
         telemetry.answer(Code::InternalServerError, result).await;
     };
-    let consume = operator.call(Request::new(RequestCode::ConsumeMessageDirectly, &header));
+    let consume = operator.call(Request::with_header(RequestCode::ConsumeMessageDirectly, &header));
     let (answer, ()) = tokio::join!(consume, client_answers);
     let result = DirectConsumeResult::decode(answer.body()).unwrap();
     assert_eq!(result.consume_result, Some(DirectConsumeOutcome::Later));

@@ -10,9 +10,9 @@ use rmq_protocol::frame::{Reply, Request};
 use rmq_protocol::headers::messages::pull::PullMessageHeader;
 use rmq_protocol::headers::messages::send::SendMessageHeader;
 use rmq_protocol::names::{GroupName, TopicName};
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::ext::FieldList;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 use rmq_util::clock::TimestampMs;
 
 use crate::broker::support::{TestBroker, TestClient, consumer};
@@ -97,7 +97,8 @@ async fn works(broker: &TestBroker, neighbour: &mut AsyncPeer) {
             default_topic_queue_nums: 1,
             ..SendMessageHeader::default()
         };
-        let send = Request::short(RequestCode::SendMessageV2, &header).with_body(&b"x"[..]);
+        let send =
+            Request::with_short_header(RequestCode::SendMessageV2, &header).with_body(&b"x"[..]);
         assert_eq!(raw.ask(&send, 1).await.response_code(), ResponseCode::Success);
         broker.dispatched();
         let header = PullMessageHeader {
@@ -108,7 +109,9 @@ async fn works(broker: &TestBroker, neighbour: &mut AsyncPeer) {
             ..PullMessageHeader::default()
         };
         assert_eq!(
-            raw.ask(&Request::new(RequestCode::PullMessage, &header), 2).await.response_code(),
+            raw.ask(&Request::with_header(RequestCode::PullMessage, &header), 2)
+                .await
+                .response_code(),
             ResponseCode::Success
         );
     }
@@ -158,7 +161,7 @@ fn codes() -> impl Iterator<Item = i32> {
 }
 
 async fn answered(raw: &mut AsyncPeer, code: i32, fields: &FieldList, body: &[u8]) {
-    let request = Request::bare(RequestCode::from(code)).with_body(body.to_vec());
+    let request = Request::of(RequestCode::from(code)).with_body(body.to_vec());
     let request = Request { fields: fields.clone(), ..request };
     raw.send(&request, code).await;
     // Requests from the broker may arrive before the response: this client may have become a
@@ -270,19 +273,19 @@ async fn ten_thousand_subscriptions_are_as_good_as_one() {
         let mut fields = FieldList::default();
         fields.set("consumerGroup", "Crowd");
         let code = RequestCode::GetConsumerConnectionList;
-        let online = peer.call(Request { fields, ..Request::bare(code) }).await;
+        let online = peer.call(Request { fields, ..Request::of(code) }).await;
         let online = ConsumerConnection::decode(online.body()).unwrap();
         assert_eq!(online.subscription_table.len(), 10_000);
         let expression = format!("a > {version}");
         assert!(online.subscription_table.values().all(|s| s.sub_string == expression));
-        let filter = broker.broker.filters.get("Crowd", "Crowd-9999").unwrap();
+        let filter = broker.broker.filters().get("Crowd", "Crowd-9999").unwrap();
         assert_eq!(filter.data.expression, expression);
     }
     // Filters of topics to which the group no longer subscribes are dead.
     peer.heartbeat(&consumer("crowd", "Crowd", &["Good"])).await;
-    assert!(broker.broker.filters.get("Crowd", "Crowd-0").unwrap().is_dead());
+    assert!(broker.broker.filters().get("Crowd", "Crowd-0").unwrap().is_dead());
     peer.disconnect().await;
-    until("the group goes", || broker.broker.consumers.is_empty()).await;
+    until("the group goes", || broker.broker.consumers().is_empty()).await;
     broker.broker.stop().await;
 }
 
@@ -298,7 +301,7 @@ async fn the_subscriptions_of_online_groups_are_bounded() {
         let subscription = &mut data.consumer_data_set[0].subscription_data_set[0];
         subscription.sub_string = "x".repeat(15 << 20);
         subscription.expression_type = "SQL92".to_owned();
-        peer.call(Request::bare(RequestCode::HeartBeat).with_body(data.encode())).await
+        peer.call(Request::of(RequestCode::HeartBeat).with_body(data.encode())).await
     };
     let peer = TestClient::new(&broker.address);
     let mut answers = Vec::new();
@@ -314,12 +317,12 @@ async fn the_subscriptions_of_online_groups_are_bounded() {
         (ResponseCode::Success, ResponseCode::SystemBusy),
         "{answers:?}"
     );
-    assert!(broker.broker.consumers.len() < 20);
+    assert!(broker.broker.consumers().len() < 20);
     // Short subscriptions of others still fit.
     let other = TestClient::new(&broker.address);
     other.heartbeat(&consumer("short", "Short", &["T"])).await;
     peer.disconnect().await;
-    until("the groups go", || broker.broker.consumers.len() == 1).await;
+    until("the groups go", || broker.broker.consumers().len() == 1).await;
     assert_eq!(join(&other, 20).await.response_code(), ResponseCode::Success);
     broker.broker.stop().await;
 }
@@ -340,7 +343,7 @@ fn naming(first: usize, topics: usize) -> Vec<SubscriptionData> {
 async fn expressions_that_nobody_names_any_more_are_bounded() {
     let root = tempfile::tempdir().unwrap();
     let broker = TestBroker::start(root.path(), "").await;
-    let filters = &broker.broker.filters;
+    let filters = &broker.broker.filters();
     let kept = |group: &str, from: usize, to: usize| {
         (from..to).filter(|n| filters.get(group, &format!("Crowd-{n}")).is_some()).count()
     };

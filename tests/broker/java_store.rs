@@ -25,7 +25,7 @@ pub async fn start(root: &Path, properties: &str) -> TestBroker {
 
 /// Returns the record of a stored message as bytes.
 pub fn bytes(broker: &TestBroker, message: &ReceivedMessage) -> Vec<u8> {
-    broker.broker.store.record_at(message.physical_offset, None).unwrap().unwrap().to_vec()
+    broker.broker.store().record_at(message.physical_offset, None).unwrap().unwrap().to_vec()
 }
 
 /// Returns the record as bytes without the values that differ for every append: offsets and store

@@ -4,8 +4,8 @@ use std::sync::atomic::Ordering;
 
 use rmq_protocol::frame::Request;
 use rmq_protocol::names::QueueId;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 use rmq_store::Moment;
 use rmq_util::clock::TimestampMs;
 use serde_json::Value;
@@ -59,7 +59,7 @@ fn consumed(offset: i64) -> Request {
 }
 
 fn start(machine: &Machine) -> i64 {
-    machine.running.broker.store.min_offset("T", QueueId(0)).0
+    machine.running.broker.store().min_offset("T", QueueId(0)).0
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -74,7 +74,7 @@ async fn a_stopped_group_gets_every_message_unless_the_operator_prefers_sends() 
             ResponseCode::ServiceNotAvailable
         );
         let survey: Value =
-            serde_json::from_slice(machine.peer.call(Request::bare(51_132.into())).await.body())
+            serde_json::from_slice(machine.peer.call(Request::of(51_132.into())).await.body())
                 .unwrap();
         assert_eq!(survey["entries"][0]["holds"][0]["leftMs"], 0);
         machine.set_full(false).await;
@@ -86,7 +86,7 @@ async fn a_stopped_group_gets_every_message_unless_the_operator_prefers_sends() 
     expect(&machine.peer, &[]).await;
     all_succeed(
         &machine,
-        [Request::bare(RequestCode::UpdateBrokerConfig).with_body("deleteUnreadWhenDiskFull=true")],
+        [Request::of(RequestCode::UpdateBrokerConfig).with_body("deleteUnreadWhenDiskFull=true")],
     )
     .await;
     machine.set_full(true).await;
@@ -154,7 +154,7 @@ async fn no_log_file_expires_while_the_marks_are_lost() {
     std::fs::remove_dir_all(shop.root.path().join("config")).unwrap();
     for is_lost in [true, false] {
         shop = shop.restart("fileReservedTime=0\n").await;
-        let store = &shop.running.broker.store;
+        let store = &shop.running.broker.store();
         let now = Moment { time: TimestampMs::now(), hour: 4 };
         tokio::task::block_in_place(|| store.clean(now)).unwrap();
         assert_eq!(store.min_physical_offset().0 == 0, is_lost);
@@ -315,7 +315,7 @@ async fn a_retention_puts_no_message_of_an_ordered_group_into_the_retry_topic() 
     let clock = Clock::new();
     let [port] = free_ports();
     let machine = Machine::start(&clock, port, String::new()).await;
-    let ordered = Request::bare(RequestCode::UpdateAndCreateSubscriptionGroup)
+    let ordered = Request::of(RequestCode::UpdateAndCreateSubscriptionGroup)
         .with_body(r#"{"groupName":"g","consumeMessageOrderly":true}"#);
     all_succeed(&machine, [create_topic("T"), ordered, send(FIRST, 0, "first".to_owned())]).await;
     machine.running.dispatched();

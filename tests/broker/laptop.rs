@@ -7,8 +7,8 @@ use std::sync::Arc;
 use rmq_protocol::frame::Request;
 use rmq_protocol::headers::messages::send::SendMessageHeader;
 use rmq_protocol::names::PhysicalOffset;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 use rmq_store::{Disk, DiskSpace, Moment};
 use rmq_util::clock::TimestampMs;
 
@@ -38,7 +38,7 @@ async fn on_crowded_disk(root: &Path, free_mib: u64, settings: &str) -> TestBrok
     disk.set_hook(Arc::new(Crowded { free_mib }));
     let broker =
         TestBroker::start_with(&(Arc::new(disk) as Arc<dyn Disk>), root, settings, None).await;
-    broker.broker.topics.create_if_absent("T", 1, 6, 0);
+    broker.broker.topics().create_if_absent("T", 1, 6, 0);
     broker
 }
 
@@ -54,7 +54,7 @@ async fn enough_free_bytes_outrank_the_ratios_unless_one_is_lowered() {
         let root = tempfile::tempdir().unwrap();
         let broker = on_crowded_disk(root.path(), free_mib, settings).await;
         let header = SendMessageHeader { topic: "T".into(), ..SendMessageHeader::default() };
-        let send = Request::short(RequestCode::SendMessageV2, &header).with_body("x");
+        let send = Request::with_short_header(RequestCode::SendMessageV2, &header).with_body("x");
         assert_eq!(
             TestClient::new(&broker.address).call(send).await.response_code(),
             code,
@@ -73,7 +73,7 @@ async fn files_are_deleted_early_only_when_the_free_bytes_run_out() {
             broker.store("T", 0, &vec![1; 600_000], "");
         }
         broker.dispatched();
-        let store = &broker.broker.store;
+        let store = &broker.broker.store();
         store.clean(Moment::at(TimestampMs::now())).unwrap();
         assert_eq!(store.min_physical_offset() == PhysicalOffset(0), keeps, "{free_mib}");
         broker.broker.stop().await;

@@ -2,10 +2,10 @@
 
 use crate::support::async_connection::AsyncPeer;
 use rmq_protocol::frame::Request;
-use rmq_protocol::grpc::frozen::Code;
+use rmq_protocol::grpc::shared::Code;
 use rmq_protocol::names::QueueId;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 use serde_json::Value;
 
 use crate::broker::grpc_client::{Client, message};
@@ -77,7 +77,7 @@ async fn consumers_wait_where_they_are_and_other_groups_go_on() {
 
 async fn first_limit(shop: &Shop) -> Value {
     let all: Value =
-        serde_json::from_slice(shop.ok(Request::bare(51_132.into())).await.body()).unwrap();
+        serde_json::from_slice(shop.ok(Request::of(51_132.into())).await.body()).unwrap();
     all["entries"][0]["limits"][0].clone()
 }
 
@@ -116,14 +116,14 @@ async fn oneway_sends_beyond_the_memory_are_counted_and_a_stop_stores_the_others
     }
     let mut modest = AsyncPeer::connect(&shop.running.address).await;
     for producer in [&mut flood, &mut modest] {
-        producer.ask(&Request::bare(RequestCode::GetSystemTopicListFromBroker), 2).await;
+        producer.ask(&Request::of(RequestCode::GetSystemTopicListFromBroker), 2).await;
     }
     modest.write(&send(SECOND, 0, "x".repeat(4_000_000)).encode(1, true)).await;
-    modest.ask(&Request::bare(RequestCode::GetSystemTopicListFromBroker), 2).await;
+    modest.ask(&Request::of(RequestCode::GetSystemTopicListFromBroker), 2).await;
     // One is stored, and 16 fit into half of the memory.
     assert_eq!(first_limit(&shop).await["dropped"], 3);
     let shop = shop.restart(SMALL_FILES).await;
-    let ends = [0, 1].map(|id| shop.running.broker.store.max_offset("T", QueueId(id)).0);
+    let ends = [0, 1].map(|id| shop.running.broker.store().max_offset("T", QueueId(id)).0);
     assert_eq!(ends, [17, 1]);
     shop.running.broker.stop().await;
 }

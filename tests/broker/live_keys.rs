@@ -1,6 +1,6 @@
 //! Every configuration key that is marked as changeable takes effect without a restart.
 
-use rmq_broker::config::BrokerConfig;
+use rmq_broker::config::keys::BrokerConfig;
 use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::groups::heartbeat::{CheckClientBody, SubscriptionData};
 use rmq_protocol::frame::{Frame, Request};
@@ -10,8 +10,8 @@ use rmq_protocol::headers::messages::send::SendMessageHeader;
 use rmq_protocol::headers::topics::TopicHeader;
 use rmq_protocol::message::received::decode_records;
 use rmq_protocol::names::{QueueId, QueueOffset};
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 use rmq_util::clock::TimestampMs;
 use rmq_util::config_keys::When;
 use tokio::io::AsyncReadExt;
@@ -76,13 +76,13 @@ impl Running {
     async fn start(properties: &str) -> Self {
         let root = tempfile::tempdir().unwrap();
         let broker = TestBroker::start(root.path(), properties).await;
-        broker.broker.topics.create_if_absent("T", 1, 6, 0);
+        broker.broker.topics().create_if_absent("T", 1, 6, 0);
         let raw = AsyncPeer::connect(&broker.address).await;
         Self { broker, raw, _root: root }
     }
 
     async fn change(&mut self, text: &str) {
-        let request = Request::bare(RequestCode::UpdateBrokerConfig).with_body(text.to_owned());
+        let request = Request::of(RequestCode::UpdateBrokerConfig).with_body(text.to_owned());
         let answer = self.raw.ask(&request, 1).await;
         assert_eq!(answer.response_code(), ResponseCode::Success, "{text}: {:?}", answer.remark);
         let key = text.split('=').next().unwrap();
@@ -125,7 +125,8 @@ impl Running {
             end_timestamp: TimestampMs(i64::MAX),
             unique_key,
         };
-        let answer = self.raw.ask(&Request::new(RequestCode::QueryMessage, &header), 4).await;
+        let answer =
+            self.raw.ask(&Request::with_header(RequestCode::QueryMessage, &header), 4).await;
         decode_records(answer.body_bytes()).0.len()
     }
 }
@@ -139,7 +140,7 @@ fn send(topic: &str, properties: &str) -> Request {
         properties: Some(properties.into()),
         ..SendMessageHeader::default()
     };
-    Request::short(RequestCode::SendMessageV2, &header).with_body(&b"body"[..])
+    Request::with_short_header(RequestCode::SendMessageV2, &header).with_body(&b"body"[..])
 }
 
 fn field(answer: &Frame, name: &str) -> String {
@@ -306,14 +307,14 @@ async fn changes_groups(key: &str) -> bool {
             };
             let body =
                 CheckClientBody { client_id: "c".into(), group: "G".into(), subscription_data };
-            let check = Request::bare(RequestCode::CheckClientConfig).with_body(body.encode());
+            let check = Request::of(RequestCode::CheckClientConfig).with_body(body.encode());
             assert_eq!(running.raw.ask(&check, 5).await.response_code(), ResponseCode::SystemError);
             running.change("enablePropertyFilter=true").await;
             assert_eq!(running.raw.ask(&check, 5).await.response_code(), ResponseCode::Success);
         }
         "flushConsumerOffsetInterval" => {
             let mut running = Running::start("flushConsumerOffsetInterval=3600000\n").await;
-            running.broker.broker.offsets.commit("G", "T", QueueId(0), QueueOffset(1));
+            running.broker.broker.offsets().commit("G", "T", QueueId(0), QueueOffset(1));
             running.change("flushConsumerOffsetInterval=1").await;
             let file = running.broker.broker.config().config_file("consumerOffset.json");
             until("the file of the offsets", || file.exists()).await;
@@ -321,10 +322,10 @@ async fn changes_groups(key: &str) -> bool {
         "autoDeleteUnusedStats" => {
             let mut running = Running::start("").await.with_messages().await;
             running.change("autoDeleteUnusedStats=true").await;
-            let stats = &running.broker.broker.stats;
+            let stats = &running.broker.broker.stats();
             assert!(stats.figures("", "TOPIC_PUT_NUMS", "T").is_some());
             let header = TopicHeader { topic: "T".into() };
-            let delete = Request::new(RequestCode::DeleteTopicInBroker, &header);
+            let delete = Request::with_header(RequestCode::DeleteTopicInBroker, &header);
             assert_eq!(running.raw.ask(&delete, 5).await.response_code(), ResponseCode::Success);
             assert!(stats.figures("", "TOPIC_PUT_NUMS", "T").is_none());
         }
@@ -340,7 +341,7 @@ async fn changes_groups(key: &str) -> bool {
             );
             checked(&producer.pushed().await);
             running.change("transactionCheckMax=1").await;
-            let store = running.broker.broker.store.clone();
+            let store = running.broker.broker.store().clone();
             let given_up = || store.max_offset("TRANS_CHECK_MAX_TIME_TOPIC", QueueId(0)).0 == 1;
             until("giving up", given_up).await;
         }
@@ -382,7 +383,7 @@ async fn changes_others(key: &str) -> bool {
             let start = format!("namesrvAddr={}\n", server.address());
             let mut running = Running::start(&start).await;
             running.change("compressedRegister=true").await;
-            running.broker.broker.topics.touch();
+            running.broker.broker.topics().touch();
             while !registration(&server.next().await).0.compressed {}
         }
         _ => return false,
@@ -410,7 +411,7 @@ async fn what_is_said_to_be_in_force_is() {
             assert!(test.contains(&format!("\"{key}=")), "{key} is not changed there");
             continue;
         }
-        let store = running.broker.broker.store.clone();
+        let store = running.broker.broker.store().clone();
         let before = store.config();
         let config = running.broker.broker.config().clone();
         let mut after = config.as_ref().clone();

@@ -6,9 +6,8 @@ use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::stats::ConsumeStats;
 use rmq_protocol::frame::{Frame, Request};
 use rmq_protocol::names::QueueId;
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 use rmq_store::Moment;
 use rmq_util::clock::TimestampMs;
 use serde_json::Value;
@@ -66,10 +65,10 @@ impl Shop {
 
     /// Deletes the log file with all messages that were sent so far.
     pub async fn expire(&self) {
-        let store = &self.running.broker.store;
+        let store = &self.running.broker.store();
         (0..3).for_each(|_| _ = self.running.store("Filler", 0, &[0; 100_000], ""));
         let keep = |hours| {
-            Request::bare(RequestCode::UpdateBrokerConfig)
+            Request::of(RequestCode::UpdateBrokerConfig)
                 .with_body(format!("fileReservedTime={hours}"))
         };
         self.ok(keep(0)).await;
@@ -79,7 +78,7 @@ impl Shop {
             .iter()
             .any(|id| store.min_offset("T", *id) < store.max_offset("T", *id))
         {
-            self.ok(Request::bare(RequestCode::DeleteExpiredCommitLog)).await;
+            self.ok(Request::of(RequestCode::DeleteExpiredCommitLog)).await;
             wait.sleep("the messages expire").await;
         }
         self.ok(keep(72)).await;
@@ -97,7 +96,7 @@ impl Shop {
 
     fn delete_first_file(&self) -> Vec<u8> {
         self.running.dispatched();
-        let store = &self.running.broker.store;
+        let store = &self.running.broker.store();
         let path = self.root.path().join(FIRST_FILE);
         let content = std::fs::read(&path).unwrap();
         std::fs::File::open(&path).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
@@ -132,7 +131,7 @@ impl Shop {
     /// Starts a slave with the current tables of `master`. Without a name server, it then gets only the log.
     async fn slave_of(master: &Self) -> Self {
         let root = tempfile::tempdir().unwrap();
-        master.running.broker.offsets.save();
+        master.running.broker.offsets().save();
         std::fs::create_dir(root.path().join("config")).unwrap();
         for table in ["topics.json", "subscriptionGroup.json", "consumerOffset.json"] {
             let [from, to] =
@@ -154,9 +153,8 @@ impl Shop {
 }
 
 pub async fn survey(peer: &TestClient, group: &str) -> Value {
-    let answer = peer
-        .call(request(RequestKind::SurveyGroup.to_code(), &format!("consumerGroup={group}")))
-        .await;
+    let answer =
+        peer.call(request(RequestCode::SurveyGroup, &format!("consumerGroup={group}"))).await;
     serde_json::from_slice::<Value>(answer.body()).unwrap()["entries"][0].clone()
 }
 

@@ -5,8 +5,8 @@ use rmq_protocol::frame::{Frame, Request};
 use rmq_protocol::headers::messages::pop::{AckMessageHeader, PopMessageReply};
 use rmq_protocol::message::received::decode_records;
 use rmq_protocol::names::QueueId;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 
 use crate::broker::failing_disk::message;
 use crate::broker::losses::{FIRST, SMALL, Shop, expect, survey};
@@ -90,7 +90,7 @@ impl Member {
         for header in std::mem::take(&mut self.unacknowledged) {
             assert_eq!(
                 self.peer
-                    .call(Request::new(RequestCode::AckMessage, &header))
+                    .call(Request::with_header(RequestCode::AckMessage, &header))
                     .await
                     .response_code(),
                 ResponseCode::Success
@@ -116,7 +116,7 @@ async fn send_all(shop: &Shop, bodies: &str) {
 }
 
 fn committed(shop: &Shop) -> i64 {
-    shop.running.broker.offsets.get("g", "T", QueueId(0)).unwrap().0
+    shop.running.broker.offsets().get("g", "T", QueueId(0)).unwrap().0
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -266,7 +266,8 @@ async fn the_ledger_counts_what_the_owner_of_a_queue_rejects_and_another_member_
     assert_eq!(survey(&shop.peer, "g").await["filteredSince"]["T"], stored);
 
     old.peer.disconnect().await;
-    until("the old member is gone", || shop.running.broker.consumers.members("g").len() == 1).await;
+    until("the old member is gone", || shop.running.broker.consumers().members("g").len() == 1)
+        .await;
     let mut consumed = commit("g", FIRST, 5);
     consumed.fields.set("isProgress", "true");
     shop.ok(consumed).await;

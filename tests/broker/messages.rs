@@ -9,8 +9,8 @@ use rmq_protocol::message::batch::BatchMessage;
 use rmq_protocol::message::record::Record;
 use rmq_protocol::message::sys_flag::{PULL_COMMIT_OFFSET, PULL_SUBSCRIPTION, PULL_SUSPEND};
 use rmq_protocol::names::{QueueId, QueueOffset};
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 use rmq_util::clock::TimestampMs;
 
 use crate::broker::support::{TestBroker, TestClient};
@@ -38,7 +38,7 @@ fn send_header(properties: &str) -> SendMessageHeader<'_> {
 
 fn send(properties: &str, body: &str) -> Request {
     let header = send_header(properties);
-    Request::short(RequestCode::SendMessageV2, &header).with_body(body.to_owned())
+    Request::with_short_header(RequestCode::SendMessageV2, &header).with_body(body.to_owned())
 }
 
 fn pull_header(offset: i64, flags: i32, expression: &str) -> PullMessageHeader<'_> {
@@ -58,7 +58,7 @@ fn pull_header(offset: i64, flags: i32, expression: &str) -> PullMessageHeader<'
 }
 
 fn pull(header: &PullMessageHeader<'_>) -> Request {
-    Request::new(RequestCode::PullMessage, header)
+    Request::with_header(RequestCode::PullMessage, header)
 }
 
 fn bodies(reply: &Frame) -> Vec<String> {
@@ -105,7 +105,7 @@ async fn what_is_sent_is_pulled() {
         assert_eq!(header.msg_id.len(), 32);
     }
     crate::support::waiting::in_task::until("all are readable", || {
-        broker.broker.store.dispatch_behind_bytes() == 0
+        broker.broker.store().dispatch_behind_bytes() == 0
     })
     .await;
     assert_eq!(read(&peer, 0, "*").await, (vec!["0A".into(), "1B".into(), "2A".into()], 3));
@@ -166,7 +166,7 @@ async fn a_held_pull_is_answered_when_its_time_is_over() {
         (reply.response_code(), reply.remark.as_deref()),
         (ResponseCode::PullNotFound, Some("OFFSET_OVERFLOW_ONE"))
     );
-    assert_eq!(broker.broker.offsets.get("G", TOPIC, QueueId(0)), Some(QueueOffset(1)));
+    assert_eq!(broker.broker.offsets().get("G", TOPIC, QueueId(0)), Some(QueueOffset(1)));
     broker.broker.stop().await;
 }
 
@@ -184,9 +184,10 @@ async fn a_batch_cannot_fill_the_memory() {
     }
     let properties = format!("k\u{1}{}\u{2}", "v".repeat(30_000));
     let header = SendMessageHeader { batch: true, ..send_header(&properties) };
-    let request = Request::short(RequestCode::SendBatchMessage, &header).with_body(body);
+    let request =
+        Request::with_short_header(RequestCode::SendBatchMessage, &header).with_body(body);
     assert_eq!(peer.call(request).await.response_code(), ResponseCode::MessageIllegal);
-    assert_eq!(broker.broker.store.max_physical_offset().0, 0);
+    assert_eq!(broker.broker.store().max_physical_offset().0, 0);
     broker.broker.stop().await;
 }
 

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use rmq_protocol::names::{QueueId, QueueOffset};
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 use rmq_util::properties;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -53,19 +53,19 @@ fn labels(line: &str) -> BTreeSet<&str> {
 async fn figures_have_the_names_and_labels_of_rocketmq_5() {
     let root = tempfile::tempdir().unwrap();
     let broker = TestBroker::start(root.path(), "").await;
-    broker.broker.topics.create_if_absent("T", 1, 6, 0);
+    broker.broker.topics().create_if_absent("T", 1, 6, 0);
     for body in ["a", "b\"\n", "c"] {
         broker.store("T", 0, body.as_bytes(), "");
     }
     broker.dispatched();
     let peer = TestClient::new(&broker.address);
     peer.heartbeat(&consumer("c1", "G", &["T"])).await;
-    broker.broker.offsets.commit("G", "T", QueueId(0), QueueOffset(1));
-    broker.broker.offsets.commit("gone", "T", QueueId(0), QueueOffset(3));
+    broker.broker.offsets().commit("G", "T", QueueId(0), QueueOffset(1));
+    broker.broker.offsets().commit("gone", "T", QueueId(0), QueueOffset(3));
     let paused = request(RequestCode::UpdateAndCreateSubscriptionGroup, "")
         .with_body(r#"{"groupName":"gone","consumeEnable":false}"#);
     assert_eq!(peer.call(paused).await.response_code(), ResponseCode::Success);
-    broker.broker.offsets.commit("deleted", "T", QueueId(0), QueueOffset(1));
+    broker.broker.offsets().commit("deleted", "T", QueueId(0), QueueOffset(1));
 
     let (head, text) = get(&broker.address, "/metrics", "*/*").await;
     assert!(head.contains("text/plain; version=0.0.4"), "{head}");
@@ -126,7 +126,7 @@ async fn the_pages_tell_whether_a_broker_is_ready_and_can_be_switched_off() {
     assert!(status("/healthz").await.starts_with("HTTP/1.1 200 "));
     assert!(status("/readyz").await.starts_with("HTTP/1.1 503 "));
     let off = properties::parse("monitorEnable=false");
-    broker.broker.live_config.change(&off, |_| Ok(()), |_| ()).unwrap();
+    broker.broker.live_config().update(&off, |_| Ok(()), |_| ()).unwrap();
     assert!(status("/metrics").await.starts_with("HTTP/1.1 404 "));
     assert!(status("/healthz").await.starts_with("HTTP/1.1 200 "));
     assert!(status("/readyz").await.starts_with("HTTP/1.1 503 "));
@@ -154,7 +154,7 @@ async fn the_exporter_of_rocketmq_5_shows_what_clients_have_done() {
         "monitorEnable=false\nmetricsExporterType=PROM\nmetricsPromExporterPort={port}\nmetricsLabel=zone:north"
     );
     let broker = TestBroker::start(root.path(), &settings).await;
-    broker.broker.topics.create_if_absent("T", 1, 6, 0);
+    broker.broker.topics().create_if_absent("T", 1, 6, 0);
     let client = TestClient::new(&broker.address);
     client.heartbeat(&consumer("c", "G", &["T"])).await;
     let ask = async |code, fields: &str, body: usize| {
@@ -247,7 +247,7 @@ async fn the_exporter_of_rocketmq_5_shows_what_clients_have_done() {
 async fn a_slave_leaves_the_lag_to_its_master() {
     let root = tempfile::tempdir().unwrap();
     let broker = TestBroker::start(root.path(), "").await;
-    broker.broker.topics.create_if_absent("T", 1, 6, 0);
+    broker.broker.topics().create_if_absent("T", 1, 6, 0);
     broker.store("T", 0, b"body", "");
     broker.dispatched();
     let group = request(RequestCode::UpdateAndCreateSubscriptionGroup, "")

@@ -17,8 +17,8 @@ use rmq_protocol::headers::messages::pull::PullMessageHeader;
 use rmq_protocol::headers::messages::send::SendMessageHeader;
 use rmq_protocol::headers::offsets::UpdateConsumerOffsetHeader;
 use rmq_protocol::names::{MAX_NAME_LEN, MessageQueue, QueueId, QueueOffset, TopicName};
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 
 use crate::broker::support::{TestBroker, TestClient, consumer};
 use crate::support::runs::sized;
@@ -30,7 +30,7 @@ fn commit(group: &str, topic: &str, queue: i32) -> Request {
         queue_id: QueueId(queue),
         commit_offset: QueueOffset(7),
     };
-    Request::new(RequestCode::UpdateConsumerOffset, &header)
+    Request::with_header(RequestCode::UpdateConsumerOffset, &header)
 }
 
 fn send(topic: &str) -> Request {
@@ -40,7 +40,7 @@ fn send(topic: &str) -> Request {
         default_topic_queue_nums: 1,
         ..SendMessageHeader::default()
     };
-    Request::new(RequestCode::SendMessage, &header).with_body(&b"x"[..])
+    Request::with_header(RequestCode::SendMessage, &header).with_body(&b"x"[..])
 }
 
 /// Returns a name of `len` bytes that begins with `start`.
@@ -63,7 +63,7 @@ async fn names_that_are_too_long_get_into_no_table() {
     assert_eq!(peer.call(send("Good")).await.response_code(), ResponseCode::Success);
     assert_eq!(peer.call(commit("Known", "Good", 0)).await.response_code(), ResponseCode::Success);
     let long = name("Long", MAX_NAME_LEN + 1);
-    let body = |code, body: Vec<u8>| Request::bare(code).with_body(body);
+    let body = |code, body: Vec<u8>| Request::of(code).with_body(body);
     let producer = HeartbeatData {
         client_id: "c".into(),
         producer_data_set: vec![ProducerData { group_name: long.as_str().into() }],
@@ -102,9 +102,9 @@ async fn names_that_are_too_long_get_into_no_table() {
             RequestCode::UpdateAndCreateSubscriptionGroup,
             SubscriptionGroupConfig::new(long.as_str()).encode(),
         ),
-        Request::new(RequestCode::UnregisterClient, &unregister),
-        Request::new(RequestCode::CloneGroupOffset, &clone),
-        Request::new(RequestCode::PullMessage, &pull),
+        Request::with_header(RequestCode::UnregisterClient, &unregister),
+        Request::with_header(RequestCode::CloneGroupOffset, &clone),
+        Request::with_header(RequestCode::PullMessage, &pull),
         send(&long),
     ]);
     for request in requests {
@@ -113,11 +113,11 @@ async fn names_that_are_too_long_get_into_no_table() {
     }
     let is_short = |name: &str| name.len() <= MAX_NAME_LEN;
     let tables = &broker.broker;
-    assert_eq!(tables.offsets.to_table().offset_table.len(), 1);
-    assert!(tables.groups.snapshot().entries.keys().all(|name| is_short(name)));
-    assert!(tables.topics.snapshot().entries.keys().all(|name| is_short(name)));
-    assert!(tables.consumers.is_empty());
-    assert!(tables.producers.all().is_empty());
+    assert_eq!(tables.offsets().to_table().offset_table.len(), 1);
+    assert!(tables.groups().snapshot().entries.keys().all(|name| is_short(name)));
+    assert!(tables.topics().snapshot().entries.keys().all(|name| is_short(name)));
+    assert!(tables.consumers().is_empty());
+    assert!(tables.producers().all().is_empty());
     broker.broker.stop().await;
 }
 
@@ -139,14 +139,14 @@ async fn offsets_of_unregistered_groups_and_retry_topics_are_stored() {
             ResponseCode::Success,
             "{group} {topic}"
         );
-        assert_eq!(broker.broker.offsets.get(group, topic, QueueId(0)), Some(QueueOffset(7)));
-        assert!(broker.broker.groups.get(group).is_none());
+        assert_eq!(broker.broker.offsets().get(group, topic, QueueId(0)), Some(QueueOffset(7)));
+        assert!(broker.broker.groups().get(group).is_none());
     }
     broker.broker.stop().await;
 }
 
 async fn all_offsets(peer: &TestClient) -> (usize, ConsumerOffsetTable) {
-    let answer: Frame = peer.call(Request::bare(RequestCode::GetAllConsumerOffset)).await;
+    let answer: Frame = peer.call(Request::of(RequestCode::GetAllConsumerOffset)).await;
     assert_eq!(answer.response_code(), ResponseCode::Success);
     (answer.wire_len(), ConsumerOffsetTable::decode(answer.body()).unwrap())
 }
@@ -167,8 +167,8 @@ async fn a_file_with_absurd_names_does_not_prevent_a_start() {
     let peer = TestClient::new(&broker.address);
     let (_, table) = all_offsets(&peer).await;
     assert_eq!(table.offset_table, BTreeMap::from([("Good@G".to_owned(), queues())]));
-    assert!(broker.broker.topics.get("Good").is_some());
-    assert!(broker.broker.topics.get(&absurd).is_none());
+    assert!(broker.broker.topics().get("Good").is_some());
+    assert!(broker.broker.topics().get(&absurd).is_none());
     // The invalid entries are no longer in the files.
     broker.broker.stop().await;
     for file in ["consumerOffset.json", "topics.json"] {
@@ -207,7 +207,7 @@ async fn a_large_table_of_offsets_takes_known_queues_only_and_fits_its_answer() 
     {
         let answer = peer.call(commit(group, topic, queue)).await;
         assert_eq!(answer.response_code(), ResponseCode::SystemError, "{group} {topic} {queue}");
-        assert_eq!(broker.broker.offsets.get(group, topic, QueueId(queue)), None);
+        assert_eq!(broker.broker.offsets().get(group, topic, QueueId(queue)), None);
     }
     broker.broker.stop().await;
 }
@@ -225,8 +225,8 @@ async fn a_full_table_of_topics_gets_new_ones_from_operators_only() {
     let broker = TestBroker::start(root.path(), "").await;
     let peer = TestClient::new(&broker.address);
     assert_eq!(peer.call(send("New")).await.response_code(), ResponseCode::TopicNotExist);
-    assert!(broker.broker.topics.get("New").is_none());
-    broker.broker.topics.put(TopicConfig::new("New", 1));
+    assert!(broker.broker.topics().get("New").is_none());
+    broker.broker.topics().put(TopicConfig::new("New", 1));
     assert_eq!(peer.call(send("New")).await.response_code(), ResponseCode::Success);
     broker.broker.stop().await;
 }
@@ -239,7 +239,7 @@ async fn a_heartbeat_writes_each_file_once() {
     let versions = || {
         let tables = &broker.broker;
         // Each change of a table increases its version and writes its file.
-        [tables.groups.snapshot().version.counter, tables.topics.version().counter]
+        [tables.groups().snapshot().version.counter, tables.topics().version().counter]
     };
     let before = versions();
     let group = |number| ConsumerData {
@@ -250,9 +250,9 @@ async fn a_heartbeat_writes_each_file_once() {
     heartbeat.consumer_data_set.extend((0..3000).map(group));
     peer.heartbeat(&heartbeat).await;
     assert_eq!(versions(), before.map(|counter| counter + 1));
-    assert_eq!(broker.broker.consumers.len(), 3001);
-    assert!(broker.broker.groups.get("G-2999").is_some());
-    assert!(broker.broker.topics.get("%RETRY%G-2999").is_some());
+    assert_eq!(broker.broker.consumers().len(), 3001);
+    assert!(broker.broker.groups().get("G-2999").is_some());
+    assert!(broker.broker.topics().get("%RETRY%G-2999").is_some());
     // The second heartbeat changes nothing.
     peer.heartbeat(&heartbeat).await;
     assert_eq!(versions(), before.map(|counter| counter + 1));

@@ -1,7 +1,7 @@
 //! Tests the moment at which a consumer group moves past a message: the group has finished the message,
 //! or the loss is already in the ledger.
 
-use rmq_protocol::request::table::RequestCode;
+use rmq_protocol::request::codes::RequestCode;
 
 use crate::broker::failing_disk::{GatedShop, HOUR};
 use crate::broker::losses::{FIRST, survey};
@@ -51,7 +51,7 @@ async fn a_damaged_message_is_in_the_ledger_when_a_pull_passes_it() {
 async fn a_purged_retry_is_in_the_ledger_when_a_pull_passes_it() {
     const RETRIES: (&str, i32) = ("%RETRY%g", 0);
     let shop = GatedShop::open("").await;
-    shop.broker().topics.create_if_absent(RETRIES.0, 1, 6, 0);
+    shop.broker().topics().create_if_absent(RETRIES.0, 1, 6, 0);
     shop.running.store(RETRIES.0, 0, b"retry", "TAGS\u{1}tag\u{2}RETRY_TOPIC\u{1}T");
     shop.ok(commit("g", RETRIES, 0)).await;
     shop.ok(purge("topic=T")).await;

@@ -1,7 +1,7 @@
 //! Tests that a mark keeps every unread message of its group, and that a purge takes no message
 //! beyond its bounds.
 
-use rmq_protocol::request::table::RequestCode;
+use rmq_protocol::request::codes::RequestCode;
 
 use crate::broker::failing_disk::{GatedShop, LEVEL, TIMER, message, send_back};
 use crate::broker::losses::{FIRST, SECOND};
@@ -42,7 +42,7 @@ async fn a_mark_keeps_the_retries_of_its_group() {
 async fn a_purge_of_a_queue_or_up_to_an_offset_or_of_another_topic_spares_waiting_messages() {
     for properties in [TIMER, LEVEL] {
         let shop = GatedShop::open("").await;
-        shop.broker().topics.create_if_absent("Other", 1, 6, 0);
+        shop.broker().topics().create_if_absent("Other", 1, 6, 0);
         shop.fill(SECOND, 2).await;
         shop.ok(message("waiting", properties)).await;
         for bounds in ["topic=T,offset=1", "topic=T,queueId=1", "topic=Other"] {

@@ -19,8 +19,8 @@ use rmq_protocol::headers::messages::pop::{
 use rmq_protocol::message::receipt_handle::ReceiptHandle;
 use rmq_protocol::message::received::{ReceivedMessage, decode_records};
 use rmq_protocol::names::{QueueId, QueueOffset};
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 
 use crate::broker::support::{TestBroker, TestClient, consumer};
 use crate::store::waiting::append;
@@ -51,7 +51,7 @@ async fn receive(
     peer: &TestClient,
     header: PopMessageHeader<'_>,
 ) -> Vec<(ReceivedMessage, String)> {
-    let answer = peer.call(Request::new(RequestCode::PopMessage, &header)).await;
+    let answer = peer.call(Request::with_header(RequestCode::PopMessage, &header)).await;
     assert!(
         [ResponseCode::Success, ResponseCode::POLLING_TIMEOUT].contains(&answer.response_code()),
         "{:?}",
@@ -80,14 +80,14 @@ async fn acknowledge(
         extra_info: handle.clone(),
         offset: message.queue_offset,
     };
-    peer.call(Request::new(RequestCode::AckMessage, &header)).await.response_code()
+    peer.call(Request::with_header(RequestCode::AckMessage, &header)).await.response_code()
 }
 
 /// Number of requests of the group that wait for a message.
 async fn waiting_members(peer: &TestClient) -> i32 {
     let header =
         PollingInfoHeader { consumer_group: "G".into(), topic: "T".into(), queue_id: QueueId(-1) };
-    let answer = peer.call(Request::new(RequestCode::PollingInfo, &header)).await;
+    let answer = peer.call(Request::with_header(RequestCode::PollingInfo, &header)).await;
     answer.header::<PollingInfoReply>().unwrap().polling_num
 }
 
@@ -105,10 +105,10 @@ async fn broker_with(root: &std::path::Path, messages: i32) -> TestBroker {
 
 async fn gated_broker_with(root: &std::path::Path, messages: i32) -> (TestBroker, Arc<Gate>) {
     let (broker, gate) = TestBroker::start_gated(root, "").await;
-    broker.broker.topics.create_if_absent("T", 1, 6, 0);
+    broker.broker.topics().create_if_absent("T", 1, 6, 0);
     let messages = Vec::from_iter((0..messages).map(|n| Message::new("T", 0, n.to_string())));
     for some in messages.chunks(100) {
-        append(&broker.broker.store, &broker.broker.config().store_config(), some);
+        append(&broker.broker.store(), &broker.broker.config().store_config(), some);
     }
     broker.dispatched();
     (broker, gate)
@@ -142,7 +142,7 @@ async fn a_waiting_member_is_woken_by_a_message() {
     let header = pop(32, FOREVER);
     let waiting = receive(&peer, header);
     let sending = async {
-        until("the member waits", || broker.broker.groups.get("G").is_some()).await;
+        until("the member waits", || broker.broker.groups().get("G").is_some()).await;
         broker.store("T", 0, b"news", "");
     };
     let (received, ()) = tokio::join!(waiting, sending);
@@ -175,7 +175,7 @@ async fn too_many_deliveries_make_a_dead_letter() {
     let broker = broker_with(root.path(), 1).await;
     let group = SubscriptionGroupConfig { retry_max_times: 1, ..SubscriptionGroupConfig::new("G") };
     let peer = TestClient::new(&broker.address);
-    let request = Request::bare(RequestCode::UpdateAndCreateSubscriptionGroup);
+    let request = Request::of(RequestCode::UpdateAndCreateSubscriptionGroup);
     assert_eq!(
         peer.call(request.with_body(group.encode())).await.response_code(),
         ResponseCode::Success
@@ -186,7 +186,7 @@ async fn too_many_deliveries_make_a_dead_letter() {
     }
     let header = PopMessageHeader { poll_time: 100, ..pop(1, 1) };
     assert_eq!(bodies(&receive(&peer, header).await), [""; 0]);
-    let end = || broker.broker.store.max_offset("%DLQ%G", QueueId(0)) == QueueOffset(1);
+    let end = || broker.broker.store().max_offset("%DLQ%G", QueueId(0)) == QueueOffset(1);
     until("the message is a dead letter", end).await;
     assert_eq!(&broker.stored("%DLQ%G", 0)[0].body[..], b"0");
     broker.broker.stop().await;
@@ -227,7 +227,7 @@ async fn the_invisible_time_can_be_changed_and_wrong_handles_are_refused() {
             offset,
             invisible_time: 0,
         };
-        Request::new(RequestCode::ChangeInvisibleTime, &header)
+        Request::with_header(RequestCode::ChangeInvisibleTime, &header)
     };
     for (handle, offset) in [("", 0), ("1 2 3", 0), (&**handle, 1), (&**handle, i64::MAX)] {
         assert_eq!(
@@ -266,7 +266,9 @@ async fn a_waiting_member_receives_a_message_whose_invisible_time_was_shortened(
             offset: message.queue_offset,
             invisible_time: 300,
         };
-        peer.call(Request::new(RequestCode::ChangeInvisibleTime, &header)).await.response_code()
+        peer.call(Request::with_header(RequestCode::ChangeInvisibleTime, &header))
+            .await
+            .response_code()
     };
     let (again, code) = tokio::join!(waiting, shorten);
     assert_eq!((code, bodies(&again)), (ResponseCode::Success, vec!["0".to_owned()]));
@@ -307,12 +309,12 @@ async fn a_client_learns_how_its_group_receives_messages() {
     let peer = TestClient::new(&broker.address);
     let query = QueryAssignmentBody { consumer_group: "G".into(), topic: "T".into() };
     let query = || {
-        let request = Request::bare(RequestCode::QueryAssignment).with_body(query.encode());
+        let request = Request::of(RequestCode::QueryAssignment).with_body(query.encode());
         peer.call(request)
     };
     let set = |topic: &str, mode| {
         let body = ReceiveModeBody { consumer_group: "G".into(), mode, topic: topic.into() };
-        peer.call(Request::bare(RequestCode::SetReceiveMode).with_body(body.encode()))
+        peer.call(Request::of(RequestCode::SetReceiveMode).with_body(body.encode()))
     };
     // The group pulls, and has no members among which to divide the queues.
     assert_eq!(query().await.response_code(), ResponseCode::ConsumerNotOnline);
@@ -320,7 +322,7 @@ async fn a_client_learns_how_its_group_receives_messages() {
     assert_eq!(set("T", ReceiveMode::Pop).await.response_code(), ResponseCode::Success);
     // Other changes of the group keep the mode.
     let group = SubscriptionGroupConfig::new("G").encode();
-    let update = Request::bare(RequestCode::UpdateAndCreateSubscriptionGroup).with_body(group);
+    let update = Request::of(RequestCode::UpdateAndCreateSubscriptionGroup).with_body(group);
     assert_eq!(peer.call(update).await.response_code(), ResponseCode::Success);
     let answer = query().await;
     let [all] = AssignmentReply::decode(answer.body())
@@ -329,10 +331,11 @@ async fn a_client_learns_how_its_group_receives_messages() {
         .try_into()
         .unwrap();
     assert_eq!((all.mode, all.message_queue.queue_id), (ReceiveMode::Pop, QueueId(-1)));
-    let modes = peer.call(Request::bare(RequestCode::GetAllReceiveModes)).await;
+    let modes = peer.call(Request::of(RequestCode::GetAllReceiveModes)).await;
     let modes = ReceiveModes::decode(modes.body()).unwrap().message_request_mode_map;
     assert_eq!(modes["T"]["G"].mode, ReceiveMode::Pop);
-    let group = Request::new(RequestCode::GetGroupConfig, &GroupHeader { group: "G".into() });
+    let group =
+        Request::with_header(RequestCode::GetGroupConfig, &GroupHeader { group: "G".into() });
     let settings = SubscriptionGroupConfig::decode(peer.call(group).await.body()).unwrap();
     assert!(settings.pop_topics.contains("T"));
     assert_eq!(set("T", ReceiveMode::Pull).await.response_code(), ResponseCode::Success);
@@ -347,9 +350,9 @@ async fn a_broker_that_knows_no_route_assigns_no_queues() {
     let keys =
         format!("namesrvAddr={}\nregisterBrokerTimeoutMills=200", silent.local_addr().unwrap());
     let (broker, _) = TestBroker::start_gated(root.path(), &keys).await;
-    broker.broker.topics.create_if_absent("T", 1, 6, 0);
+    broker.broker.topics().create_if_absent("T", 1, 6, 0);
     let query = QueryAssignmentBody { consumer_group: "G".into(), topic: "T".into() };
-    let request = Request::bare(RequestCode::QueryAssignment).with_body(query.encode());
+    let request = Request::of(RequestCode::QueryAssignment).with_body(query.encode());
     assert_eq!(
         TestClient::new(&broker.address).call(request).await.response_code(),
         ResponseCode::ServiceNotAvailable
@@ -371,7 +374,7 @@ async fn a_group_looks_at_messages_without_receiving_them() {
         queue_id,
         max_msg_nums: 2,
     };
-    let peek = || peer.call(Request::new(RequestCode::PeekMessage, &peek));
+    let peek = || peer.call(Request::with_header(RequestCode::PeekMessage, &peek));
     // The broker has just started, and may still load the progress of groups.
     let mut wait = Wait::begin();
     while peek().await.response_code() == ResponseCode::ServiceNotAvailable {
@@ -382,7 +385,7 @@ async fn a_group_looks_at_messages_without_receiving_them() {
         let consumer_group = consumer_group.into();
         let topic = topic.into();
         let header = NotificationHeader { consumer_group, topic, queue_id, poll_time };
-        Request::new(RequestCode::Notification, &header)
+        Request::with_header(RequestCode::Notification, &header)
     };
     let has_message = |answer: Frame| answer.header::<NotificationReply>().unwrap().has_msg;
     assert!(!has_message(peer.call(notification(1)).await));
@@ -424,7 +427,7 @@ async fn a_proxy_acknowledges_several_messages_at_once() {
         topic: "T".into(),
     };
     let body = BatchAckBody { acks: vec![ack], broker_name: "broker-a".to_owned() };
-    let request = Request::bare(RequestCode::BatchAckMessage).with_body(body.encode());
+    let request = Request::of(RequestCode::BatchAckMessage).with_body(body.encode());
     assert_eq!(peer.call(request).await.response_code(), ResponseCode::Success);
     clock.skip(FOREVER);
     assert_eq!(bodies(&receive(&peer, pop(32, FOREVER)).await), ["2"]);
@@ -435,13 +438,13 @@ async fn a_proxy_acknowledges_several_messages_at_once() {
 async fn a_member_receives_the_retries_of_its_topic_only() {
     let root = tempfile::tempdir().unwrap();
     let broker = broker_with(root.path(), 0).await;
-    broker.broker.topics.create_if_absent("%RETRY%G", 1, 6, 0);
+    broker.broker.topics().create_if_absent("%RETRY%G", 1, 6, 0);
     broker.store("%RETRY%G", 0, b"other", "RETRY_TOPIC\u{1}Other");
     broker.store("%RETRY%G", 0, b"resent", "RETRY_TOPIC\u{1}T");
     let received = receive(&TestClient::new(&broker.address), pop(32, FOREVER)).await;
     assert_eq!(bodies(&received), ["resent"]);
-    assert_eq!(broker.broker.offsets.get("G", "%RETRY%G", QueueId(0)), Some(QueueOffset(0)));
-    let start = broker.broker.offsets.get("G", "T", QueueId(0));
+    assert_eq!(broker.broker.offsets().get("G", "%RETRY%G", QueueId(0)), Some(QueueOffset(0)));
+    let start = broker.broker.offsets().get("G", "T", QueueId(0));
     assert_eq!(start, Some(QueueOffset(0)), "the group has begun in its topic too");
     broker.broker.stop().await;
 }
@@ -453,15 +456,15 @@ async fn a_member_that_has_left_takes_no_message() {
     let mut gone = AsyncPeer::connect(&broker.address).await;
     let other = TestClient::new(&broker.address);
     let heartbeat = consumer("gone", "G", &["T"]).encode();
-    gone.send(&Request::bare(RequestCode::HeartBeat).with_body(heartbeat), 0).await;
+    gone.send(&Request::of(RequestCode::HeartBeat).with_body(heartbeat), 0).await;
     let header = PopMessageHeader { poll_time: FOREVER, ..pop(32, FOREVER) };
-    gone.send(&Request::new(RequestCode::PopMessage, &header), 1).await;
+    gone.send(&Request::with_header(RequestCode::PopMessage, &header), 1).await;
     let mut wait = Wait::begin();
-    while waiting_members(&other).await == 0 || broker.broker.consumers.members("G").is_empty() {
+    while waiting_members(&other).await == 0 || broker.broker.consumers().members("G").is_empty() {
         wait.sleep("the member does not wait").await;
     }
     drop(gone);
-    until("the member has left", || broker.broker.consumers.members("G").is_empty()).await;
+    until("the member has left", || broker.broker.consumers().members("G").is_empty()).await;
     broker.store("T", 0, b"news", "");
     assert_eq!(bodies(&receive(&other, pop(32, FOREVER)).await), ["news"]);
     broker.broker.stop().await;
@@ -472,7 +475,7 @@ async fn an_acknowledgement_adds_little_to_the_log_however_many_messages_are_ope
     let root = tempfile::tempdir().unwrap();
     let broker = broker_with(root.path(), 640).await;
     let peer = TestClient::new(&broker.address);
-    let store = &broker.broker.store;
+    let store = &broker.broker.store();
     let mut open = Vec::new();
     while open.len() < 640 {
         open.extend(receive(&peer, pop(32, FOREVER)).await);
@@ -494,8 +497,7 @@ async fn the_switch_for_expressions_applies_to_pulls_only() {
     let root = tempfile::tempdir().unwrap();
     let broker = broker_with(root.path(), 2).await;
     let peer = TestClient::new(&broker.address);
-    let off =
-        Request::bare(RequestCode::UpdateBrokerConfig).with_body("enablePropertyFilter=false");
+    let off = Request::of(RequestCode::UpdateBrokerConfig).with_body("enablePropertyFilter=false");
     assert_eq!(peer.call(off).await.response_code(), ResponseCode::Success);
 
     let filtered = PopMessageHeader {

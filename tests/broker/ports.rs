@@ -3,7 +3,7 @@
 use std::io::ErrorKind;
 
 use rmq_protocol::frame::Request;
-use rmq_protocol::request::table::RequestCode;
+use rmq_protocol::request::codes::RequestCode;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
@@ -40,7 +40,7 @@ async fn a_stop_resets_the_connections() {
     let root = tempfile::tempdir().unwrap();
     let broker = TestBroker::start(root.path(), "").await;
     let mut stream = TcpStream::connect(&broker.address).await.unwrap();
-    let request = Request::bare(RequestCode::GetAllDelayOffset).encode(1, false);
+    let request = Request::of(RequestCode::GetAllDelayOffset).encode(1, false);
     stream.write_all(&request).await.unwrap();
     stream.read_u32().await.unwrap();
     broker.broker.stop().await;

@@ -15,8 +15,8 @@ use rmq_protocol::headers::groups::{
 };
 use rmq_protocol::headers::messages::query::QueryConsumeQueueHeader;
 use rmq_protocol::names::{GroupName, QueueId, QueueOffset, TopicName};
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 use rmq_store::tags_hash;
 
 use crate::broker::support::{TestBroker, TestClient};
@@ -25,13 +25,13 @@ use crate::broker::support::{TestBroker, TestClient};
 /// and 1.
 async fn broker(root: &std::path::Path) -> (TestBroker, TestClient) {
     let broker = TestBroker::start(root, "").await;
-    broker.broker.topics.put(TopicConfig::new("T", 2));
+    broker.broker.topics().put(TopicConfig::new("T", 2));
     for body in ["a", "b", "c"] {
         broker.store("T", 0, body.as_bytes(), "TAGS\u{1}TagA");
     }
     for (group, offset) in [("ahead", 2), ("behind", 1)] {
-        broker.broker.groups.put(SubscriptionGroupConfig::new(group));
-        broker.broker.offsets.commit(group, "T", QueueId(0), QueueOffset(offset));
+        broker.broker.groups().put(SubscriptionGroupConfig::new(group));
+        broker.broker.offsets().commit(group, "T", QueueId(0), QueueOffset(offset));
     }
     let peer = TestClient::new(&broker.address);
     (broker, peer)
@@ -47,10 +47,11 @@ async fn a_group_can_go_where_another_is() {
         topic: Some(TopicName::from(topic)).filter(|topic| !topic.is_empty()),
         offline: true,
     };
-    let offsets = &broker.broker.offsets;
-    let answer = peer.call(Request::new(RequestCode::CloneGroupOffset, &clone("gone"))).await;
+    let offsets = &broker.broker.offsets();
+    let answer =
+        peer.call(Request::with_header(RequestCode::CloneGroupOffset, &clone("gone"))).await;
     assert_eq!((answer.response_code(), offsets.topics_of("new")), (ResponseCode::Success, vec![]));
-    let answer = peer.call(Request::new(RequestCode::CloneGroupOffset, &clone(""))).await;
+    let answer = peer.call(Request::with_header(RequestCode::CloneGroupOffset, &clone(""))).await;
     assert_eq!(answer.response_code(), ResponseCode::Success);
     assert_eq!(offsets.get("new", "T", QueueId(0)), Some(QueueOffset(2)));
     broker.broker.stop().await;
@@ -73,12 +74,13 @@ async fn corrections_leave_groups_out_without_forgetting_them() {
             compare_group: GroupName::from(compared),
             topic: TopicName::from("T"),
         };
-        let answer = peer.call(Request::new(RequestCode::QueryCorrectionOffset, &header)).await;
+        let answer =
+            peer.call(Request::with_header(RequestCode::QueryCorrectionOffset, &header)).await;
         let body = CorrectionOffsetBody::decode(answer.body()).unwrap();
         let found = body.correction_offsets.get(&QueueId(0));
         assert_eq!(found, Some(&QueueOffset(expected)), "without {left_out}, for {compared}");
     }
-    let offsets = &broker.broker.offsets;
+    let offsets = &broker.broker.offsets();
     assert_eq!(offsets.get("behind", "T", QueueId(0)), Some(QueueOffset(1)));
     broker.broker.stop().await;
 }
@@ -89,7 +91,8 @@ async fn every_group_has_its_place_in_the_brokers_list() {
     let (broker, peer) = broker(root.path()).await;
     for (is_order, expected) in [(false, 3), (true, 0)] {
         let header = GetBrokerConsumeStatsHeader { is_order };
-        let answer = peer.call(Request::new(RequestCode::GetBrokerConsumeStats, &header)).await;
+        let answer =
+            peer.call(Request::with_header(RequestCode::GetBrokerConsumeStats, &header)).await;
         let list = ConsumeStatsList::decode(answer.body()).unwrap();
         assert_eq!((list.total_diff, list.broker_addr), (expected, broker.address.clone()));
         let named = |group: &str| {
@@ -105,7 +108,7 @@ async fn a_queue_spans_the_times_of_its_messages() {
     let root = tempfile::tempdir().unwrap();
     let (broker, peer) = broker(root.path()).await;
     let header = QueryConsumeTimeSpanHeader { topic: "T".into(), group: "ahead".into() };
-    let answer = peer.call(Request::new(RequestCode::QueryConsumeTimeSpan, &header)).await;
+    let answer = peer.call(Request::with_header(RequestCode::QueryConsumeTimeSpan, &header)).await;
     let spans = ConsumeTimeSpanBody::decode(answer.body()).unwrap().consume_time_span_set;
     let times: Vec<_> =
         broker.stored("T", 0).iter().map(|message| message.store_timestamp).collect();
@@ -114,7 +117,7 @@ async fn a_queue_spans_the_times_of_its_messages() {
     assert_eq!(spans[0].max_time_stamp, times[2]);
     assert_eq!((spans[1].min_time_stamp.0, spans[1].max_time_stamp.0), (-1, -1));
     let header = QueryConsumeTimeSpanHeader { topic: "none".into(), group: "ahead".into() };
-    let answer = peer.call(Request::new(RequestCode::QueryConsumeTimeSpan, &header)).await;
+    let answer = peer.call(Request::with_header(RequestCode::QueryConsumeTimeSpan, &header)).await;
     assert_eq!(
         (answer.response_code(), answer.remark.as_deref()),
         (ResponseCode::TopicNotExist, Some("topic[none] not exist"))
@@ -134,7 +137,7 @@ async fn units_of_a_queue_are_listed() {
             count,
             consumer_group: group.map(GroupName::from),
         };
-        peer.call(Request::new(RequestCode::QueryConsumeQueue, &header))
+        peer.call(Request::with_header(RequestCode::QueryConsumeQueue, &header))
     };
     let stored = broker.stored("T", 0);
     let body = ConsumeQueueBody::decode(ask(1, 10, Some("ahead")).await.body()).unwrap();

@@ -12,9 +12,9 @@ use rmq_protocol::headers::offsets::TopicQueueHeader;
 use rmq_protocol::message::properties::properties;
 use rmq_protocol::message::received::{ReceivedMessage, decode_records};
 use rmq_protocol::names::{QueueId, QueueOffset};
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::ext::{Header, Spelling};
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 use rmq_protocol::version::Language;
 
 use crate::broker::golden::{exchanges, frame, head, replay, same_head};
@@ -46,7 +46,7 @@ pub fn held(topic: &str, offset: i64) -> PullMessageHeader<'_> {
 }
 
 pub fn pull(header: &PullMessageHeader<'_>) -> Request {
-    Request::new(RequestCode::PullMessage, header)
+    Request::with_header(RequestCode::PullMessage, header)
 }
 
 fn messages(answer: &Frame) -> Vec<ReceivedMessage> {
@@ -78,8 +78,8 @@ fn outcome(answer: &Frame) -> Outcome<'_> {
 /// arrive in another order than the requests.
 async fn broker(root: &tempfile::TempDir, properties: &str) -> TestBroker {
     let broker = TestBroker::start(root.path(), properties).await;
-    broker.broker.topics.create_if_absent("T", 4, 6, 0).unwrap();
-    broker.broker.groups.find(&broker.broker.config(), "G");
+    broker.broker.topics().create_if_absent("T", 4, 6, 0).unwrap();
+    broker.broker.groups().get_or_create(&broker.broker.config(), "G");
     broker
 }
 
@@ -91,7 +91,7 @@ async fn hold(raw: &mut AsyncPeer, pull: &Request, opaque: i32) {
 
 fn ends() -> Request {
     let header = TopicQueueHeader { topic: "T".into(), queue_id: QueueId(0) };
-    Request::new(RequestCode::GetMaxOffset, &header)
+    Request::with_header(RequestCode::GetMaxOffset, &header)
 }
 
 /// The table of statuses in `broker.md` 5.5.
@@ -208,17 +208,17 @@ async fn captured_pulls_are_answered_the_same() {
     }
 
     let pulls = exchanges("frames.jsonl", 11);
-    broker.broker.topics.create_if_absent("GoldenTopic", 4, 6, 0).unwrap();
+    broker.broker.topics().create_if_absent("GoldenTopic", 4, 6, 0).unwrap();
     broker.store("GoldenTopic", 0, b"one", "");
     broker.store("GoldenTopic", 0, b"two", "");
     same_head(&broker, &pulls[1]).await;
-    broker.broker.topics.create_if_absent("tag_ang5s_44", 4, 6, 0).unwrap();
+    broker.broker.topics().create_if_absent("tag_ang5s_44", 4, 6, 0).unwrap();
     for _ in 0..6 {
         broker.store("tag_ang5s_44", 1, b"x", "TAGS\u{1}other");
     }
     subscribe("G_ang5s_45", &["tag_ang5s_44"], "mine", 1_795_217_907_067).await;
     same_head(&broker, &pulls[4]).await;
-    let offset = broker.broker.offsets.get("G_ang5s_45", "tag_ang5s_44", QueueId(1));
+    let offset = broker.broker.offsets().get("G_ang5s_45", "tag_ang5s_44", QueueId(1));
     assert_eq!(offset, Some(QueueOffset(4)));
     broker.broker.stop().await;
 }
@@ -249,7 +249,7 @@ async fn what_is_not_served_is_refused() {
     let raw = &mut raw;
     let unknown = format!("topic[U] not exist, apply first please! {FAQ}");
     refused(raw, &header("U", 0), ResponseCode::TopicNotExist, &unknown).await;
-    assert!(broker.broker.topics.get("U").is_none());
+    assert!(broker.broker.topics().get("U").is_none());
     for queue in [-1, 4, i32::MAX] {
         let out = PullMessageHeader { queue_id: QueueId(queue), ..header("T", 0) };
         let answer = raw.ask(&pull(&out), 1).await;
@@ -308,11 +308,11 @@ async fn what_is_not_served_is_refused() {
     let settings = SubscriptionGroupConfig::new("G");
     broker
         .broker
-        .groups
+        .groups()
         .put(SubscriptionGroupConfig { consume_broadcast_enable: false, ..settings.clone() });
     let remark = "the consumer group[G] can not consume by broadcast way";
     refused(raw, &quiet, ResponseCode::NoPermission, remark).await;
-    broker.broker.groups.put(SubscriptionGroupConfig { consume_enable: false, ..settings });
+    broker.broker.groups().put(SubscriptionGroupConfig { consume_enable: false, ..settings });
     refused(
         raw,
         &header("T", 0),
@@ -328,7 +328,7 @@ async fn what_is_not_served_is_refused() {
         "subscription group no permission, G",
     )
     .await;
-    broker.broker.topics.create_if_absent("WriteOnly", 4, 2, 0).unwrap();
+    broker.broker.topics().create_if_absent("WriteOnly", 4, 2, 0).unwrap();
     let other = PullMessageHeader { consumer_group: "H".into(), ..header("WriteOnly", 0) };
     refused(
         raw,
@@ -363,7 +363,7 @@ async fn a_pull_may_bring_the_offset_of_its_group() {
     let root = tempfile::tempdir().unwrap();
     let broker = broker(&root, "").await;
     let mut raw = AsyncPeer::connect(&broker.address).await;
-    let offset = || broker.broker.offsets.get("G", "T", QueueId(0)).map(|offset| offset.0);
+    let offset = || broker.broker.offsets().get("G", "T", QueueId(0)).map(|offset| offset.0);
     let with = |flag: i32, commit: i64| {
         let commit_offset = QueueOffset(commit);
         pull(&PullMessageHeader { sys_flag: SUBSCRIPTION | flag, commit_offset, ..header("T", 0) })
@@ -378,7 +378,7 @@ async fn a_pull_may_bring_the_offset_of_its_group() {
     // A held pull commits its offset when it arrives, but not again when it is answered.
     hold(&mut raw, &with(COMMIT | SUSPEND, 8), 3).await;
     assert_eq!(offset(), Some(8));
-    broker.broker.offsets.commit("G", "T", QueueId(0), QueueOffset(9));
+    broker.broker.offsets().commit("G", "T", QueueId(0), QueueOffset(9));
     broker.store("T", 0, b"x", "");
     assert_eq!(raw.frame().await.opaque, 3);
     assert_eq!(offset(), Some(9));
@@ -611,7 +611,8 @@ async fn no_message_is_missed_between_two_pulls() {
     for n in 0..count {
         let properties = Some(if n % 2 == 0 { "TAGS\u{1}A" } else { "TAGS\u{1}B" }.into());
         let asked = SendMessageHeader { topic: "T".into(), properties, ..Default::default() };
-        let send = Request::short(RequestCode::SendMessageV2, &asked).with_body(&b"x"[..]);
+        let send =
+            Request::with_short_header(RequestCode::SendMessageV2, &asked).with_body(&b"x"[..]);
         assert_eq!(producer.ask(&send, 1).await.response_code(), ResponseCode::Success);
     }
     let mut seen = Vec::new();
@@ -649,12 +650,12 @@ async fn the_second_port_serves_everything_but_pulls() {
     let expected = (ResponseCode::RequestCodeNotSupported, Some(" request type 11 not supported"));
     assert_eq!((answer.response_code(), answer.remark.as_deref()), expected);
     let asked = SendMessageHeader { topic: "T".into(), ..SendMessageHeader::default() };
-    let send = Request::short(RequestCode::SendMessageV2, &asked).with_body(&b"x"[..]);
+    let send = Request::with_short_header(RequestCode::SendMessageV2, &asked).with_body(&b"x"[..]);
     let answer = raw.ask(&send, 2).await;
     assert_eq!(answer.header::<SendMessageReply>().unwrap().queue_offset, QueueOffset(0));
     let peer = TestClient::new(&second);
     peer.heartbeat(&consumer("1", "G", &["T"])).await;
-    assert!(broker.broker.consumers.is_online("G"));
+    assert!(broker.broker.consumers().is_online("G"));
     assert_eq!(broker.stored("T", 0).len(), 1);
     broker.broker.stop().await;
 }
@@ -663,7 +664,7 @@ async fn the_second_port_serves_everything_but_pulls() {
 async fn a_message_that_was_damaged_on_the_disk_is_passed_over() {
     let root = tempfile::tempdir().unwrap();
     let broker = TestBroker::start(root.path(), "").await;
-    broker.broker.topics.create_if_absent("T", 1, 6, 0).unwrap();
+    broker.broker.topics().create_if_absent("T", 1, 6, 0).unwrap();
     let places: Vec<_> = (0..40)
         .map(|n| broker.store("T", 0, format!("body {n}").as_bytes(), "").physical_offset.0)
         .collect();

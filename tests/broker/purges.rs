@@ -3,8 +3,8 @@
 use rmq_protocol::frame::Request;
 use rmq_protocol::message::received::decode_records;
 use rmq_protocol::names::QueueId;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 use rmq_store::Moment;
 use rmq_util::clock::TimestampMs;
 use serde_json::{Value, json};
@@ -23,7 +23,7 @@ fn offsets(shop: &Shop, (topic, id): (&str, i32)) -> Vec<i64> {
 }
 
 async fn misses_purges(peer: &TestClient) -> bool {
-    let figures = peer.call(Request::bare(RequestCode::GetBrokerRuntimeInfo)).await;
+    let figures = peer.call(Request::of(RequestCode::GetBrokerRuntimeInfo)).await;
     assert_eq!(figures.response_code(), ResponseCode::Success, "{:?}", figures.remark);
     String::from_utf8_lossy(figures.body()).contains("purgesMissed")
 }
@@ -156,7 +156,7 @@ async fn a_purge_reaches_a_queue_that_is_written_after_its_note() {
         wait.sleep("the slave reports that the purge has to wait").await;
     }
     std::fs::remove_file(obstacle).unwrap();
-    until("the slave purges", || slave.broker.store.min_offset("T", QueueId(0)).0 == 2).await;
+    until("the slave purges", || slave.broker.store().min_offset("T", QueueId(0)).0 == 2).await;
     slave.broker.stop().await;
     shop.running.broker.stop().await;
 }
@@ -184,7 +184,7 @@ async fn a_log_file_goes_early_only_when_all_its_messages_are_purged() {
     let shop = Shop::open("").await;
     shop.fill(SECOND, 1).await;
     (0..3).for_each(|_| _ = shop.running.store("T", 0, &[0; 100_000], ""));
-    let store = &shop.running.broker.store;
+    let store = &shop.running.broker.store();
     for (fields, files) in
         [("topic=T,queueId=0,offset=1", 0), ("topic=T,queueId=1", 1), ("topic=T", 2)]
     {
@@ -202,7 +202,7 @@ async fn a_log_file_goes_early_only_when_all_its_messages_are_purged() {
 async fn a_note_of_format_1_is_followed_and_an_unknown_one_is_reported() {
     let mut shop = Shop::open("").await;
     shop.fill(FIRST, 3).await;
-    let end = shop.running.broker.store.max_physical_offset().0;
+    let end = shop.running.broker.store().max_physical_offset().0;
     for format in [1, 2] {
         let purge =
             json!({"topic": "T", "starts": [[0, format]], "waitingBefore": 0, "logEnd": end});

@@ -17,8 +17,8 @@ use rmq_protocol::headers::offsets::{
 use rmq_protocol::headers::topics::{TopicHeader, UpdateTopicHeader};
 use rmq_protocol::message::record::Record;
 use rmq_protocol::names::{PhysicalOffset, QueueId, QueueOffset};
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 use rmq_protocol::version::Language;
 use rmq_util::clock::TimestampMs;
 
@@ -31,7 +31,7 @@ fn offset(reply: &Frame) -> i64 {
 }
 
 fn queue_request(code: RequestCode, topic: &str) -> Request {
-    Request::new(code, &TopicQueueHeader { topic: topic.into(), queue_id: QueueId(0) })
+    Request::with_header(code, &TopicQueueHeader { topic: topic.into(), queue_id: QueueId(0) })
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -52,7 +52,7 @@ async fn messages_are_found_by_key_and_place() {
             end_timestamp: TimestampMs(i64::MAX),
             unique_key,
         };
-        let reply = peer.call(Request::new(RequestCode::QueryMessage, &header)).await;
+        let reply = peer.call(Request::with_header(RequestCode::QueryMessage, &header)).await;
         let mut rest = reply.body();
         let mut found = Vec::new();
         while !rest.is_empty() {
@@ -82,7 +82,8 @@ async fn messages_are_found_by_key_and_place() {
     assert_eq!(ask("Aa", 32, None).await.1, ["older", "newer"]);
     assert_eq!(ask("Aa", 1, None).await.1, ["newer"]);
 
-    let view = |offset| Request::new(RequestCode::ViewMessageById, &ViewMessageHeader { offset });
+    let view =
+        |offset| Request::with_header(RequestCode::ViewMessageById, &ViewMessageHeader { offset });
     let reply = peer.call(view(stored[7].physical_offset)).await;
     assert_eq!(Record::decode(reply.body()).unwrap().body, b"7");
     // Between two records, and outside the log.
@@ -115,7 +116,9 @@ async fn ends_and_times_of_a_queue() {
     assert_eq!(ends("T").await, (0, 2, first.0));
     let search = async |timestamp| {
         let header = SearchOffsetHeader { topic: "T".into(), queue_id: QueueId(0), timestamp };
-        offset(&peer.call(Request::new(RequestCode::SearchOffsetByTimestamp, &header)).await)
+        offset(
+            &peer.call(Request::with_header(RequestCode::SearchOffsetByTimestamp, &header)).await,
+        )
     };
     assert_eq!(search(TimestampMs(first.0 - 1)).await, 0);
     // After the last message, the search returns that message, not the end of the queue.
@@ -123,7 +126,7 @@ async fn ends_and_times_of_a_queue() {
     // Clients 5.0 and 5.1 send the same request, and must get no message from before the time.
     let timestamp = TimestampMs(last.0 + 1000);
     let header = SearchOffsetHeader { topic: "T".into(), queue_id: QueueId(0), timestamp };
-    let request = Request::new(RequestCode::SearchOffsetByTimestamp, &header);
+    let request = Request::with_header(RequestCode::SearchOffsetByTimestamp, &header);
     let mut raw = AsyncPeer::connect(&broker.address).await;
     assert_eq!(offset(&raw.ask_as(&request, Language::Java, 435).await), 2);
     broker.broker.stop().await;
@@ -140,7 +143,7 @@ async fn a_new_group_starts_at_the_beginning_of_a_young_queue_only() {
     let consumer_group = "g".into();
     let queue_id = QueueId(0);
     let header = QueryConsumerOffsetHeader { consumer_group, topic, queue_id };
-    let query = || peer.call(Request::new(RequestCode::QueryConsumerOffset, &header));
+    let query = || peer.call(Request::with_header(RequestCode::QueryConsumerOffset, &header));
     assert_eq!(offset(&query().await), 0);
     broker.store("T", 0, b"old", "");
     let refused = query().await;
@@ -156,14 +159,16 @@ async fn a_new_group_starts_at_the_beginning_of_a_young_queue_only() {
         commit_offset: QueueOffset(1),
     };
     assert_eq!(
-        peer.call(Request::new(RequestCode::UpdateConsumerOffset, &commit)).await.response_code(),
+        peer.call(Request::with_header(RequestCode::UpdateConsumerOffset, &commit))
+            .await
+            .response_code(),
         ResponseCode::Success
     );
     assert_eq!(offset(&query().await), 1);
     // The offset is still there after a restart.
     broker.broker.stop().await;
     let broker = TestBroker::start(root.path(), "").await;
-    assert_eq!(broker.broker.offsets.get("g", "T", queue_id), Some(QueueOffset(1)));
+    assert_eq!(broker.broker.offsets().get("g", "T", queue_id), Some(QueueOffset(1)));
     broker.broker.stop().await;
 }
 
@@ -173,16 +178,16 @@ async fn who_consumes_a_topic() {
     let broker = TestBroker::start(root.path(), "").await;
     let peer = TestClient::new(&broker.address);
     peer.heartbeat(&consumer("1", "online", &["T"])).await;
-    broker.broker.offsets.commit("offline", "T", QueueId(0), QueueOffset(1));
-    broker.broker.offsets.commit("elsewhere", "U", QueueId(0), QueueOffset(1));
+    broker.broker.offsets().commit("offline", "T", QueueId(0), QueueOffset(1));
+    broker.broker.offsets().commit("elsewhere", "U", QueueId(0), QueueOffset(1));
     let header = TopicHeader { topic: "T".into() };
-    let ask = || peer.call(Request::new(RequestCode::QueryTopicConsumeByWho, &header));
+    let ask = || peer.call(Request::with_header(RequestCode::QueryTopicConsumeByWho, &header));
     let groups = GroupList::decode(ask().await.body()).unwrap().group_list;
     let groups: BTreeSet<&str> = groups.iter().map(|group| group.as_str()).collect();
     assert_eq!(groups, ["offline", "online"].into());
     let header =
         DeleteSubscriptionGroupHeader { group_name: "offline".into(), remove_offset: true };
-    let delete = Request::new(RequestCode::DeleteSubscriptionGroup, &header);
+    let delete = Request::with_header(RequestCode::DeleteSubscriptionGroup, &header);
     assert_eq!(peer.call(delete).await.response_code(), ResponseCode::Success);
     assert_eq!(GroupList::decode(ask().await.body()).unwrap().group_list, ["online".into()]);
     broker.broker.stop().await;
@@ -193,11 +198,12 @@ async fn a_deleted_topic_starts_at_zero_again() {
     let root = tempfile::tempdir().unwrap();
     let broker = TestBroker::start(root.path(), "").await;
     let peer = TestClient::new(&broker.address);
-    broker.broker.topics.create_if_absent("T", 1, 6, 0).unwrap();
+    broker.broker.topics().create_if_absent("T", 1, 6, 0).unwrap();
     broker.store("T", 0, b"1", "");
-    let delete = Request::new(RequestCode::DeleteTopicInBroker, &TopicHeader { topic: "T".into() });
+    let delete =
+        Request::with_header(RequestCode::DeleteTopicInBroker, &TopicHeader { topic: "T".into() });
     assert_eq!(peer.call(delete).await.response_code(), ResponseCode::Success);
-    assert!(broker.broker.topics.get("T").is_none());
+    assert!(broker.broker.topics().get("T").is_none());
     assert_eq!(offset(&peer.call(queue_request(RequestCode::GetMaxOffset, "T")).await), 0);
     broker.broker.stop().await;
 }
@@ -215,10 +221,10 @@ async fn a_slave_changes_nothing_by_hand() {
     };
     let group = DeleteSubscriptionGroupHeader { group_name: "g".into(), remove_offset: true };
     for request in [
-        Request::new(RequestCode::UpdateAndCreateTopic, &topic),
-        Request::new(RequestCode::DeleteTopicInBroker, &TopicHeader { topic: "T".into() }),
-        Request::new(RequestCode::DeleteSubscriptionGroup, &group),
-        Request::bare(RequestCode::UpdateAndCreateSubscriptionGroup),
+        Request::with_header(RequestCode::UpdateAndCreateTopic, &topic),
+        Request::with_header(RequestCode::DeleteTopicInBroker, &TopicHeader { topic: "T".into() }),
+        Request::with_header(RequestCode::DeleteSubscriptionGroup, &group),
+        Request::of(RequestCode::UpdateAndCreateSubscriptionGroup),
     ] {
         let reply = peer.call(request).await;
         let remark = reply.remark.clone().unwrap();
@@ -237,7 +243,7 @@ async fn hostile_requests_are_answered() {
     let peer = TestClient::new(&broker.address);
     for body in ["", "{", "[]", "\"x\"", "{\"consumerDataSet\":7}", "\u{0}"] {
         for code in [RequestCode::HeartBeat, RequestCode::CheckClientConfig] {
-            let reply = peer.call(Request::bare(code).with_body(body)).await;
+            let reply = peer.call(Request::of(code).with_body(body)).await;
             assert!(
                 reply.response_code() == ResponseCode::Success || reply.remark.is_some(),
                 "{code:?} {body}"
@@ -246,13 +252,13 @@ async fn hostile_requests_are_answered() {
     }
     // Every known request is answered without header fields, with any code.
     for &code in RequestCode::ALL {
-        peer.call(Request::bare(code)).await;
+        peer.call(Request::of(code)).await;
     }
-    let mut wrong = Request::bare(RequestCode::QueryConsumerOffset);
+    let mut wrong = Request::of(RequestCode::QueryConsumerOffset);
     wrong.fields.set("queueId", "many");
     let reply = peer.call(wrong).await;
     assert_eq!(reply.response_code(), ResponseCode::SystemError);
     assert!(reply.remark.unwrap().contains("queueId"));
-    assert_eq!(broker.broker.topics.snapshot().entries.len(), 8);
+    assert_eq!(broker.broker.topics().snapshot().entries.len(), 8);
     broker.broker.stop().await;
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use rmq_namesrv::config::NamesrvConfig;
+use rmq_namesrv::config::keys::NamesrvConfig;
 use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::register_broker::RegisterBrokerBody;
 use rmq_protocol::bodies::topic_config::{PERM_READ, PERM_WRITE, TopicConfig};
@@ -13,14 +13,14 @@ use rmq_protocol::headers::register::{
 };
 use rmq_protocol::headers::topics::UpdateTopicHeader;
 use rmq_protocol::message::record::body_crc;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 use rmq_remoting::connection::{Connection, Router};
 use rmq_remoting::server::Server;
 use rmq_util::properties;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
-use crate::broker::support::{TestBroker, TestClient};
+use crate::broker::support::{TestBroker, TestClient, start_error};
 use crate::support::waiting::PATIENCE;
 use crate::support::waiting::Wait;
 use crate::support::waiting::in_task::until;
@@ -107,11 +107,11 @@ async fn every_name_server_knows_the_broker_from_start_to_stop() {
         let ha_port = broker.broker.config().listen_port + 1;
         assert!(header.ha_server_addr.ends_with(&format!(":{ha_port}")));
         let table = body.topic_config_serialize_wrapper;
-        assert_eq!(table.data_version, broker.broker.topics.version());
+        assert_eq!(table.data_version, broker.broker.topics().version());
         assert_eq!(table.topic_config_table.len(), 8);
     }
     // A topic that the broker needs for itself is registered at once, together with all others.
-    broker.broker.topics.create_if_absent("needed", 4, 6, 0).unwrap();
+    broker.broker.topics().create_if_absent("needed", 4, 6, 0).unwrap();
     for server in [&mut one, &mut two] {
         let (_, body) = registration(&server.next().await);
         assert!(body.topic_config_serialize_wrapper.topic_config_table.contains_key("needed"));
@@ -127,7 +127,7 @@ async fn every_name_server_knows_the_broker_from_start_to_stop() {
         ..UpdateTopicHeader::default()
     };
     let peer = TestClient::new(&broker.address);
-    let reply = peer.call(Request::new(RequestCode::UpdateAndCreateTopic, &header)).await;
+    let reply = peer.call(Request::with_header(RequestCode::UpdateAndCreateTopic, &header)).await;
     assert_eq!(reply.response_code(), ResponseCode::Success);
     for server in [&mut one, &mut two] {
         let table = registration(&server.seen.try_recv().unwrap()).1.topic_config_serialize_wrapper;
@@ -135,7 +135,7 @@ async fn every_name_server_knows_the_broker_from_start_to_stop() {
         assert_eq!((made.read_queue_nums, made.write_queue_nums, made.perm), (2, 1, 4));
         assert_eq!(table.topic_config_table.len(), 1);
     }
-    until("being known", || broker.broker.registration.status()[&two.address()]).await;
+    until("being known", || broker.broker.registration().status()[&two.address()]).await;
     broker.broker.stop().await;
     for server in [&mut one, &mut two] {
         let last = server.next().await;
@@ -154,7 +154,7 @@ async fn new_addresses_for_clients_are_registered_at_once() {
     assert_eq!(registration(&server.next().await).0.advertise, None);
     let rules = "10.0.0.0/8=10.0.0.5:1;localhost:2";
     let change =
-        Request::bare(RequestCode::UpdateBrokerConfig).with_body(format!("advertise={rules}"));
+        Request::of(RequestCode::UpdateBrokerConfig).with_body(format!("advertise={rules}"));
     assert_eq!(
         TestClient::new(&broker.address).call(change).await.response_code(),
         ResponseCode::Success
@@ -204,9 +204,7 @@ async fn a_topic_that_is_created_during_the_first_registration_is_registered_too
     let broker = TestBroker::start(root.path(), &properties).await;
     let (connection, first) = requests.recv().await.unwrap();
     let late = broker.broker.clone();
-    tokio::task::spawn_blocking(move || late.registration.create_announced(&late, "late", 4, 0))
-        .await
-        .unwrap();
+    tokio::task::spawn_blocking(move || late.announcer().create("late", 4, 0)).await.unwrap();
     connection.reply(&first, &Reply::success());
     let (connection, second) =
         tokio::time::timeout(PATIENCE, requests.recv()).await.unwrap().unwrap();
@@ -234,20 +232,20 @@ async fn a_name_server_that_misses_a_new_topic_gets_all_topics_under_another_ver
         connection.reply(&frame, &reply);
         registration(&frame).1.topic_config_serialize_wrapper
     };
-    let is_registered = || broker.broker.registration.status().values().all(|knows| *knows);
+    let is_registered = || broker.broker.registration().status().values().all(|knows| *knows);
     answer_next(Reply::success()).await;
     until("the first registration", is_registered).await;
 
     let owner = broker.broker.clone();
-    tokio::task::spawn_blocking(move || owner.registration.create_announced(&owner, "new", 4, 0));
+    tokio::task::spawn_blocking(move || owner.announcer().create("new", 4, 0));
     let part = answer_next(Reply::not_supported(0)).await;
     assert_eq!(part.topic_config_table.len(), 1);
-    assert_ne!(part.data_version, broker.broker.topics.version());
+    assert_ne!(part.data_version, broker.broker.topics().version());
 
     until("the refusal", || !is_registered()).await;
     let whole = answer_next(Reply::success()).await;
     assert!(whole.topic_config_table.contains_key("new"));
-    assert_eq!(whole.data_version, broker.broker.topics.version());
+    assert_eq!(whole.data_version, broker.broker.topics().version());
     server.stop().await;
     broker.broker.stop().await;
 }
@@ -261,10 +259,10 @@ async fn a_periodic_registration_has_a_new_version_only_if_the_name_server_lacks
         let settings =
             format!("namesrvAddr={}\nregisterNameServerPeriod=10000\n", server.address());
         let broker = TestBroker::start(root.path(), &settings).await;
-        let is_registered = || broker.broker.registration.status().values().any(|knows| *knows);
+        let is_registered = || broker.broker.registration().status().values().any(|knows| *knows);
         until("the first registration", is_registered).await;
         if has_gap {
-            broker.broker.topics.create_all(vec![TopicConfig::new("unannounced", 4)]);
+            broker.broker.topics().create_all(vec![TopicConfig::new("unannounced", 4)]);
         }
         let header = UpdateTopicHeader {
             topic: "made".into(),
@@ -274,7 +272,7 @@ async fn a_periodic_registration_has_a_new_version_only_if_the_name_server_lacks
             topic_filter_type: Some("SINGLE_TAG".to_owned()),
             ..UpdateTopicHeader::default()
         };
-        let create = Request::new(RequestCode::UpdateAndCreateTopic, &header);
+        let create = Request::with_header(RequestCode::UpdateAndCreateTopic, &header);
         assert_eq!(
             TestClient::new(&broker.address).call(create).await.response_code(),
             ResponseCode::Success
@@ -300,10 +298,10 @@ async fn many_topics_are_registered_again_only_on_a_new_connection() {
     let address = server.address();
     let settings = format!("namesrvAddr={address}\nregisterNameServerPeriod=10000\n");
     let broker = TestBroker::start(root.path(), &settings).await;
-    let topics = &broker.broker.topics;
+    let topics = &broker.broker.topics();
     topics
         .create_all((0..1000).map(|number| TopicConfig::new(&*format!("T{number}"), 4)).collect());
-    broker.broker.registration.wake();
+    broker.broker.registration().wake();
     while server.next().await.request_code() != RequestCode::QueryDataVersion {}
     let table = registration(&server.next().await).1.topic_config_serialize_wrapper;
     assert_eq!((table.data_version, table.topic_config_table.len()), (topics.version(), 0));
@@ -323,7 +321,7 @@ async fn the_answer_decides_which_topics_are_ordered() {
     let broker =
         TestBroker::start(root.path(), &format!("namesrvAddr={}\n", server.address())).await;
     registration(&server.next().await);
-    let topics = &broker.broker.topics;
+    let topics = &broker.broker.topics();
     topics.create_if_absent("ordered", 4, 6, 0).unwrap();
     until("being ordered", || topics.get("ordered").unwrap().order).await;
     assert!(!topics.get("TBW102").unwrap().order);
@@ -343,12 +341,12 @@ async fn a_restricted_broker_shows_all_topics_restricted() {
     assert_eq!(topics["BenchmarkTest"].read_queue_nums, 1024);
     assert!(topics.values().all(|topic| topic.perm == 4));
     // The broker's own table keeps the original permissions.
-    assert_eq!(broker.broker.topics.get("BenchmarkTest").unwrap().perm, 6);
+    assert_eq!(broker.broker.topics().get("BenchmarkTest").unwrap().perm, 6);
 
     // The permission of the broker opens no topic.
-    broker.broker.topics.create_if_absent("WriteOnly", 1, 2, 0);
+    broker.broker.topics().create_if_absent("WriteOnly", 1, 2, 0);
     let peer = crate::broker::support::TestClient::new(&broker.address);
-    peer.call(Request::bare(RequestCode::UpdateBrokerConfig).with_body("brokerPermission=4")).await;
+    peer.call(Request::of(RequestCode::UpdateBrokerConfig).with_body("brokerPermission=4")).await;
     let registered = loop {
         let (_, body) = registration(&server.next().await);
         if let Some(topic) = body.topic_config_serialize_wrapper.topic_config_table.get("WriteOnly")
@@ -375,7 +373,7 @@ async fn a_taken_port_is_named_with_its_holder() {
         other.path().display()
     );
     let config = crate::broker::support::config(&text);
-    let error = rmq_broker::Broker::start(config, None).await.err().unwrap().to_string();
+    let error = start_error(config).await.to_string();
     let holder = format!("(pid {})", std::process::id());
     assert!(
         error.starts_with(&format!("cannot listen on 127.0.0.1:{port} (client port)")),
@@ -414,7 +412,7 @@ async fn a_name_server_that_refuses_is_asked_again_on_the_same_connection() {
     // The other name server received only one registration, because nothing changed.
     registration(&other.next().await);
     assert!(other.seen.try_recv().is_err());
-    let status = broker.broker.registration.status();
+    let status = broker.broker.registration().status();
     assert!(!status[&refuser.local_addr().to_string()]);
     broker.broker.stop().await;
 }
@@ -427,16 +425,15 @@ async fn producers_leave_a_broker_that_will_stop_if_another_has_the_topic() {
         config.set(key, value).unwrap();
     }
     config.kv_config_path = root.path().join("kvConfig.json");
-    let name_server = rmq_namesrv::NameServer::start(config).await.unwrap();
+    let name_server = rmq_namesrv::NameServer::start(config).unwrap();
     let start = async |name: &str, topics: &[&str]| {
         let settings = format!("namesrvAddr={}\nbrokerName={name}\n", name_server.local_addr());
         let broker = TestBroker::start(&root.path().join(name), &settings).await;
         for topic in topics {
             let created = broker.broker.clone();
             let topic = (*topic).to_owned();
-            let created = tokio::task::spawn_blocking(move || {
-                created.registration.create_announced(&created, &topic, 4, 0)
-            });
+            let created =
+                tokio::task::spawn_blocking(move || created.announcer().create(&topic, 4, 0));
             assert!(created.await.unwrap().is_some());
         }
         broker
@@ -444,7 +441,7 @@ async fn producers_leave_a_broker_that_will_stop_if_another_has_the_topic() {
     let leaving = start("broker-a", &["Shared", "Own"]).await.broker.clone();
     let staying = start("broker-b", &["Shared"]).await.broker.clone();
     let perm = async |topic: &str, broker: &str| {
-        let route = staying.registration.route(&staying, topic).await?;
+        let route = staying.announcer().route(topic).await?;
         route.queue_datas.iter().find(|queues| *queues.broker_name == *broker).map(|q| q.perm)
     };
     let mut wait = Wait::begin();
@@ -452,7 +449,7 @@ async fn producers_leave_a_broker_that_will_stop_if_another_has_the_topic() {
         wait.sleep("a broker is not registered").await;
     }
     let change = properties::parse("drainSeconds=3600");
-    leaving.live_config.change(&change, |_| Ok(()), |_| ()).unwrap();
+    leaving.live_config().update(&change, |_| Ok(()), |_| ()).unwrap();
     let draining = tokio::spawn(async move { leaving.drain().await });
     while perm("Shared", "broker-a").await != Some(PERM_READ) {
         assert!(!draining.is_finished());

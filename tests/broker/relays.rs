@@ -17,8 +17,8 @@ use rmq_protocol::headers::messages::query::QueryConsumeQueueHeader;
 use rmq_protocol::headers::messages::send::SendMessageHeader;
 use rmq_protocol::message::properties::{property_value, with_properties};
 use rmq_protocol::names::{ClientId, GroupName, QueueId, QueueOffset, TopicName};
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 
 use crate::broker::golden::{Row, exchanges, frame, head, pushes, replay, rows};
 use crate::broker::support::{TestBroker, TestClient, consumer};
@@ -33,7 +33,7 @@ fn exchange(code: i32) -> (Frame, Vec<u8>, Frame) {
 /// Connects a client and sends its heartbeat.
 async fn client(broker: &TestBroker, data: &HeartbeatData) -> AsyncPeer {
     let mut raw = AsyncPeer::connect(&broker.address).await;
-    let heartbeat = Request::bare(RequestCode::HeartBeat).with_body(data.encode());
+    let heartbeat = Request::of(RequestCode::HeartBeat).with_body(data.encode());
     raw.send(&heartbeat, 1).await;
     loop {
         let frame = raw.frame().await;
@@ -133,7 +133,7 @@ async fn a_reply_reaches_who_asked_and_is_stored() {
         (ResponseCode::SystemError, "1".to_owned())
     );
     drop(requester);
-    let gone = || broker.broker.producers.find(requester_id).is_none();
+    let gone = || broker.broker.producers().find(requester_id).is_none();
     crate::support::waiting::in_task::until("the requester is gone", gone).await;
     replier.write(&bytes).await;
     let refused = replier.frame().await;
@@ -147,7 +147,7 @@ async fn a_reply_reaches_who_asked_and_is_stored() {
 
     let root = tempfile::tempdir().unwrap();
     let broker = TestBroker::start(root.path(), "").await;
-    let change = Request::bare(RequestCode::UpdateBrokerConfig);
+    let change = Request::of(RequestCode::UpdateBrokerConfig);
     let change = change.with_body("storeReplyMessageEnable=false");
     assert_eq!(
         AsyncPeer::connect(&broker.address).await.ask(&change, 1).await.response_code(),
@@ -158,7 +158,7 @@ async fn a_reply_reaches_who_asked_and_is_stored() {
         (refused.response_code(), field(&refused, "msgId")),
         (ResponseCode::SystemError, String::new())
     );
-    assert_eq!(broker.broker.store.max_physical_offset().0, 0);
+    assert_eq!(broker.broker.store().max_physical_offset().0, 0);
     broker.broker.stop().await;
 }
 
@@ -190,7 +190,7 @@ async fn questions_to_one_consumer_are_passed_on() {
         };
         assert_eq!(fields(&question), fields(&captured));
         if code == 309 {
-            let record = broker.broker.store.record_at(message.physical_offset, None);
+            let record = broker.broker.store().record_at(message.physical_offset, None);
             assert_eq!(question.body(), &record.unwrap().unwrap()[..]);
         }
         answer(&mut member, &question, &reply_of(&theirs)).await;
@@ -215,14 +215,14 @@ async fn offsets_are_reset_at_the_members() {
     let (asked, bytes, theirs) = exchange(222);
     let topic = field(&asked, "topic");
     let group = field(&asked, "group");
-    broker.broker.topics.create_if_absent(&topic, 1, 6, 0).unwrap();
+    broker.broker.topics().create_if_absent(&topic, 1, 6, 0).unwrap();
     for _ in 0..3 {
         broker.store(&topic, 0, b"x", "");
     }
     let never = replay(&broker, &bytes).await;
     let remark = format!("THe consumer group <{group}> not exist");
     assert_eq!((never.response_code(), never.remark), (ResponseCode::SystemError, Some(remark)));
-    broker.broker.offsets.commit(&group, &topic, QueueId(0), QueueOffset(2));
+    broker.broker.offsets().commit(&group, &topic, QueueId(0), QueueOffset(2));
     let offline = replay(&broker, &bytes).await;
     let remark = format!(
         "Consumer not online, so can not reset offset, Group: {group} Topic: {topic} Timestamp: 0"
@@ -245,7 +245,7 @@ async fn offsets_are_reset_at_the_members() {
         (RequestCode::ResetConsumerClientOffset, 2, captured.body())
     );
     // The broker moves the group too, for members that keep no offsets of their own.
-    let stored = broker.broker.offsets.get(&group, &topic, QueueId(0));
+    let stored = broker.broker.offsets().get(&group, &topic, QueueId(0));
     assert_eq!(stored, Some(QueueOffset(0)));
     broker.broker.stop().await;
 }
@@ -292,7 +292,7 @@ fn exchanges_of_clients(code: i32) -> Frame {
 async fn a_pull_out_of_range_leaves_an_event() {
     let root = tempfile::tempdir().unwrap();
     let broker = TestBroker::start(root.path(), "").await;
-    broker.broker.topics.create_if_absent("T", 2, 6, 0).unwrap();
+    broker.broker.topics().create_if_absent("T", 2, 6, 0).unwrap();
     broker.store("T", 1, b"x", "");
     let peer = TestClient::new(&broker.address);
     for (offset, code) in [(1, ResponseCode::PullNotFound), (9, ResponseCode::PullOffsetMoved)] {
@@ -305,11 +305,11 @@ async fn a_pull_out_of_range_leaves_an_event() {
             sys_flag: 4,
             ..PullMessageHeader::default()
         };
-        let answer = peer.call(Request::new(RequestCode::PullMessage, &header)).await;
+        let answer = peer.call(Request::with_header(RequestCode::PullMessage, &header)).await;
         assert_eq!(answer.response_code(), code);
     }
     let topic = "OFFSET_MOVED_EVENT";
-    let there = || broker.broker.store.max_offset(topic, QueueId(0)).0 == 1;
+    let there = || broker.broker.store().max_offset(topic, QueueId(0)).0 == 1;
     crate::support::waiting::in_task::until("the event", there).await;
     let [event] = broker.stored(topic, 0).try_into().unwrap();
     let expected = r#"{"consumerGroup":"G","messageQueue":{"brokerName":"broker-a","queueId":1,"topic":"T"},"offsetNew":1,"offsetRequest":9}"#;
@@ -325,15 +325,15 @@ async fn progress_in_detail() {
     let root = tempfile::tempdir().unwrap();
     let broker = TestBroker::start(root.path(), "").await;
     let peer = TestClient::new(&broker.address);
-    broker.broker.topics.create_if_absent("T", 1, 6, 0).unwrap();
+    broker.broker.topics().create_if_absent("T", 1, 6, 0).unwrap();
     let stored: Vec<_> = (0..4).map(|_| broker.store("T", 0, b"x", "TAGS\u{1}A")).collect();
     let group = GroupName::from("G");
     let topic = TopicName::from("T");
-    broker.broker.offsets.commit("G", "T", QueueId(0), QueueOffset(3));
-    broker.broker.offsets.commit("H", "T", QueueId(0), QueueOffset(1));
+    broker.broker.offsets().commit("G", "T", QueueId(0), QueueOffset(3));
+    broker.broker.offsets().commit("H", "T", QueueId(0), QueueOffset(1));
 
     let header = QueryConsumeTimeSpanHeader { topic: topic.clone(), group: group.clone() };
-    let answer = peer.call(Request::new(RequestCode::QueryConsumeTimeSpan, &header)).await;
+    let answer = peer.call(Request::with_header(RequestCode::QueryConsumeTimeSpan, &header)).await;
     let [span] = ConsumeTimeSpanBody::decode(answer.body())
         .unwrap()
         .consume_time_span_set
@@ -350,7 +350,7 @@ async fn progress_in_detail() {
         count: 2,
         consumer_group: Some(group.clone()),
     };
-    let answer = peer.call(Request::new(RequestCode::QueryConsumeQueue, &header)).await;
+    let answer = peer.call(Request::with_header(RequestCode::QueryConsumeQueue, &header)).await;
     let body = ConsumeQueueBody::decode(answer.body()).unwrap();
     assert_eq!((body.min_queue_index.0, body.max_queue_index.0), (0, 4));
     assert_eq!(body.filter_data.as_deref(), Some("G@T is not online!"));
@@ -363,9 +363,9 @@ async fn progress_in_detail() {
         dest_group: GroupName::from("I"),
         ..CloneGroupOffsetHeader::default()
     };
-    let answer = peer.call(Request::new(RequestCode::CloneGroupOffset, &header)).await;
+    let answer = peer.call(Request::with_header(RequestCode::CloneGroupOffset, &header)).await;
     assert_eq!((answer.response_code(), answer.remark), (ResponseCode::Success, None));
-    assert_eq!(broker.broker.offsets.get("I", "T", QueueId(0)), Some(QueueOffset(3)));
+    assert_eq!(broker.broker.offsets().get("I", "T", QueueId(0)), Some(QueueOffset(3)));
 
     for (left_out, least) in [(None, 1), (Some("H".to_owned()), 3), (Some("H,G,I".to_owned()), -1)]
     {
@@ -374,7 +374,8 @@ async fn progress_in_detail() {
             compare_group: GroupName::from("none"),
             topic: topic.clone(),
         };
-        let answer = peer.call(Request::new(RequestCode::QueryCorrectionOffset, &header)).await;
+        let answer =
+            peer.call(Request::with_header(RequestCode::QueryCorrectionOffset, &header)).await;
         let expected = match least {
             -1 => r#"{"correctionOffsets":{}}"#.to_owned(),
             least => format!(r#"{{"correctionOffsets":{{0:{least}}}}}"#),
@@ -382,19 +383,19 @@ async fn progress_in_detail() {
         assert_eq!(std::str::from_utf8(answer.body()).unwrap(), expected);
     }
 
-    let answer = peer.call(Request::bare(RequestCode::GetAllConsumerOffset)).await;
+    let answer = peer.call(Request::of(RequestCode::GetAllConsumerOffset)).await;
     let expected = r#"{"offsetTable":{"T@G":{0:3},"T@H":{0:1},"T@I":{0:3}}}"#;
     assert_eq!(std::str::from_utf8(answer.body()).unwrap(), expected);
 
-    broker.broker.groups.find(&broker.broker.config(), "G").unwrap();
-    let answer = peer.call(Request::bare(RequestCode::GetBrokerConsumeStats)).await;
+    broker.broker.groups().get_or_create(&broker.broker.config(), "G").unwrap();
+    let answer = peer.call(Request::of(RequestCode::GetBrokerConsumeStats)).await;
     let list = ConsumeStatsList::decode(answer.body()).unwrap();
     let of_group = list.consume_stats_list.iter().find_map(|map| map.get(&group)).unwrap();
     assert_eq!((of_group.len(), of_group[0].total_diff(), list.total_diff), (1, 1, 1));
     assert_eq!(list.broker_addr, broker.address);
 
     peer.heartbeat(&producer("p@1")).await;
-    let answer = peer.call(Request::bare(RequestCode::GetAllProducerInfo)).await;
+    let answer = peer.call(Request::of(RequestCode::GetAllProducerInfo)).await;
     let table = ProducerTable::decode(answer.body()).unwrap();
     let [info] = &table.data[&GroupName::from("PG")][..] else { panic!("{table:?}") };
     assert_eq!(info.client_id, ClientId::from("p@1"));

@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use rmq_protocol::frame::{Frame, Request};
-use rmq_protocol::request::table::RequestCode;
+use rmq_protocol::request::codes::RequestCode;
 
 use crate::broker::golden::{Row, frame, rows};
 use crate::broker::support::TestBroker;
@@ -82,7 +82,7 @@ async fn replay_row(row: &Row) {
         }
         // A one-way request: the next response must belong to the following request.
         None => {
-            raw.ask(&Request::bare(RequestCode::GetSystemTopicListFromBroker), 305).await;
+            raw.ask(&Request::of(RequestCode::GetSystemTopicListFromBroker), 305).await;
             if request.request_code() == RequestCode::UpdateConsumerOffset {
                 compare::assert_committed(&broker, &row.place, &request);
             }

@@ -4,15 +4,15 @@
 use std::path::Path;
 use std::time::Duration;
 
-use rmq_namesrv::config::NamesrvConfig;
+use rmq_namesrv::config::keys::NamesrvConfig;
 use rmq_namesrv::{NameServer, Running};
 use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
 use rmq_protocol::frame::Request;
 use rmq_protocol::headers::messages::pull::{PullMessageHeader, PullMessageReply};
 use rmq_protocol::headers::messages::send::SendMessageHeader;
 use rmq_protocol::names::{PhysicalOffset, QueueId, QueueOffset};
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 use rmq_remoting::tls::TlsSettings;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -46,7 +46,7 @@ async fn start_namesrv_in(mode: &str) -> Running {
         config_store_path: directory.path().join("namesrv.properties"),
         ..NamesrvConfig::default()
     };
-    NameServer::start(config).await.unwrap()
+    NameServer::start(config).unwrap()
 }
 
 /// Stores messages of different sizes in queue 0 of `T`.
@@ -66,7 +66,7 @@ fn numbers(broker: &TestBroker) -> Vec<usize> {
 }
 
 fn end(broker: &TestBroker) -> PhysicalOffset {
-    broker.broker.store.max_physical_offset()
+    broker.broker.store().max_physical_offset()
 }
 
 pub async fn caught_up(master: &TestBroker, slave: &TestBroker) {
@@ -140,24 +140,24 @@ async fn a_slave_finds_its_master_and_copies_its_tables() {
     let master = TestBroker::start(root.path(), &names).await;
     store(&master, 0..5);
     let tables = &master.broker;
-    tables.topics.create_if_absent("T", 3, 6, 0).unwrap();
-    tables.groups.put(SubscriptionGroupConfig { retry_max_times: 7, ..group("G") });
-    tables.offsets.commit("G", "T", QueueId(0), QueueOffset(4));
-    slave.broker.offsets.commit("G", "T", QueueId(0), QueueOffset(1));
-    slave.broker.offsets.commit("own", "T", QueueId(0), QueueOffset(2));
-    tables.delay.delivered_to(1, QueueOffset(3));
+    tables.topics().create_if_absent("T", 3, 6, 0).unwrap();
+    tables.groups().put(SubscriptionGroupConfig { retry_max_times: 7, ..group("G") });
+    tables.offsets().commit("G", "T", QueueId(0), QueueOffset(4));
+    slave.broker.offsets().commit("G", "T", QueueId(0), QueueOffset(1));
+    slave.broker.offsets().commit("own", "T", QueueId(0), QueueOffset(2));
+    tables.delay().delivered_to(1, QueueOffset(3));
     caught_up(&master, &slave).await;
     let copy = &slave.broker;
     until("the tables are copied", || {
-        copy.offsets.get("G", "T", QueueId(0)) == Some(QueueOffset(4))
-            && copy.groups.snapshot().version == tables.groups.snapshot().version
-            && copy.topics.get("T").is_some()
-            && copy.delay.to_table() == tables.delay.to_table()
+        copy.offsets().get("G", "T", QueueId(0)) == Some(QueueOffset(4))
+            && copy.groups().snapshot().version == tables.groups().snapshot().version
+            && copy.topics().get("T").is_some()
+            && copy.delay().to_table() == tables.delay().to_table()
     })
     .await;
-    assert_eq!(copy.groups.get("G").unwrap().retry_max_times, 7);
-    assert_eq!(copy.topics.get("T").unwrap().read_queue_nums, 3);
-    assert_eq!(copy.offsets.get("own", "T", QueueId(0)), Some(QueueOffset(2)));
+    assert_eq!(copy.groups().get("G").unwrap().retry_max_times, 7);
+    assert_eq!(copy.topics().get("T").unwrap().read_queue_nums, 3);
+    assert_eq!(copy.offsets().get("own", "T", QueueId(0)), Some(QueueOffset(2)));
     // The copies are in the slave's files too.
     slave.broker.stop().await;
     let saved =
@@ -184,15 +184,15 @@ async fn a_promoted_slave_delivers_the_delayed_messages_that_its_log_lacks() {
     assert_eq!(raw.ask(&message("DELAY\u{1}1"), 1).await.response_code(), ResponseCode::Success);
     caught_up(&master, &slave).await;
     slave.broker.stop().await;
-    let delivered = |broker: &TestBroker| broker.broker.store.max_offset("T", QueueId(3)).0 == 1;
+    let delivered = |broker: &TestBroker| broker.broker.store().max_offset("T", QueueId(3)).0 == 1;
     until("the delivery", || delivered(&master)).await;
-    until("the progress", || !master.broker.delay.to_table().offset_table.is_empty()).await;
+    until("the progress", || !master.broker.delay().to_table().offset_table.is_empty()).await;
 
     // This slave finds the client port of its master, but not the replication port.
-    master.broker.groups.put(group("G"));
+    master.broker.groups().put(group("G"));
     let cut_off = format!("{SLAVE}{both}haMasterAddress=127.0.0.1:1\n");
     let slave = TestBroker::start(slave_root.path(), &cut_off).await;
-    until("the tables are copied", || slave.broker.groups.get("G").is_some()).await;
+    until("the tables are copied", || slave.broker.groups().get("G").is_some()).await;
     assert!(!delivered(&slave));
     slave.broker.stop().await;
     master.broker.stop().await;
@@ -214,15 +214,15 @@ async fn a_slave_copies_its_masters_tables_over_tls() {
     let slave = TestBroker::start(slave_root.path(), &format!("{SLAVE}{both}")).await;
     let mut plain = AsyncPeer::connect(&master.address).await;
     store(&master, 0..5);
-    master.broker.topics.create_if_absent("T", 3, 6, 0).unwrap();
-    master.broker.offsets.commit("G", "T", QueueId(0), QueueOffset(4));
+    master.broker.topics().create_if_absent("T", 3, 6, 0).unwrap();
+    master.broker.offsets().commit("G", "T", QueueId(0), QueueOffset(4));
     caught_up(&master, &slave).await;
     until("the tables are copied", || {
-        slave.broker.topics.get("T").is_some()
-            && slave.broker.offsets.get("G", "T", QueueId(0)) == Some(QueueOffset(4))
+        slave.broker.topics().get("T").is_some()
+            && slave.broker.offsets().get("G", "T", QueueId(0)) == Some(QueueOffset(4))
     })
     .await;
-    plain.send(&Request::bare(RequestCode::GetAllTopicConfig), 1).await;
+    plain.send(&Request::of(RequestCode::GetAllTopicConfig), 1).await;
     assert!(plain.next().await.is_none(), "answered in plain");
     slave.broker.stop().await;
     master.broker.stop().await;
@@ -241,9 +241,9 @@ async fn a_slave_learns_of_a_topic_with_its_first_message() {
     let slave = TestBroker::start(slave_root.path(), &format!("{SLAVE}{names}")).await;
     tokio::time::timeout(PATIENCE, async {
         for topic in ["A", "B", "C", "D", "E"] {
-            master.broker.topics.create_if_absent(topic, 2, 6, 0).unwrap();
+            master.broker.topics().create_if_absent(topic, 2, 6, 0).unwrap();
             master.store(topic, 1, b"first", "");
-            until("the slave knows the topic", || slave.broker.topics.get(topic).is_some()).await;
+            until("the slave knows the topic", || slave.broker.topics().get(topic).is_some()).await;
         }
     })
     .await
@@ -270,13 +270,13 @@ async fn a_slave_signs_with_an_account_of_its_own_files() {
         home.path().display()
     );
     let master = TestBroker::start(root.path(), &common).await;
-    master.broker.topics.create_if_absent("T", 3, 6, 0).unwrap();
+    master.broker.topics().create_if_absent("T", 3, 6, 0).unwrap();
     // Requests without a signature are rejected.
     let mut stranger = AsyncPeer::connect(&master.address).await;
-    let answer = stranger.ask(&Request::bare(RequestCode::GetAllTopicConfig), 1).await;
+    let answer = stranger.ask(&Request::of(RequestCode::GetAllTopicConfig), 1).await;
     assert_eq!(answer.response_code(), ResponseCode::SystemError);
     let slave = TestBroker::start(slave_root.path(), &format!("{SLAVE}{common}")).await;
-    until("the topics are copied", || slave.broker.topics.get("T").is_some()).await;
+    until("the topics are copied", || slave.broker.topics().get("T").is_some()).await;
     master.broker.stop().await;
     slave.broker.stop().await;
     namesrv.stop().await;
@@ -298,11 +298,11 @@ async fn a_slave_serves_pulls_and_refuses_sends() {
     caught_up(&master, &slave).await;
     slave.dispatched();
     // Like Apache's slaves, it counts totals and rates, but keeps no statistics of topics.
-    let copied = slave.broker.stats.totals();
+    let copied = slave.broker.stats().totals();
     let stored = end(&master).0.unsigned_abs();
     assert_eq!((copied.puts, copied.put_bytes), (3, stored));
-    assert_eq!(slave.broker.stats.figures("DefaultCluster", "TOPIC_PUT_NUMS", "T"), None);
-    slave.broker.topics.create_if_absent("T", 1, 6, 0).unwrap();
+    assert_eq!(slave.broker.stats().figures("DefaultCluster", "TOPIC_PUT_NUMS", "T"), None);
+    slave.broker.topics().create_if_absent("T", 1, 6, 0).unwrap();
     let mut raw = AsyncPeer::connect(&slave.address).await;
     let pull = |offset| PullMessageHeader {
         consumer_group: "G".into(),
@@ -313,14 +313,14 @@ async fn a_slave_serves_pulls_and_refuses_sends() {
         subscription: Some("*".into()),
         ..PullMessageHeader::default()
     };
-    let answer = raw.ask(&Request::new(RequestCode::PullMessage, &pull(0)), 1).await;
+    let answer = raw.ask(&Request::with_header(RequestCode::PullMessage, &pull(0)), 1).await;
     let reply: PullMessageReply = answer.header().unwrap();
     assert_eq!(
         (answer.response_code(), reply.next_begin_offset.0, reply.max_offset.0),
         (ResponseCode::Success, 3, 3)
     );
     // The master may have the missing messages, so the consumer's offset must not change.
-    let answer = raw.ask(&Request::new(RequestCode::PullMessage, &pull(9)), 2).await;
+    let answer = raw.ask(&Request::with_header(RequestCode::PullMessage, &pull(9)), 2).await;
     let reply: PullMessageReply = answer.header().unwrap();
     assert_eq!(
         (answer.response_code(), reply.next_begin_offset.0),
@@ -328,7 +328,8 @@ async fn a_slave_serves_pulls_and_refuses_sends() {
     );
     assert_eq!(answer.remark.as_deref(), Some("OFFSET_OVERFLOW_BADLY"));
     let header = SendMessageHeader { topic: "T".into(), ..SendMessageHeader::default() };
-    let send = Request::short(RequestCode::SendMessageV2, &header).with_body(b"x".to_vec());
+    let send =
+        Request::with_short_header(RequestCode::SendMessageV2, &header).with_body(b"x".to_vec());
     assert_eq!(raw.ask(&send, 3).await.response_code(), ResponseCode::ServiceNotAvailable);
     master.broker.stop().await;
     slave.broker.stop().await;
@@ -423,7 +424,7 @@ async fn a_slave_that_is_ahead_or_too_far_behind_is_told_and_let_go() {
         assert_eq!(slave.transfer().await, Some((told, Vec::new())), "{asked}");
         assert_eq!(slave.transfer().await, None);
     }
-    assert_eq!(master.broker.acknowledged.connected(), 0);
+    assert_eq!(master.broker.acknowledged().connected(), 0);
     master.broker.stop().await;
 }
 
@@ -505,11 +506,11 @@ async fn a_slave_goes_on_where_a_broken_connection_left_it() {
     slave.dispatched();
     let units: i64 = slave
         .broker
-        .store
+        .store()
         .topics()
         .iter()
         .flat_map(|(topic, queues)| {
-            queues.iter().map(|queue| slave.broker.store.max_offset(topic, *queue).0)
+            queues.iter().map(|queue| slave.broker.store().max_offset(topic, *queue).0)
         })
         .sum();
     assert_eq!(units, 600);
@@ -554,7 +555,7 @@ async fn a_log_that_is_no_copy_is_left_as_it_is() {
     // The slave would have reconnected within this time.
     let again = tokio::time::timeout(Duration::from_millis(700), listener.accept()).await;
     assert!(again.is_err());
-    assert_eq!(slave.broker.store.max_physical_offset().0, end);
+    assert_eq!(slave.broker.store().max_physical_offset().0, end);
     slave.broker.stop().await;
 }
 
@@ -567,7 +568,7 @@ async fn a_promoted_slave_continues_a_queue_whose_messages_it_never_had() {
     (0..10).for_each(|_| _ = master.store("Quiet", 0, b"old", ""));
     (0..3).for_each(|_| _ = master.store("Busy", 0, &[0; 600_000], ""));
     let slave = TestBroker::start(roots[1].path(), &format!("{common}{SLAVE}")).await;
-    let end = || slave.broker.store.max_offset("Quiet", QueueId(0)).0;
+    let end = || slave.broker.store().max_offset("Quiet", QueueId(0)).0;
     until("the slave knows the end", || end() == 10).await;
     assert!(slave.stored("Quiet", 0).is_empty());
     let promoted = slave.restart(roots[1].path(), "").await;

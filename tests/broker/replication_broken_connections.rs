@@ -95,8 +95,8 @@ async fn carry(mut slave: TcpStream, mut master: TcpStream, fate: Fate) {
 
 /// Asserts that the slave's log is a prefix of the master's.
 fn is_prefix(slave: &TestBroker, master: &TestBroker) {
-    let slave = &slave.broker.store;
-    let master = &master.broker.store;
+    let slave = &slave.broker.store();
+    let master = &master.broker.store();
     let mut at = PhysicalOffset(0);
     let end = slave.max_physical_offset();
     assert!(end <= master.max_physical_offset());
@@ -130,7 +130,7 @@ async fn a_line_that_breaks_at_any_byte_costs_nothing() {
             let before = seen;
             until("the line breaks or the slave catches up", || {
                 seen = line.broken.load(Ordering::Acquire);
-                let ends = [&slave, &master].map(|b| b.broker.store.max_physical_offset());
+                let ends = [&slave, &master].map(|b| b.broker.store().max_physical_offset());
                 seen > before || ends[0] == ends[1]
             })
             .await;
@@ -142,7 +142,8 @@ async fn a_line_that_breaks_at_any_byte_costs_nothing() {
             }
         }
         until("the slave has all", || {
-            slave.broker.store.max_physical_offset() == master.broker.store.max_physical_offset()
+            slave.broker.store().max_physical_offset()
+                == master.broker.store().max_physical_offset()
         })
         .await;
         is_prefix(&slave, &master);

@@ -9,8 +9,8 @@ use rmq_protocol::frame::{Frame, Request};
 use rmq_protocol::headers::messages::pull::{PullMessageHeader, PullMessageReply};
 use rmq_protocol::headers::offsets::UpdateConsumerOffsetHeader;
 use rmq_protocol::names::{QueueId, QueueOffset};
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 use rmq_protocol::version::Language;
 use rmq_util::clock::TimestampMs;
 
@@ -23,10 +23,10 @@ const END: QueueOffset = QueueOffset(2);
 /// A broker on which the group `G` has consumed all messages of the topic `T`.
 async fn consumed(root: &Path) -> TestBroker {
     let broker = TestBroker::start(root, "").await;
-    broker.broker.topics.create_if_absent("T", 1, 6, 0).unwrap();
+    broker.broker.topics().create_if_absent("T", 1, 6, 0).unwrap();
     broker.store("T", 0, b"1", "");
     broker.store("T", 0, b"2", "");
-    broker.broker.offsets.commit("G", "T", QUEUE, END);
+    broker.broker.offsets().commit("G", "T", QUEUE, END);
     broker
 }
 
@@ -57,10 +57,12 @@ async fn a_pull_consumer_is_moved_by_its_next_pull() {
         commit_offset: END,
     };
     assert_eq!(
-        peer.call(Request::new(RequestCode::UpdateConsumerOffset, &commit)).await.response_code(),
+        peer.call(Request::with_header(RequestCode::UpdateConsumerOffset, &commit))
+            .await
+            .response_code(),
         ResponseCode::Success
     );
-    assert_eq!(broker.broker.offsets.get("G", "T", QUEUE), Some(QueueOffset(0)));
+    assert_eq!(broker.broker.offsets().get("G", "T", QUEUE), Some(QueueOffset(0)));
     let pull = PullMessageHeader {
         consumer_group: "G".into(),
         topic: "T".into(),
@@ -74,7 +76,7 @@ async fn a_pull_consumer_is_moved_by_its_next_pull() {
         sub_version: 0,
         expression_type: None,
     };
-    let answer = peer.call(Request::new(RequestCode::PullMessage, &pull)).await;
+    let answer = peer.call(Request::with_header(RequestCode::PullMessage, &pull)).await;
     assert_eq!(answer.response_code(), ResponseCode::PullOffsetMoved);
     assert_eq!(answer.header::<PullMessageReply>().unwrap().next_begin_offset, QueueOffset(0));
     broker.broker.stop().await;
@@ -89,7 +91,7 @@ async fn pull_consumers_of_a_broadcast_cannot_be_moved() {
     let answer = reset_to_first(&broker).await;
     assert_eq!(answer.response_code(), ResponseCode::SystemError);
     assert!(answer.remark.unwrap().contains("broadcasts to pull consumers"));
-    assert_eq!(broker.broker.offsets.get("G", "T", QUEUE), Some(END));
+    assert_eq!(broker.broker.offsets().get("G", "T", QUEUE), Some(END));
     broker.broker.stop().await;
 }
 
@@ -100,7 +102,7 @@ async fn each_member_gets_the_offsets_in_the_form_of_its_language() {
     let mut members = Vec::new();
     for language in [Language::Cpp, Language::Java] {
         let data = member(language.name(), ConsumeType::Passively, MessageModel::Clustering);
-        let heartbeat = Request::bare(RequestCode::HeartBeat).with_body(data.encode());
+        let heartbeat = Request::of(RequestCode::HeartBeat).with_body(data.encode());
         let mut raw = AsyncPeer::connect(&broker.address).await;
         assert_eq!(
             raw.ask_as(&heartbeat, language, 63).await.response_code(),

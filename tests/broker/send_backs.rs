@@ -8,8 +8,8 @@ use rmq_protocol::headers::messages::send_back::SendMessageBackHeader;
 use rmq_protocol::message::properties::property_value;
 use rmq_protocol::message::received::ReceivedMessage;
 use rmq_protocol::names::{GroupName, PhysicalOffset, QueueId};
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 use rmq_store::Appended;
 
 use crate::broker::golden::{exchanges, frame, head, replay};
@@ -19,7 +19,7 @@ use crate::support::async_connection::AsyncPeer;
 const SCHEDULE: &str = "SCHEDULE_TOPIC_XXXX";
 
 async fn send_back(broker: &TestBroker, header: &SendMessageBackHeader) -> Frame {
-    let request = Request::new(RequestCode::ConsumerSendMsgBack, header);
+    let request = Request::with_header(RequestCode::ConsumerSendMsgBack, header);
     AsyncPeer::connect(&broker.address).await.ask(&request, 5).await
 }
 
@@ -53,7 +53,7 @@ async fn under_sync_flush_what_was_taken_back_is_on_the_device() {
     let properties = "flushDiskType=SYNC_FLUSH\nflushIntervalCommitLog=3600000\n";
     let broker = TestBroker::start(root.path(), properties).await;
     let message = broker.store("T", 0, b"bad", "");
-    let store = &broker.broker.store;
+    let store = &broker.broker.store();
     let before = store.max_physical_offset();
     assert_eq!(
         send_back(&broker, &back("G", &message)).await.response_code(),
@@ -81,7 +81,7 @@ async fn a_retry_waits_for_its_level_and_keeps_what_the_message_was() {
     let theirs = head(&frame(&exchange.response));
     ours.2 = theirs.2;
     assert_eq!(ours, theirs);
-    let topic = broker.broker.topics.get(&format!("%RETRY%{group}")).unwrap();
+    let topic = broker.broker.topics().get(&format!("%RETRY%{group}")).unwrap();
     assert_eq!((topic.read_queue_nums, topic.write_queue_nums, topic.perm), (1, 1, 6));
     let origin = broker.stored("T", 2).remove(0);
     let [retry] = broker.stored(SCHEDULE, 2).try_into().unwrap();
@@ -131,12 +131,12 @@ async fn who_decides_how_often_a_message_is_tried() {
     let letter = broker.stored("%DLQ%never", 0).remove(0);
     assert_eq!((letter.reconsume_times, property(&letter, "DELAY")), (1, "0"));
     assert_eq!(property(&letter, "REAL_TOPIC"), "");
-    let topic = broker.broker.topics.get("%DLQ%never").unwrap();
+    let topic = broker.broker.topics().get("%DLQ%never").unwrap();
     assert_eq!((topic.read_queue_nums, topic.write_queue_nums, topic.perm), (1, 1, 6));
     // The limit of the group.
     let mut once = SubscriptionGroupConfig::new("once");
     once.retry_max_times = 0;
-    broker.broker.groups.put(once);
+    broker.broker.groups().put(once);
     assert_eq!(
         send_back(&broker, &back("once", &message)).await.response_code(),
         ResponseCode::Success
@@ -156,7 +156,7 @@ async fn who_decides_how_often_a_message_is_tried() {
     // The frames of old clients have version 0, and the limit in their requests does not count: the
     // limit of the group decides.
     let header = SendMessageBackHeader { max_reconsume_times: Some(0), ..back("old", &message) };
-    let request = Request::new(RequestCode::ConsumerSendMsgBack, &header).encode(5, false);
+    let request = Request::with_header(RequestCode::ConsumerSendMsgBack, &header).encode(5, false);
     let request = with_version_0(request);
     assert_eq!(frame(&request).version, 0);
     assert_eq!(replay(&broker, &request).await.response_code(), ResponseCode::Success);
@@ -174,7 +174,7 @@ async fn what_cannot_be_sent_back() {
         assert_eq!(head(&ours), head(&theirs), "{}", exchange.place);
     }
     let message = broker.store("T", 0, b"x", "");
-    let before = broker.broker.store.max_physical_offset();
+    let before = broker.broker.store().max_physical_offset();
     // Inside a record, at the end of the log, before its start.
     for offset in [message.physical_offset.plus(4), before, PhysicalOffset(-1)] {
         let header = SendMessageBackHeader { offset, ..back("G", &message) };
@@ -187,16 +187,17 @@ async fn what_cannot_be_sent_back() {
     }
     let mut drops = SubscriptionGroupConfig::new("drops");
     drops.retry_queue_nums = 0;
-    broker.broker.groups.put(drops);
+    broker.broker.groups().put(drops);
     let answer = send_back(&broker, &back("drops", &message)).await;
     assert_eq!((answer.response_code(), answer.remark), (ResponseCode::Success, None));
-    let mut closed = (*broker.broker.topics.create_if_absent("%RETRY%C", 1, 6, 0).unwrap()).clone();
+    let mut closed =
+        (*broker.broker.topics().create_if_absent("%RETRY%C", 1, 6, 0).unwrap()).clone();
     closed.perm = 4;
-    broker.broker.topics.put(closed);
+    broker.broker.topics().put(closed);
     let answer = send_back(&broker, &back("C", &message)).await;
     let remark = "the topic[%RETRY%C] sending message is forbidden".to_owned();
     assert_eq!((answer.response_code(), answer.remark), (ResponseCode::NoPermission, Some(remark)));
-    assert_eq!(broker.broker.store.max_physical_offset(), before);
+    assert_eq!(broker.broker.store().max_physical_offset(), before);
     broker.broker.stop().await;
 
     let root = tempfile::tempdir().unwrap();
@@ -233,7 +234,8 @@ async fn plain_sends_to_a_retry_topic_end_among_the_dead_letters_too() {
             max_reconsume_times: most,
             ..SendMessageHeader::default()
         };
-        let answer = raw.ask(&Request::short(code, &header).with_body(&b"x"[..]), 1).await;
+        let answer =
+            raw.ask(&Request::with_short_header(code, &header).with_body(&b"x"[..]), 1).await;
         assert_eq!(
             (answer.response_code(), answer.remark.as_deref()),
             (ResponseCode::Success, None)
@@ -276,7 +278,7 @@ async fn a_retry_goes_to_a_queue_that_the_retry_topic_has() {
     send_back(&broker, &header).await;
     let raised =
         SubscriptionGroupConfig { retry_queue_nums: 100, ..SubscriptionGroupConfig::new("G") };
-    broker.broker.groups.put(raised);
+    broker.broker.groups().put(raised);
     for _ in 0..4 {
         send_back(&broker, &header).await;
     }

@@ -9,8 +9,8 @@ use rmq_protocol::message::batch::BatchMessage;
 use rmq_protocol::message::properties::properties;
 use rmq_protocol::message::record::parse_offset_message_id;
 use rmq_protocol::names::{PhysicalOffset, QueueId, QueueOffset};
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 use rmq_util::clock::TimestampMs;
 
 use crate::broker::golden::{Head, Row, exchanges, frame, head, replay, rows};
@@ -31,7 +31,7 @@ fn header(topic: &str) -> SendMessageHeader<'_> {
 }
 
 fn send(header: &SendMessageHeader<'_>, body: &[u8]) -> Request {
-    Request::short(RequestCode::SendMessageV2, header).with_body(body.to_vec())
+    Request::with_short_header(RequestCode::SendMessageV2, header).with_body(body.to_vec())
 }
 
 fn batch(header: &SendMessageHeader<'_>, messages: &[(&[u8], &str)]) -> Request {
@@ -39,7 +39,7 @@ fn batch(header: &SendMessageHeader<'_>, messages: &[(&[u8], &str)]) -> Request 
     for (text, properties) in messages {
         BatchMessage { flag: 3, body: text, properties }.encode(&mut body).unwrap();
     }
-    Request::short(RequestCode::SendBatchMessage, header).with_body(body)
+    Request::with_short_header(RequestCode::SendBatchMessage, header).with_body(body)
 }
 
 /// Returns the properties by name. Fails when a name occurs twice.
@@ -69,7 +69,7 @@ fn place(broker: &TestBroker, answer: &Frame) -> (i32, i64) {
 /// Returns the topic of the record at `offset`.
 fn topic_at(broker: &TestBroker, offset: PhysicalOffset) -> String {
     broker.dispatched();
-    for (topic, queues) in broker.broker.store.topics() {
+    for (topic, queues) in broker.broker.store().topics() {
         for queue in queues {
             if broker.stored(&topic, queue.0).iter().any(|m| m.physical_offset == offset) {
                 return topic.to_string();
@@ -81,13 +81,13 @@ fn topic_at(broker: &TestBroker, offset: PhysicalOffset) -> String {
 
 /// Sends a request that the broker must reject without storing any of it.
 async fn refused(broker: &TestBroker, request: &Request, code: ResponseCode, remark: &str) {
-    let before = broker.broker.store.max_physical_offset();
+    let before = broker.broker.store().max_physical_offset();
     let answer = AsyncPeer::connect(&broker.address).await.ask(request, 77).await;
     assert_eq!((answer.response_code(), answer.remark.as_deref()), (code, Some(remark)));
     // Apache sets these fields before it checks anything.
     assert_eq!(answer.fields().get("MSG_REGION").unwrap().as_deref(), Some("DefaultRegion"));
     assert_eq!(answer.fields().get("TRACE_ON").unwrap().as_deref(), Some("true"));
-    assert_eq!(broker.broker.store.max_physical_offset(), before);
+    assert_eq!(broker.broker.store().max_physical_offset(), before);
 }
 
 const ILLEGAL: &str = "the message is illegal, maybe msg body or properties length not matched. \
@@ -134,7 +134,7 @@ async fn captured_sends_are_answered_the_same() {
     raw.write(&oneway).await;
     // Another thread creates the topic, and no response tells when it is done.
     let topic = "oneway_ang5s_11";
-    let stored = || broker.broker.store.max_offset(topic, QueueId(0)) > QueueOffset(0);
+    let stored = || broker.broker.store().max_offset(topic, QueueId(0)) > QueueOffset(0);
     until("the oneway", stored).await;
     assert_eq!(&broker.stored(topic, 0)[0].body[..], b"o0");
     // The next response belongs to the next request: the one-way send has none.
@@ -163,7 +163,7 @@ async fn a_single_message_is_stored_as_sent() {
         reconsume_times: Some(4),
         ..header("Single")
     };
-    let long = Request::new(RequestCode::SendMessage, &asked).with_body(&b"one"[..]);
+    let long = Request::with_header(RequestCode::SendMessage, &asked).with_body(&b"one"[..]);
     assert_eq!(place(&broker, &raw.ask(&long, 1).await), (2, 0));
     assert_eq!(place(&broker, &raw.ask(&send(&asked, "zwei \u{fc}".as_bytes()), 2).await), (2, 1));
     let stored = broker.stored("Single", 2);
@@ -243,7 +243,7 @@ async fn the_header_can_mark_a_batch_too() {
     let mut raw = AsyncPeer::connect(&broker.address).await;
     let asked = SendMessageHeader { batch: true, ..header("Batch") };
     let body = batch(&asked, &[(b"a", ""), (b"b", "")]).body;
-    for request in [Request::new(RequestCode::SendMessage, &asked), send(&asked, b"")] {
+    for request in [Request::with_header(RequestCode::SendMessage, &asked), send(&asked, b"")] {
         assert_eq!(
             raw.ask(&request.with_body(body.clone()), 1).await.response_code(),
             ResponseCode::Success
@@ -323,7 +323,7 @@ async fn sends_create_topics_as_they_may() {
     for (topic, asked, made) in [("Four", 4, 4), ("Many", 100, 8), ("One", 1, 1)] {
         let asked = SendMessageHeader { default_topic_queue_nums: asked, ..header(topic) };
         assert_eq!(place(&broker, &raw.ask(&send(&asked, b"x"), 1).await), (0, 0));
-        let topic = broker.broker.topics.get(topic).unwrap();
+        let topic = broker.broker.topics().get(topic).unwrap();
         let queues = (topic.read_queue_nums, topic.write_queue_nums);
         assert_eq!((queues, topic.perm), ((made, made), 6));
     }
@@ -335,7 +335,7 @@ async fn sends_create_topics_as_they_may() {
     };
     let heir = SendMessageHeader { default_topic: "missing".into(), ..header("Heir") };
     refused(&broker, &send(&heir, b"x"), ResponseCode::TopicNotExist, &unknown("Heir")).await;
-    assert!(broker.broker.topics.get("Heir").is_none());
+    assert!(broker.broker.topics().get("Heir").is_none());
     let retry = SendMessageHeader { topic: "%RETRY%g".into(), ..heir };
     assert_eq!(place(&broker, &raw.ask(&send(&retry, b"x"), 1).await), (0, 0));
     broker.broker.stop().await;
@@ -344,7 +344,7 @@ async fn sends_create_topics_as_they_may() {
     let broker = TestBroker::start(root.path(), "autoCreateTopicEnable=false\n").await;
     refused(&broker, &send(&header("New"), b"x"), ResponseCode::TopicNotExist, &unknown("New"))
         .await;
-    assert!(broker.broker.topics.get("New").is_none());
+    assert!(broker.broker.topics().get("New").is_none());
     broker.broker.stop().await;
 }
 
@@ -534,7 +534,7 @@ async fn a_store_that_takes_nothing_is_no_hanging_send() {
     let broker = TestBroker::start(root.path(), "").await;
     let mut raw = AsyncPeer::connect(&broker.address).await;
     raw.ask(&send(&header("T"), b"x"), 1).await;
-    broker.broker.store.close().unwrap();
+    broker.broker.store().close().unwrap();
     let answer = raw.ask(&send(&header("T"), b"y"), 2).await;
     assert_eq!(answer.response_code(), ResponseCode::ServiceNotAvailable);
     assert!(answer.remark.unwrap().starts_with("service not available now"));

@@ -42,11 +42,11 @@ async fn a_list_says_which_addresses_get_the_log() {
     assert!(is_admitted(&master).await);
     for (list, admits) in [("10.0.0.1;10.0.1.*", false), ("10.0.0.1;127.0.0.*", true)] {
         let change = properties::parse(&format!("slaveAllowList={list}"));
-        master.broker.live_config.change(&change, |_| Ok(()), |_| ()).unwrap();
+        master.broker.live_config().update(&change, |_| Ok(()), |_| ()).unwrap();
         assert_eq!(is_admitted(&master).await, admits, "{list}");
     }
     let wrong = properties::parse("slaveAllowList=10.0.0");
-    assert!(master.broker.live_config.change(&wrong, |_| Ok(()), |_| ()).is_err());
+    assert!(master.broker.live_config().update(&wrong, |_| Ok(()), |_| ()).is_err());
     master.broker.stop().await;
 }
 
@@ -125,7 +125,7 @@ async fn only_an_administrators_own_signature_counts() {
     assert!(!signs(&master, |number| signature(("any-user", "12345678"), number)).await);
     assert!(!signs(&master, |number| signature(("nobody-here", "12345678"), number)).await);
     assert!(!signs(&master, |_| "x".repeat(2000)).await);
-    assert_eq!(master.broker.acknowledged.connected(), 0);
+    assert_eq!(master.broker.acknowledged().connected(), 0);
     master.broker.stop().await;
 }
 

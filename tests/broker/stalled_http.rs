@@ -12,11 +12,10 @@ use hyper::client::conn::http2::{self, SendRequest};
 use hyper::{Request, StatusCode};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use prost::Message;
-use rmq::engine::protocol::grpc::definition::{Role, Settings, Subscription};
-use rmq::engine::protocol::grpc::service::{Command, TelemetryCommand};
-use rmq_protocol::grpc::calls::ReceiveMessageRequest;
-use rmq_protocol::grpc::frozen::ClientType;
-use rmq_protocol::grpc::shared::{MessageQueue, Resource, SubscriptionEntry};
+use rmq_protocol::grpc::calls::{Command, ReceiveMessageRequest, TelemetryCommand};
+use rmq_protocol::grpc::shared::{
+    ClientType, MessageQueue, Resource, Role, Settings, Subscription, SubscriptionEntry,
+};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
@@ -86,7 +85,7 @@ fn telemetry() -> Request<Body> {
 async fn a_connection_is_closed_in_whatever_state_its_client_stalls() {
     let root = tempfile::tempdir().unwrap();
     let broker = TestBroker::start(root.path(), SHORT_LIMIT).await;
-    broker.broker.topics.create_if_absent("T", 1, 6, 0);
+    broker.broker.topics().create_if_absent("T", 1, 6, 0);
     let half_a_body = "POST /apache.rocketmq.v2.MessagingService/SendMessage HTTP/1.1\r\n\
                        Content-Length: 9\r\n\r\n\0";
     let mut streams = Vec::new();
@@ -116,7 +115,7 @@ async fn a_connection_is_closed_in_whatever_state_its_client_stalls() {
 async fn long_polls_and_telemetry_streams_outlast_the_idle_limit() {
     let root = tempfile::tempdir().unwrap();
     let broker = TestBroker::start(root.path(), SHORT_LIMIT).await;
-    broker.broker.topics.create_if_absent("T", 1, 6, 0);
+    broker.broker.topics().create_if_absent("T", 1, 6, 0);
     let (mut streaming, connection) = connect(&broker, 65_535).await;
     let mut commands = streaming.send_request(telemetry()).await.unwrap().into_body();
     commands.frame().await.unwrap().unwrap();
@@ -147,7 +146,7 @@ async fn the_oldest_stalled_connections_make_room_for_new_ones() {
     rmq_node::host::open_files::raise_limit();
     let root = tempfile::tempdir().unwrap();
     let broker = TestBroker::start(root.path(), "serverChannelMaxIdleTimeSeconds=3600\n").await;
-    broker.broker.topics.create_if_absent("T", 1, 6, 0);
+    broker.broker.topics().create_if_absent("T", 1, 6, 0);
     let (mut streaming, connection) = connect(&broker, 65_535).await;
     let mut commands = streaming.send_request(telemetry()).await.unwrap().into_body();
     commands.frame().await.unwrap().unwrap();

@@ -4,8 +4,8 @@ use rmq_protocol::bodies::groups::heartbeat::{
     ConsumeType, HeartbeatData, MessageModel, SubscriptionData,
 };
 use rmq_protocol::frame::Request;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 use serde_json::{Value, json};
 
 use crate::broker::losses::{FIRST, SECOND, Shop, expect, survey};
@@ -43,9 +43,9 @@ async fn the_pulls_and_locks_of_a_queue_show_what_its_oldest_message_waits_for()
         json!({"topic": "T", "brokerName": shop.running.broker.config().broker_name, "queueId": 0}),
     ];
     let lock = json!({"consumerGroup": "g", "clientId": "killed", "mqSet": queues}).to_string();
-    shop.ok(Request::bare(RequestCode::LockBatchMq).with_body(lock.clone())).await;
+    shop.ok(Request::of(RequestCode::LockBatchMq).with_body(lock.clone())).await;
     assert_eq!(cause(&shop, 0).await, json!(["lock", "killed"]));
-    shop.ok(Request::bare(RequestCode::UnlockBatchMq).with_body(lock)).await;
+    shop.ok(Request::of(RequestCode::UnlockBatchMq).with_body(lock)).await;
 
     listener.call(pull("g", FIRST, 0)).await;
     assert_eq!(cause(&shop, 0).await, json!(["listener", "listener"]));

@@ -7,9 +7,8 @@ use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
 use rmq_protocol::frame::{Frame, Request};
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 use rmq_store::Moment;
 use rmq_util::clock::TimestampMs;
 use serde_json::Value;
@@ -181,7 +180,7 @@ impl Master {
     }
 
     fn begin_next_file(&self) {
-        let file = || self.running.broker.store.max_physical_offset().0 / FILE_LEN;
+        let file = || self.running.broker.store().max_physical_offset().0 / FILE_LEN;
         let current = file();
         while file() == current {
             self.running.store("Filler", 0, &[0; 10_000], "");
@@ -195,7 +194,7 @@ impl Master {
 
     fn clean(&self) -> usize {
         let moment = Moment { time: TimestampMs::now(), hour: 4 };
-        tokio::task::block_in_place(|| self.running.broker.store.clean(moment)).unwrap().log_files
+        tokio::task::block_in_place(|| self.running.broker.store().clean(moment)).unwrap().log_files
     }
 
     /// Checks that the groups get the messages of `rounds`, and a new one for a member that connects late.
@@ -228,7 +227,7 @@ impl Master {
         loop {
             let losses =
                 survey(&self.peer, "archive").await["losses"].as_array().map_or(0, Vec::len);
-            let policies = self.ok(Request::of(RequestKind::SurveyPolicies)).await;
+            let policies = self.ok(Request::of(RequestCode::SurveyPolicies)).await;
             let policies: Value = serde_json::from_slice(policies.body()).unwrap();
             let covered = policies["entries"][0]["covered"].as_array().map_or(0, Vec::len);
             if losses >= least(Journal::Losses) && covered >= least(Journal::Marks) {

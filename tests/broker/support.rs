@@ -4,8 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use rmq_broker::Broker;
-use rmq_broker::config::BrokerConfig;
-use rmq_broker::config::added::{AddedKeys, BrokerSettings};
+use rmq_broker::config::keys::BrokerConfig;
 use rmq_broker::config::start_error::StartError;
 use rmq_node::BrokerOptions;
 use rmq_protocol::bodies::Body;
@@ -13,9 +12,9 @@ use rmq_protocol::bodies::groups::heartbeat::{ConsumerData, HeartbeatData, Subsc
 use rmq_protocol::frame::{Frame, Request};
 use rmq_protocol::message::received::ReceivedMessage;
 use rmq_protocol::names::{ClientId, GroupName, QueueId, TopicName};
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_protocol::request::signature::Credentials;
-use rmq_protocol::request::table::RequestCode;
 use rmq_remoting::client::Client;
 use rmq_remoting::connection::{Connection, Router};
 use rmq_store::{Appended, Disk, OsDisk, ReadLimits, ReadStatus};
@@ -26,14 +25,26 @@ use crate::support::node_process::ON_ANY_DISK;
 use crate::support::ports::free_port;
 use crate::support::stores::{Message, group};
 use crate::support::waiting::{PATIENCE, until};
+use rmq_broker::state::catalog::table_file::TableFolder;
 
 /// Parses lines of `key=value` into a configuration.
 pub fn config(text: &str) -> BrokerConfig {
     let settings = properties::parse(text).into_iter().map(|line| (line.key, line.value)).collect();
     let options = BrokerOptions { settings, ..BrokerOptions::default() };
-    let (config, warnings) = options.load().unwrap();
+    let (config, _, warnings) = options.load().unwrap();
     assert_eq!(warnings, []);
     config
+}
+
+/// The folder with the tables of a broker that has `config`.
+pub fn tables_of(config: &BrokerConfig) -> TableFolder {
+    TableFolder::new(Arc::new(OsDisk), config)
+}
+
+/// Returns why a broker with `config` does not start.
+pub async fn start_error(config: BrokerConfig) -> StartError {
+    let started = Broker::start(Arc::new(OsDisk), config, None, None, None).await;
+    started.err().expect("the broker has started")
 }
 
 /// Keeps a broker on a machine with a slow disk from rejecting sends.
@@ -100,14 +111,8 @@ impl TestBroker {
              serverChannelMaxIdleTimeSeconds=3600\n{PATIENT}{properties}",
             root.display()
         );
-        let mut settings = BrokerSettings::from(config(&text));
-        for line in properties::parse(&text)
-            .iter()
-            .filter(|line| AddedKeys::key_names().any(|key| key == line.key))
-        {
-            settings.set(&line.key, &line.value).unwrap();
-        }
-        let broker = Broker::start_with(disk, settings, file.map(Path::to_owned), None).await?;
+        let file = file.map(Path::to_owned);
+        let broker = Broker::start(disk, config(&text), file, None, None).await?;
         Ok(Self { broker, address: format!("127.0.0.1:{port}") })
     }
 
@@ -127,7 +132,7 @@ impl TestBroker {
 
     /// Stores a message and waits until it can be read.
     pub fn store(&self, topic: &str, queue: i32, body: &[u8], properties: &str) -> Appended {
-        let store = &self.broker.store;
+        let store = &self.broker.store();
         let config = self.broker.config().store_config();
         let message =
             Message { properties: properties.to_owned(), ..Message::new(topic, queue, body) };
@@ -141,13 +146,13 @@ impl TestBroker {
 
     /// Waits until all stored messages can be read.
     pub fn dispatched(&self) {
-        until("dispatch has caught up", || self.broker.store.dispatch_behind_bytes() == 0);
+        until("dispatch has caught up", || self.broker.store().dispatch_behind_bytes() == 0);
     }
 
     /// Returns all messages of a queue.
     pub fn stored(&self, topic: &str, queue: i32) -> Vec<ReceivedMessage> {
         self.dispatched();
-        let store = &self.broker.store;
+        let store = &self.broker.store();
         let queue = QueueId(queue);
         let mut messages = Vec::new();
         let mut at = store.min_offset(topic, queue);
@@ -199,7 +204,7 @@ impl TestClient {
     }
 
     pub async fn heartbeat(&self, data: &HeartbeatData) {
-        let request = Request::bare(RequestCode::HeartBeat).with_body(data.encode());
+        let request = Request::of(RequestCode::HeartBeat).with_body(data.encode());
         let reply = self.call(request).await;
         assert_eq!((reply.response_code(), reply.remark), (ResponseCode::Success, None));
     }
@@ -212,7 +217,7 @@ impl TestClient {
     /// Returns whether the broker has sent no request. It waits for the response to another request
     /// first, because the connection keeps the order.
     pub async fn heard_nothing(&mut self) -> bool {
-        self.call(Request::bare(RequestCode::GetSystemTopicListFromBroker)).await;
+        self.call(Request::of(RequestCode::GetSystemTopicListFromBroker)).await;
         self.pushed.is_empty()
     }
 

@@ -3,8 +3,8 @@
 
 use rmq_protocol::frame::Request;
 use rmq_protocol::headers::messages::send::{SendMessageHeader, SendMessageReply};
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 use rmq_util::clock::TimestampMs;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -25,14 +25,14 @@ fn send(properties: &str) -> Request {
         properties: Some(properties.into()),
         ..SendMessageHeader::default()
     };
-    Request::short(RequestCode::SendMessageV2, &header).with_body(b"body".to_vec())
+    Request::with_short_header(RequestCode::SendMessageV2, &header).with_body(b"body".to_vec())
 }
 
 /// Connects a slave that reports `offset`; the test sends its later reports.
 pub async fn slave_of(broker: &TestBroker, offset: i64) -> TcpStream {
     let mut slave = TcpStream::connect(broker.replication_address()).await.unwrap();
     slave.write_i64(offset).await.unwrap();
-    until("the slave is connected", || broker.broker.acknowledged.connected() > 0).await;
+    until("the slave is connected", || broker.broker.acknowledged().connected() > 0).await;
     slave
 }
 
@@ -43,7 +43,7 @@ async fn an_answer_comes_when_a_slave_has_the_message() {
     let broker = TestBroker::start(root.path(), &format!("{SYNC}slaveTimeout=600000\n")).await;
     let mut slave = slave_of(&broker, 0).await;
     let mut raw = AsyncPeer::connect(&broker.address).await;
-    let store = &broker.broker.store;
+    let store = &broker.broker.store();
     let mut ends = Vec::new();
     for opaque in 0..3 {
         raw.send(&send(""), opaque).await;
@@ -75,7 +75,7 @@ async fn a_slave_that_is_late_or_far_behind_is_told_of() {
     let broker = TestBroker::start(root.path(), &properties).await;
     let mut raw = AsyncPeer::connect(&broker.address).await;
     assert_eq!(raw.ask(&send(""), 1).await.response_code(), ResponseCode::SlaveNotAvailable);
-    let max = broker.broker.store.max_physical_offset().0;
+    let max = broker.broker.store().max_physical_offset().0;
     let mut slave = slave_of(&broker, max).await;
     let late = raw.ask(&send(""), 2).await;
     let reply: SendMessageReply = late.header().unwrap();
@@ -85,10 +85,10 @@ async fn a_slave_that_is_late_or_far_behind_is_told_of() {
     );
     // The slave is now more than `haSlaveFallbehindMax` behind.
     assert_eq!(raw.ask(&send(""), 3).await.response_code(), ResponseCode::SlaveNotAvailable);
-    slave.write_i64(broker.broker.store.max_physical_offset().0).await.unwrap();
+    slave.write_i64(broker.broker.store().max_physical_offset().0).await.unwrap();
     // The master still sends its log to the slave.
     let mut received = 0;
-    while received < broker.broker.store.max_physical_offset().0 - max {
+    while received < broker.broker.store().max_physical_offset().0 - max {
         let at = slave.read_i64().await.unwrap();
         let len = slave.read_i32().await.unwrap();
         assert_eq!(at, max + received);
@@ -97,7 +97,7 @@ async fn a_slave_that_is_late_or_far_behind_is_told_of() {
         received += i64::from(len);
     }
     drop(slave);
-    until("the slave is gone", || broker.broker.acknowledged.connected() == 0).await;
+    until("the slave is gone", || broker.broker.acknowledged().connected() == 0).await;
     assert_eq!(raw.ask(&send(""), 4).await.response_code(), ResponseCode::SlaveNotAvailable);
     broker.broker.stop().await;
 }
@@ -111,14 +111,14 @@ async fn what_is_acknowledged_is_on_the_slave() {
     let properties =
         format!("brokerRole=SLAVE\nbrokerId=1\nhaMasterAddress={}\n", broker.replication_address());
     let slave = TestBroker::start(slave_root.path(), &properties).await;
-    until("the slave is connected", || broker.broker.acknowledged.connected() == 1).await;
+    until("the slave is connected", || broker.broker.acknowledged().connected() == 1).await;
     let mut raw = AsyncPeer::connect(&broker.address).await;
     for opaque in 1..200 {
         let answer = raw.ask(&send(""), opaque).await;
         assert_eq!(answer.response_code(), ResponseCode::Success);
         assert_eq!(
-            slave.broker.store.max_physical_offset(),
-            broker.broker.store.max_physical_offset()
+            slave.broker.store().max_physical_offset(),
+            broker.broker.store().max_physical_offset()
         );
     }
     broker.broker.stop().await;

@@ -44,7 +44,7 @@ impl Master {
         // The broker appends the frames of one write together.
         let frames = sends.iter().zip(0..).flat_map(|(send, opaque)| send.encode(opaque, false));
         producer.write(&frames.collect::<Vec<u8>>()).await;
-        let store = &shop.running.broker.store;
+        let store = &shop.running.broker.store();
         until("all are stored", || store.max_offset("T", QueueId(0)).0 == 4).await;
         let stored = shop.running.stored("T", 0);
         let ends =
@@ -58,7 +58,8 @@ impl Master {
     /// Waits until the master has handled all reports of the slave.
     async fn disconnect(&self, mut slave: TcpStream) {
         slave.shutdown().await.unwrap();
-        until("the slave is gone", || self.shop.running.broker.acknowledged.connected() == 0).await;
+        until("the slave is gone", || self.shop.running.broker.acknowledged().connected() == 0)
+            .await;
     }
 
     /// Reads the answers up to that of a further send, which waits for no slave.
@@ -106,7 +107,7 @@ async fn a_request_for_the_log_or_a_report_beyond_its_end_confirms_no_send() {
     master.disconnect(slave).await;
     let mut slave = slave_of(&master.shop.running, master.ends[2]).await;
     slave.write_i64(i64::MAX).await.unwrap();
-    until("the master closes", || master.shop.running.broker.acknowledged.connected() == 0).await;
+    until("the master closes", || master.shop.running.broker.acknowledged().connected() == 0).await;
     master.read_answers().await;
     assert_eq!(master.confirmed, [0; 0]);
     master.shop.running.broker.stop().await;

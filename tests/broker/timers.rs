@@ -9,8 +9,8 @@ use rmq_protocol::headers::messages::recall::RecallMessageHeader;
 use rmq_protocol::headers::messages::send::SendMessageHeader;
 use rmq_protocol::message::recall_handle::RecallHandle;
 use rmq_protocol::names::{QueueId, QueueOffset};
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 use rmq_store::{Disk, DiskSpace, Moment};
 use rmq_util::clock::TimestampMs;
 
@@ -45,7 +45,7 @@ fn delivered(broker: &TestBroker) -> Vec<(String, TimestampMs)> {
 }
 
 async fn until_delivered(broker: &TestBroker, count: i64) {
-    let end = || broker.broker.store.max_offset("T", QUEUE) >= QueueOffset(count);
+    let end = || broker.broker.store().max_offset("T", QUEUE) >= QueueOffset(count);
     until(&format!("timer message {count} is delivered"), end).await;
 }
 
@@ -63,12 +63,12 @@ async fn messages_are_delivered_in_the_order_of_their_times() {
     assert_eq!((&*past.0, &*first.0, &*second.0), ("past", "soon", "late"));
     assert!(first.1 >= soon && second.1 >= late, "{first:?} {soon} {second:?} {late}");
     // The units of the timer topic are the list of due times.
-    let units = broker.broker.store.units(TIMER, QueueId(0), QueueOffset(0), 9).unwrap();
+    let units = broker.broker.store().units(TIMER, QueueId(0), QueueOffset(0), 9).unwrap();
     assert_eq!(units.iter().map(|unit| unit.tags_code).collect::<Vec<_>>(), [late.0, soon.0]);
     for text in ["TIMER_DELAY_SEC\u{1}soon", "TIMER_DELAY_MS\u{1}9223372036854775807"] {
         assert_eq!(raw.ask(&message(text), 2).await.response_code(), ResponseCode::MessageIllegal);
     }
-    let limit = Request::bare(RequestCode::UpdateBrokerConfig).with_body("timerMaxDelaySec=60");
+    let limit = Request::of(RequestCode::UpdateBrokerConfig).with_body("timerMaxDelaySec=60");
     assert_eq!(raw.ask(&limit, 3).await.response_code(), ResponseCode::Success);
     assert_eq!(
         raw.ask(&message("TIMER_DELAY_SEC\u{1}60"), 3).await.response_code(),
@@ -80,7 +80,7 @@ async fn messages_are_delivered_in_the_order_of_their_times() {
     );
     let half = message("TIMER_DELAY_SEC\u{1}61\u{2}TRAN_MSG\u{1}true\u{2}PGROUP\u{1}P");
     assert_eq!(raw.ask(&half, 3).await.response_code(), ResponseCode::MessageIllegal);
-    let off = Request::bare(RequestCode::UpdateBrokerConfig).with_body("timerWheelEnable=false");
+    let off = Request::of(RequestCode::UpdateBrokerConfig).with_body("timerWheelEnable=false");
     assert_eq!(raw.ask(&off, 3).await.response_code(), ResponseCode::Success);
     assert_eq!(
         raw.ask(&message("TIMER_DELAY_SEC\u{1}1"), 4).await.response_code(),
@@ -138,7 +138,7 @@ async fn a_recalled_message_is_not_delivered() {
         let recall_handle = RecallHandle::new("T", "broker-a", due, id).to_string();
         let header =
             RecallMessageHeader { producer_group: "P".into(), topic: topic.into(), recall_handle };
-        Request::new(RequestCode::RecallMessage, &header)
+        Request::with_header(RequestCode::RecallMessage, &header)
     };
     assert_eq!(
         raw.ask(&recall("T", due, "recalled"), 2).await.response_code(),
@@ -159,7 +159,7 @@ async fn a_recalled_message_is_not_delivered() {
         ResponseCode::SystemError
     );
     let later = format!("startAcceptSendRequestTimeStamp={}", i64::MAX);
-    raw.ask(&Request::bare(RequestCode::UpdateBrokerConfig).with_body(later), 5).await;
+    raw.ask(&Request::of(RequestCode::UpdateBrokerConfig).with_body(later), 5).await;
     assert_eq!(
         raw.ask(&recall("T", due, "recalled"), 6).await.response_code(),
         ResponseCode::ServiceNotAvailable
@@ -177,8 +177,8 @@ async fn a_waiting_message_outlives_its_log_file() {
     send_for(&mut raw, 1, "early").await;
     until_delivered(&broker, 1).await;
     let due = send_for(&mut raw, HOUR, "waiting").await;
-    let store = &broker.broker.store;
-    broker.broker.topics.create_if_absent("Other", 1, 6, 0);
+    let store = &broker.broker.store();
+    broker.broker.topics().create_if_absent("Other", 1, 6, 0);
     while store.max_physical_offset().0 <= 1_048_576 {
         broker.store("Other", 0, &[b'x'; 100_000], "");
     }
@@ -187,7 +187,8 @@ async fn a_waiting_message_outlives_its_log_file() {
     file.set_modified(SystemTime::now() - Duration::from_secs(4 * 86_400)).unwrap();
     let moment = Moment { hour: 4, ..Moment::at(TimestampMs::now()) };
     let cleaning = broker.broker.clone();
-    let cleaned = tokio::task::spawn_blocking(move || cleaning.store.clean(moment).unwrap()).await;
+    let cleaned =
+        tokio::task::spawn_blocking(move || cleaning.store().clean(moment).unwrap()).await;
     assert_eq!(cleaned.unwrap().log_files, 1);
     assert!(store.min_physical_offset().0 > 0);
     clock.skip(HOUR);
@@ -218,14 +219,17 @@ async fn timers_are_refused_when_those_that_wait_take_two_fifths_of_the_disk() {
     disk.set_hook(Arc::new(SmallDisk));
     let broker =
         TestBroker::start_with(&(Arc::new(disk) as Arc<dyn Disk>), root.path(), "", None).await;
-    broker.broker.topics.create_if_absent("T", 1, 6, 0);
+    broker.broker.topics().create_if_absent("T", 1, 6, 0);
     let peer = TestClient::new(&broker.address);
     let send = async |properties: &str| {
         let properties = Some(properties.into());
         let header =
             SendMessageHeader { topic: "T".into(), properties, ..SendMessageHeader::default() };
-        peer.call(Request::short(RequestCode::SendMessageV2, &header).with_body(vec![0; 1_000_000]))
-            .await
+        peer.call(
+            Request::with_short_header(RequestCode::SendMessageV2, &header)
+                .with_body(vec![0; 1_000_000]),
+        )
+        .await
     };
     // Two fifths are 26.8 messages.
     for waiting in 1..=27 {
@@ -234,7 +238,8 @@ async fn timers_are_refused_when_those_that_wait_take_two_fifths_of_the_disk() {
             ResponseCode::Success,
             "message {waiting}"
         );
-        in_task::until("the timer is counted", || broker.broker.timers.waiting() == waiting).await;
+        in_task::until("the timer is counted", || broker.broker.timers().waiting() == waiting)
+            .await;
     }
     let refusal = send("TIMER_DELAY_SEC\u{1}3600").await;
     assert_eq!(refusal.response_code(), ResponseCode::ServiceNotAvailable);

@@ -6,21 +6,21 @@ use std::thread;
 use std::time::Duration;
 
 use nix::sys::stat::Mode;
-use rmq_broker::config::BrokerConfig;
+use rmq_broker::config::keys::BrokerConfig;
 use rmq_broker::state::catalog::Topics;
 use rmq_broker::state::catalog::wake::Wake;
 use rmq_protocol::bodies::topic_config::TopicConfig;
 use rmq_protocol::frame::Request;
 use rmq_protocol::headers::topics::TopicHeader;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 
-use crate::broker::support::{TestBroker, TestClient};
+use crate::broker::support::{TestBroker, TestClient, tables_of};
 
 fn open(root: &std::path::Path, properties: &str) -> (BrokerConfig, Topics) {
     let text = format!("brokerName=b\nstorePathRootDir={}\n{properties}", root.display());
     let config = crate::broker::support::config(&text);
-    let topics = Topics::open(&config, Wake::default()).unwrap();
+    let topics = Topics::open(&tables_of(&config), &config, Wake::default()).unwrap();
     (config, topics)
 }
 
@@ -39,7 +39,13 @@ fn send(
     queues: i32,
     unit_mode: bool,
 ) -> Option<Arc<TopicConfig>> {
-    topics.create_all(vec![topics.for_send(config, topic, default_topic, queues, unit_mode)?]);
+    topics.create_all(vec![topics.created_by_send(
+        config,
+        topic,
+        default_topic,
+        queues,
+        unit_mode,
+    )?]);
     topics.get(topic)
 }
 
@@ -67,7 +73,7 @@ fn a_send_creates_a_topic_after_the_default_topic() {
 fn what_exists_waits_for_no_write() {
     let root = tempfile::tempdir().unwrap();
     let (config, topics) = open(root.path(), "");
-    let topic = |name| topics.for_send(&config, name, "TBW102", 4, false).unwrap();
+    let topic = |name| topics.created_by_send(&config, name, "TBW102", 4, false).unwrap();
     let known = topic("known");
     let new = topic("new");
     fill(&topics);
@@ -240,11 +246,11 @@ async fn the_settings_of_one_topic() {
     let broker = TestBroker::start(root.path(), "").await;
     let settings =
         TopicConfig { read_queue_nums: 3, perm: 4, topic_sys_flag: 1, ..TopicConfig::new("T", 2) };
-    broker.broker.topics.put(settings);
+    broker.broker.topics().put(settings);
     let peer = TestClient::new(&broker.address);
     let ask = |topic: &str| {
         let header = TopicHeader { topic: topic.into() };
-        peer.call(Request::new(RequestCode::GetTopicConfig, &header))
+        peer.call(Request::with_header(RequestCode::GetTopicConfig, &header))
     };
     let answer = ask("T").await;
     assert_eq!((answer.response_code(), &answer.remark), (ResponseCode::Success, &None));

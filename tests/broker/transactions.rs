@@ -16,8 +16,8 @@ use rmq_protocol::message::properties::property_value;
 use rmq_protocol::message::received::ReceivedMessage;
 use rmq_protocol::message::record::Record;
 use rmq_protocol::names::{ClientId, GroupName, PhysicalOffset, QueueId, QueueOffset};
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 use rmq_util::clock::TimestampMs;
 
 use crate::broker::delays::message;
@@ -54,7 +54,7 @@ fn end_of(half: &ReceivedMessage, decision: i32) -> EndTransactionHeader {
 }
 
 async fn ask(broker: &TestBroker, header: &EndTransactionHeader) -> (ResponseCode, String) {
-    let request = Request::new(RequestCode::EndTransaction, header);
+    let request = Request::with_header(RequestCode::EndTransaction, header);
     let answer = AsyncPeer::connect(&broker.address).await.ask(&request, 6).await;
     (answer.response_code(), answer.remark.unwrap_or_default())
 }
@@ -102,7 +102,7 @@ async fn commit_and_rollback() {
     assert_eq!(committed.sys_flag & 0xC, 8);
     assert_eq!(committed.prepared_transaction_offset, halves[1].physical_offset);
     assert_eq!(committed.properties, halves[1].properties);
-    let units = broker.broker.store.units("T", QueueId(3), QueueOffset(0), 1).unwrap();
+    let units = broker.broker.store().units("T", QueueId(3), QueueOffset(0), 1).unwrap();
     assert_eq!(units[0].tags_code, 65);
     let remark = "not set any response code".to_owned();
     assert_eq!(ask(&broker, &end_of(&halves[0], ROLLBACK)).await, (ResponseCode::Success, remark));
@@ -117,7 +117,7 @@ async fn under_sync_flush_an_acknowledged_end_is_on_the_device() {
     // No periodic flush during the test.
     let properties = "flushDiskType=SYNC_FLUSH\nflushIntervalCommitLog=3600000\n";
     let broker = TestBroker::start(root.path(), properties).await;
-    let store = &broker.broker.store;
+    let store = &broker.broker.store();
     let mut raw = AsyncPeer::connect(&broker.address).await;
     for decision in [COMMIT, ROLLBACK] {
         assert_eq!(
@@ -141,7 +141,7 @@ async fn ends_that_fit_no_half_message() {
     raw.ask(&message(&half_properties("")), 1).await;
     let plain = broker.store("T", 0, b"plain", "PGROUP\u{1}PG");
     let [half] = broker.stored(HALF, 0).try_into().unwrap();
-    let before = broker.broker.store.max_physical_offset();
+    let before = broker.broker.store().max_physical_offset();
     let right = end_of(&half, COMMIT);
     let none = "Find prepared transaction message failed";
     for (wrong, expected) in [
@@ -166,10 +166,10 @@ async fn ends_that_fit_no_half_message() {
     // An undecided producer gets no response: the next one belongs to the next request.
     for undecided in [0, 4] {
         let header = EndTransactionHeader { commit_or_rollback: undecided, ..right.clone() };
-        raw.send(&Request::new(RequestCode::EndTransaction, &header), 90).await;
+        raw.send(&Request::with_header(RequestCode::EndTransaction, &header), 90).await;
     }
-    raw.ask(&Request::bare(RequestCode::GetSystemTopicListFromBroker), 91).await;
-    assert_eq!(broker.broker.store.max_physical_offset(), before);
+    raw.ask(&Request::of(RequestCode::GetSystemTopicListFromBroker), 91).await;
+    assert_eq!(broker.broker.store().max_physical_offset(), before);
     broker.broker.stop().await;
 
     let root = tempfile::tempdir().unwrap();
@@ -178,7 +178,7 @@ async fn ends_that_fit_no_half_message() {
         AsyncPeer::connect(&broker.address).await.ask(&message(&half_properties("")), 1).await;
     let remark = "the broker[127.0.0.1] sending transaction message is forbidden".to_owned();
     assert_eq!((answer.response_code(), answer.remark), (ResponseCode::NoPermission, Some(remark)));
-    assert_eq!(broker.broker.store.max_physical_offset(), PhysicalOffset(0));
+    assert_eq!(broker.broker.store().max_physical_offset(), PhysicalOffset(0));
     broker.broker.stop().await;
 }
 
@@ -240,7 +240,7 @@ async fn a_commit_with_a_delay_waits_for_it() {
     assert_eq!((property(&waiting, "REAL_TOPIC"), property(&waiting, "REAL_QID")), ("T", "3"));
     // The field has the delay, in place of the offset of the half message.
     assert_eq!(waiting.prepared_transaction_offset, PhysicalOffset(-1001));
-    until("the delivery", || broker.broker.store.max_offset("T", QueueId(3)).0 == 1).await;
+    until("the delivery", || broker.broker.store().max_offset("T", QueueId(3)).0 == 1).await;
     assert_eq!(broker.stored("T", 3)[0].sys_flag & 0xC, 8);
     broker.broker.stop().await;
 }
@@ -264,7 +264,7 @@ pub fn checked(push: &Frame) -> (CheckTransactionStateHeader, ReceivedMessage) {
 }
 
 fn progress(broker: &TestBroker, topic: &str) -> i64 {
-    broker.broker.offsets.get(CHECKER, topic, QueueId(0)).map_or(-1, |offset| offset.0)
+    broker.broker.offsets().get(CHECKER, topic, QueueId(0)).map_or(-1, |offset| offset.0)
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -306,7 +306,7 @@ async fn a_producer_is_asked_about_what_it_left_open() {
     assert_eq!(property(&again, "TRANSACTION_CHECK_TIMES"), "2");
     let (_, last) = checked(&peer.pushed().await);
     assert_eq!(property(&last, "TRANSACTION_CHECK_TIMES"), "3");
-    until("giving up", || broker.broker.store.max_offset(GIVEN_UP, QueueId(0)).0 == 1).await;
+    until("giving up", || broker.broker.store().max_offset(GIVEN_UP, QueueId(0)).0 == 1).await;
     until("progress", || progress(&broker, HALF) == 4).await;
     assert!(peer.heard_nothing().await);
     assert_eq!(broker.stored(HALF, 0).len(), 4);
@@ -315,8 +315,10 @@ async fn a_producer_is_asked_about_what_it_left_open() {
     // An operator resumes the checks, and this time the producer answers, however long that takes.
     configure(&peer, "transactionCheckMax=1000000").await;
     let msg_id = Some(given_up.offset_message_id());
-    let resume =
-        Request::new(RequestCode::ResumeCheckHalfMessage, &ResumeCheckHalfMessageHeader { msg_id });
+    let resume = Request::with_header(
+        RequestCode::ResumeCheckHalfMessage,
+        &ResumeCheckHalfMessageHeader { msg_id },
+    );
     let answer = raw.ask(&resume, 2).await;
     assert_eq!((answer.response_code(), answer.remark.as_deref()), (ResponseCode::Success, None));
     let (header, asked) = checked(&peer.pushed().await);
@@ -324,7 +326,7 @@ async fn a_producer_is_asked_about_what_it_left_open() {
     let decided = end(header.tran_state_table_offset, header.commit_log_offset, COMMIT);
     assert_eq!(ask(&broker, &decided).await.0, ResponseCode::Success);
     assert_eq!(broker.stored("T", 3).len(), 1);
-    let half_end = || broker.broker.store.max_offset(HALF, QueueId(0)).0;
+    let half_end = || broker.broker.store().max_offset(HALF, QueueId(0)).0;
     until("progress to the end", || progress(&broker, HALF) == half_end()).await;
     until("progress of the notes", || progress(&broker, OP) == 1).await;
     broker.broker.stop().await;
@@ -342,14 +344,14 @@ async fn what_is_decided_or_young_or_immune_is_not_asked_about() {
     let immune = half_properties("CHECK_IMMUNITY_TIME_IN_SECONDS\u{1}3153600000");
     raw.ask(&message(&immune), 1).await;
     let first = broker.stored(HALF, 0).remove(0);
-    until("a copy", || broker.broker.store.max_offset(HALF, QueueId(0)).0 > 1).await;
+    until("a copy", || broker.broker.store().max_offset(HALF, QueueId(0)).0 > 1).await;
     let copy = broker.stored(HALF, 0).remove(1);
     assert_eq!(property(&copy, "TRAN_PREPARED_QUEUE_OFFSET"), "0");
     assert_eq!(property(&copy, "TRANSACTION_CHECK_TIMES"), "");
     assert_eq!(ask(&broker, &end_of(&first, COMMIT)).await.0, ResponseCode::Success);
     // The checker then reaches the end of both topics.
     until("progress of the notes", || progress(&broker, OP) == 1).await;
-    let half_end = || broker.broker.store.max_offset(HALF, QueueId(0)).0;
+    let half_end = || broker.broker.store().max_offset(HALF, QueueId(0)).0;
     until("progress to the end", || progress(&broker, HALF) == half_end()).await;
     assert!(peer.heard_nothing().await);
     assert_eq!(broker.stored("T", 3).len(), 1);
@@ -456,7 +458,7 @@ async fn a_damaged_half_message_is_neither_committed_nor_asked_about() {
         (ResponseCode::SystemError, "Find prepared transaction message failed".to_owned())
     );
     let mut peer = producer(&broker).await;
-    let change = Request::bare(RequestCode::UpdateBrokerConfig);
+    let change = Request::of(RequestCode::UpdateBrokerConfig);
     let change = change.with_body(&b"transactionTimeOut=0"[..]);
     assert_eq!(
         AsyncPeer::connect(&broker.address).await.ask(&change, 1).await.response_code(),
@@ -473,6 +475,6 @@ async fn a_damaged_half_message_is_neither_committed_nor_asked_about() {
 }
 
 async fn configure(peer: &TestClient, setting: &'static str) {
-    let change = Request::bare(RequestCode::UpdateBrokerConfig).with_body(setting);
+    let change = Request::of(RequestCode::UpdateBrokerConfig).with_body(setting);
     assert_eq!(peer.call(change).await.response_code(), ResponseCode::Success);
 }

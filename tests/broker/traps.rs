@@ -4,8 +4,8 @@ use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::lists::KvTable;
 use rmq_protocol::frame::Request;
 use rmq_protocol::names::{QueueId, dead_letter_topic};
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 use rmq_util::clock::TimestampMs;
 
 use crate::broker::losses::{FIRST, SECOND, Shop};
@@ -137,7 +137,7 @@ async fn a_round_without_a_producer_is_no_check() {
     let mut producer = TestClient::new(&shop.running.address);
     producer
         .call(
-            Request::bare(RequestCode::HeartBeat)
+            Request::of(RequestCode::HeartBeat)
                 .with_body(r#"{"clientID":"p","producerDataSet":[{"groupName":"P"}]}"#),
         )
         .await;
@@ -164,7 +164,7 @@ async fn a_broker_tells_when_its_certificate_expires() {
     let files = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/remoting/certificates/server");
     let shop = Shop::open(&format!("tls.test.mode.enable=false\ntls.server.keyPath={files}.key\ntls.server.certPath={files}.pem\n")).await;
     let figures = <KvTable as Body>::decode(
-        shop.ok(Request::bare(RequestCode::GetBrokerRuntimeInfo)).await.body(),
+        shop.ok(Request::of(RequestCode::GetBrokerRuntimeInfo)).await.body(),
     )
     .unwrap()
     .table;
@@ -185,7 +185,7 @@ async fn added_queues_and_brokers_begin_at_their_first_message() {
     for shop in [&old, &new] {
         shop.ok(with(create_topic("U"), &[("readQueueNums", "3")])).await;
         let offsets = ["g", "only-online"]
-            .map(|group| shop.running.broker.offsets.get(group, "U", QueueId(2)).map(|at| at.0));
+            .map(|group| shop.running.broker.offsets().get(group, "U", QueueId(2)).map(|at| at.0));
         assert_eq!(offsets, [Some(0), None]);
     }
     for shop in [old, new] {

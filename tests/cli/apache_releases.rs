@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc;
 
 use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 
 use crate::common::disguise::{Disguise, denied, header_field};
 use crate::common::old_name_server::old_name_server;

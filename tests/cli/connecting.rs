@@ -1,13 +1,20 @@
 //! Checks how commands connect: through a SOCKS proxy, past a silent name server, and to ports that
 //! speak another protocol.
 
+use std::collections::BTreeMap;
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
+use std::path::Path;
 use std::process::Output;
+
+use rmq::engine::client::dial::Dialer;
+use rmq::engine::client::tls::ClientTls;
+use rmq::engine::protocol::request::signature::Credentials;
+use rmq::{ClientConfig, Message, NamesrvAddrs, Producer, ProducerConfig, SendStatus};
 
 use crate::support::ports::{free_port, free_ports};
 use crate::support::socks::SocksProxy;
-use crate::support::waiting::until_ok;
+use crate::support::waiting::{PATIENCE, until_ok};
 use crate::world::{World, assert_ends};
 
 /// The name server of `world` under a name that only the proxy can resolve.
@@ -42,6 +49,33 @@ fn the_proxy_of_a_context_carries_all_connections() {
     }
     let shown = world.ok("context show inner -o json");
     assert!(shown.contains(&proxy.address.to_string()) && !shown.contains("p@ss"), "{shown}");
+}
+
+/// The settings are those of `examples/connecting.rs`.
+#[tokio::test]
+async fn a_program_connects_with_an_account_and_tls_through_a_proxy() {
+    let world = World::without_cluster();
+    world.ok("up --secure");
+    let proxy = SocksProxy::start(Some("ann:secret"));
+    let environment = BTreeMap::from_iter(world.environment());
+    let file = Path::new(&environment["RMQ_CONFIG_DIR"]).join("contexts.toml");
+    let contexts: toml::Value = toml::from_str(&std::fs::read_to_string(file).unwrap()).unwrap();
+    let setting = |key: &str| contexts["contexts"]["default"][key].as_str().unwrap();
+    let send = async |client| {
+        let config =
+            ProducerConfig { send_timeout: PATIENCE, ..ProducerConfig::new(client, "shop") };
+        Producer::start(config).send(&Message::new("Orders", "order 4711")).await
+    };
+    world.ok("topic create Orders --context default");
+
+    let mut client = ClientConfig::new(NamesrvAddrs::parse(&world.namesrv()).unwrap());
+    client.tls = Some(ClientTls::trusting(setting("ca")).unwrap());
+    client.dialer = Dialer::through(format!("ann:secret@{}", proxy.address).parse().unwrap());
+    assert!(send(client.clone()).await.unwrap_err().is_refused());
+
+    client.credentials = Some(Credentials::new(setting("access_key"), setting("secret_key")));
+    assert_eq!(send(client).await.unwrap().status, SendStatus::SendOk);
+    assert_eq!(proxy.take_targets(), [world.namesrv(), world.broker()].into());
 }
 
 #[test]

@@ -35,6 +35,7 @@ mod expressions;
 mod java_settings;
 mod json;
 mod json_schema;
+mod library;
 mod many_brokers;
 mod options;
 mod prepared;

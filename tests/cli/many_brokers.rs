@@ -8,15 +8,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use rmq_namesrv::config::NamesrvConfig;
+use rmq_namesrv::config::keys::NamesrvConfig;
 use rmq_namesrv::{NameServer, Running};
 use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::lists::KvTable;
 use rmq_protocol::bodies::register_broker::RegisterBrokerBody;
 use rmq_protocol::frame::{Frame, Reply, Request};
 use rmq_protocol::headers::register::RegisterBrokerHeader;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 use rmq_remoting::client::Client;
 use rmq_remoting::connection::{Connection, Router};
 use rmq_remoting::server::Server;
@@ -96,7 +96,7 @@ impl Cluster {
             config_store_path: world.path().join("namesrv.properties"),
             ..NamesrvConfig::default()
         };
-        let namesrv = NameServer::start(config).await.expect("a name server");
+        let namesrv = NameServer::start(config).expect("a name server");
         let events = Events::default();
         let refusing = SocketAddr::from(([127, 0, 0, 1], free_port()));
         let mut addresses = vec![refusing, silent(1, &events), silent(2, &events)];
@@ -118,7 +118,7 @@ impl Cluster {
                 ..RegisterBrokerHeader::default()
             };
             let body = RegisterBrokerBody::default().encode();
-            let request = Request::new(RequestCode::RegisterBroker, &who).with_body(body);
+            let request = Request::with_header(RequestCode::RegisterBroker, &who).with_body(body);
             let response = client.call(&namesrv.local_addr().to_string(), &request, PATIENCE).await;
             assert_eq!(response.expect("a response").response_code(), ResponseCode::Success);
         }

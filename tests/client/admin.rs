@@ -11,8 +11,8 @@ use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::lists::KvTable;
 use rmq_protocol::bodies::topic_config::{TopicConfig, TopicConfigTable};
 use rmq_protocol::frame::Reply;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 
 use crate::client::fake::{ClosedPort, Fake, config, field, route};
 
@@ -186,7 +186,7 @@ async fn a_search_finds_the_group_of_a_pop_retry_topic_once() {
     .await;
     let admin = Admin::with_config(config(&[namesrv.address()]));
     let (found, _) = admin.find("shop").await.unwrap();
-    let groups: Vec<_> = found.iter().map(|found| found.group.as_deref()).collect();
+    let groups: Vec<_> = found.iter().map(|hit| hit.found.group.as_deref()).collect();
     assert_eq!(groups, [Some("shop")]);
 }
 
@@ -212,7 +212,7 @@ async fn health_compares_the_disk_with_the_limit_of_each_broker() {
         let namesrv = name_server(broker.address(), broker.address()).await;
         let admin = Admin::with_config(config(&[namesrv.address()]));
         let brokers = admin.brokers_of(&Target::Cluster("C".into())).await.unwrap();
-        let problem = admin.health_of(brokers).await.unwrap().remove(0).problem;
+        let problem = admin.health_of(brokers).await.remove(0).problem;
         let says_full = problem.as_ref().is_some_and(|text| text.starts_with("its disk is"));
         assert_eq!(says_full, is_full, "{used} {settings}: {problem:?}");
     }
@@ -232,7 +232,7 @@ async fn a_slave_that_has_stopped_replicating_is_unhealthy_without_a_lag() {
     let mut slave = master.clone();
     slave.id = 1;
 
-    let slave = admin.health_of(vec![master, slave]).await.unwrap().remove(1);
+    let slave = admin.health_of(vec![master, slave]).await.remove(1);
 
     assert_eq!(slave.behind_bytes, Some(0));
     assert!(slave.problem.is_some_and(|text| text.starts_with("it has stopped replicating")));

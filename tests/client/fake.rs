@@ -16,8 +16,8 @@ use rmq_protocol::headers::messages::send::SendMessageReply;
 use rmq_protocol::headers::offsets::OffsetReply;
 use rmq_protocol::message::record::{Record, body_crc};
 use rmq_protocol::names::{PhysicalOffset, QueueId, QueueOffset, TopicName};
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 use rmq_remoting::connection::{Connection, Router};
 use rmq_remoting::server::Server;
 use rmq_util::clock::TimestampMs;
@@ -142,6 +142,7 @@ pub(crate) fn route(brokers: &[(&str, String)], queues: i32) -> TopicRouteData {
         broker_addrs: [(0, address.clone())].into(),
         broker_name: (*name).into(),
         cluster: "C".into(),
+        ..BrokerData::default()
     });
     let queue_datas = brokers.iter().map(|(name, _)| QueueData {
         broker_name: (*name).into(),

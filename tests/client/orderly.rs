@@ -13,8 +13,8 @@ use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::groups::lock_batch::{LockBatchBody, LockBatchReply};
 use rmq_protocol::frame::{Frame, Reply, Request};
 use rmq_protocol::headers::clients::ConsumerGroupHeader;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 
 use crate::client::fake::{
     Fake, broker, config, field, name_server, pulled, record, route, stored,
@@ -74,7 +74,7 @@ fn body(delivery: &Delivery) -> String {
 
 fn members_changed(broker: &Fake) {
     let header = ConsumerGroupHeader { consumer_group: "G".into() };
-    broker.push(&Request::new(RequestCode::NotifyConsumerIdsChanged, &header));
+    broker.push(&Request::with_header(RequestCode::NotifyConsumerIdsChanged, &header));
 }
 
 #[tokio::test]

@@ -15,8 +15,8 @@ use rmq_protocol::message::batch::decode_batch;
 use rmq_protocol::message::compression::Compression;
 use rmq_protocol::message::properties::{property, property_value};
 use rmq_protocol::names::{QueueId, QueueOffset};
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 use rmq_remoting::connection::CallError;
 use tokio::task::JoinSet;
 
@@ -262,7 +262,7 @@ async fn a_chosen_queue_is_not_replaced() {
     assert!(b.seen(SEND).is_empty());
     let missing = QueueChoice::Id(QueueId(7));
     let error = producer.send_to(&Message::new("T", "x"), &missing).await.unwrap_err();
-    assert!(matches!(error, ClientError::NoQueue { .. }), "{error}");
+    assert!(matches!(error, ClientError::NoSuchQueue { .. }), "{error}");
 }
 
 #[tokio::test]

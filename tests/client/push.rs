@@ -13,8 +13,8 @@ use rmq_client::consume::subscription::Filter;
 use rmq_protocol::bodies::Body;
 use rmq_protocol::frame::{Frame, Reply, Request};
 use rmq_protocol::headers::clients::ConsumerGroupHeader;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 
 use crate::client::fake::{
     Fake, broker, config, field, name_server, pulled, record, route, stored,
@@ -268,11 +268,11 @@ async fn changed_members_start_a_rebalance_and_unknown_requests_are_refused() {
     let asked = RequestCode::GetConsumerListByGroup;
     let before = broker.seen(asked).len();
     let header = ConsumerGroupHeader { consumer_group: "G".into() };
-    broker.push(&Request::new(RequestCode::NotifyConsumerIdsChanged, &header));
+    broker.push(&Request::with_header(RequestCode::NotifyConsumerIdsChanged, &header));
     broker.until_seen(asked, before + 1).await;
     let connection = &broker.connections()[0];
-    for code in [RequestCode::PullMessage, RequestCode::Unknown(9999)] {
-        let answer = connection.call(&Request::bare(code), Duration::from_secs(10)).await.unwrap();
+    for code in [RequestCode::PullMessage, RequestCode::Other(9999)] {
+        let answer = connection.call(&Request::of(code), Duration::from_secs(10)).await.unwrap();
         assert_eq!(answer.response_code(), ResponseCode::RequestCodeNotSupported);
     }
 }
@@ -300,7 +300,7 @@ async fn queues_move_to_a_second_member_and_back() {
     let consumer = PushConsumer::start(settings).await.unwrap();
     let changed = || {
         let header = ConsumerGroupHeader { consumer_group: "G".into() };
-        broker.push(&Request::new(RequestCode::NotifyConsumerIdsChanged, &header));
+        broker.push(&Request::with_header(RequestCode::NotifyConsumerIdsChanged, &header));
     };
     let mine = |count: usize| (consumer.queues().len() == count).then_some(());
     let me = consumer.client_id().to_string();

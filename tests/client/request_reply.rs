@@ -11,7 +11,7 @@ use rmq_protocol::frame::{Reply, Request};
 use rmq_protocol::headers::messages::reply_message::ReplyMessageHeader;
 use rmq_protocol::message::properties::{property, property_value};
 use rmq_protocol::message::received::ReceivedMessage;
-use rmq_protocol::request::table::RequestCode;
+use rmq_protocol::request::codes::RequestCode;
 
 use crate::client::fake::{Fake, field, name_server, producer_config, record, route, stored};
 
@@ -57,7 +57,9 @@ async fn a_reply_reaches_the_request_it_belongs_to() {
             ..ReplyMessageHeader::default()
         };
         let body = [request.body(), b" answered"].concat();
-        broker.push(&Request::new(RequestCode::PushReplyMessageToClient, &header).with_body(body));
+        broker.push(
+            &Request::with_header(RequestCode::PushReplyMessageToClient, &header).with_body(body),
+        );
     }
     let [one, two] = asked;
     let one = one.await.unwrap().unwrap();

@@ -16,8 +16,8 @@ use rmq_protocol::headers::clients::{
 };
 use rmq_protocol::headers::offsets::ResetOffsetHeader;
 use rmq_protocol::names::{MessageQueue, QueueId, QueueOffset};
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 
 use crate::client::fake::{
     ClosedPort, Fake, broker, config, field, name_server, pulled, record, route,
@@ -85,7 +85,7 @@ async fn a_consumer_answers_requests_of_administrators() {
     };
 
     let header = ConsumerStatusHeader { topic: "T".into(), group: "G".into(), client_addr: None };
-    let request = Request::new(RequestCode::GetConsumerStatusFromClient, &header);
+    let request = Request::with_header(RequestCode::GetConsumerStatusFromClient, &header);
     let status = ConsumerStatusBody::decode(ask(request).await.body()).unwrap();
     assert_eq!(status.message_queue_table.get(&queue), Some(&QueueOffset(2)));
 
@@ -94,13 +94,13 @@ async fn a_consumer_answers_requests_of_administrators() {
         client_id: consumer.client_id().clone(),
         jstack_enable: false,
     };
-    let request = Request::new(RequestCode::GetConsumerRunningInfo, &header);
+    let request = Request::with_header(RequestCode::GetConsumerRunningInfo, &header);
     let info = ConsumerRunningInfo::decode(ask(request).await.body()).unwrap();
     let held = info.mq_table.get(&queue).unwrap();
     assert_eq!((held.cached_msg_count, held.commit_offset), (1, QueueOffset(2)));
     assert_eq!(info.properties["PROP_CLIENT_VERSION"], "V4_9_7");
     let header = ConsumerRunningInfoHeader { consumer_group: "H".into(), ..header };
-    let request = Request::new(RequestCode::GetConsumerRunningInfo, &header);
+    let request = Request::with_header(RequestCode::GetConsumerRunningInfo, &header);
     assert_eq!(ask(request).await.response_code(), ResponseCode::SystemError);
 
     let header = ConsumeMessageDirectlyHeader {
@@ -109,7 +109,7 @@ async fn a_consumer_answers_requests_of_administrators() {
         msg_id: None,
         broker_name: Some("a".into()),
     };
-    let request = Request::new(RequestCode::ConsumeMessageDirectly, &header)
+    let request = Request::with_header(RequestCode::ConsumeMessageDirectly, &header)
         .with_body(record("T", 900, "at once", ""));
     let asked = tokio::spawn(ask(request));
     tokio::time::timeout(PATIENCE, consumer.next()).await.unwrap().unwrap().ack();
@@ -122,8 +122,8 @@ async fn a_consumer_answers_requests_of_administrators() {
     let mut body = ResetOffsetBody::default();
     body.offset_table.insert(queue, QueueOffset(0));
     let header = ResetOffsetHeader { topic: "T".into(), group: "G".into(), ..Default::default() };
-    let request =
-        Request::new(RequestCode::ResetConsumerClientOffset, &header).with_body(body.encode());
+    let request = Request::with_header(RequestCode::ResetConsumerClientOffset, &header)
+        .with_body(body.encode());
     broker.push(&request);
     let told = RequestCode::UpdateConsumerOffset;
     eventually("the broker knows", || {

@@ -13,8 +13,8 @@ use rmq_protocol::frame::{Frame, Reply};
 use rmq_protocol::headers::messages::send::SendMessageReply;
 use rmq_protocol::message::properties::{property, property_value};
 use rmq_protocol::names::TopicName;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 use rmq_util::clock::TimestampMs;
 
 use crate::client::fake::{

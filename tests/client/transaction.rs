@@ -7,8 +7,8 @@ use rmq_protocol::frame::{Frame, Reply, Request};
 use rmq_protocol::headers::messages::transaction::CheckTransactionStateHeader;
 use rmq_protocol::message::properties::{property, property_value};
 use rmq_protocol::names::{PhysicalOffset, QueueOffset};
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 
 use crate::client::fake::{Fake, field, name_server, producer_config, record, route, stored};
 
@@ -122,7 +122,8 @@ async fn transaction_checks_are_answered() {
             offset_msg_id: None,
         };
         let half = record("T", 7, body, "PGROUP\u{1}P\u{2}UNIQ_KEY\u{1}ID");
-        let request = Request::new(RequestCode::CheckTransactionState, &header).with_body(half);
+        let request =
+            Request::with_header(RequestCode::CheckTransactionState, &header).with_body(half);
         broker.push(&request);
         let end = broker.until_seen(END, number + 1).await.remove(number);
         for (name, expected) in [

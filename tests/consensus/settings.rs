@@ -10,7 +10,7 @@ use std::{fs, io};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use rmq_broker::config::added::BrokerSettings;
+use rmq_broker::config::keys::BrokerConfig;
 use rmq_broker::simulated::MemberTables;
 use rmq_broker::state::catalog::system_topics::plain_topic;
 use rmq_consensus::local::{LocalSettings, Scope, Work};
@@ -78,7 +78,7 @@ impl SimSettings {
         to_do: UnboundedSender<Work>,
     ) -> io::Result<Self> {
         let first_user = format!(r#"{{"username":"{ADMIN}","password":"secret"}}"#);
-        let mut settings = BrokerSettings::default();
+        let mut settings = BrokerConfig::default();
         for (key, value) in [
             ("storePathRootDir", "/"),
             ("brokerName", "broker-a"),

@@ -54,7 +54,8 @@ pub async fn change(cluster: &LinkedCluster, broker: &str, seed: u64) {
             }
         }
         _ => {
-            let masters = admin.masters_of(&target).await.unwrap_or_default();
+            let view = admin.view_of_masters(&target).await;
+            let masters = view.map(|view| view.present()).unwrap_or_default();
             for what in
                 [Cleaning::ExpiredConsumeQueues, Cleaning::ExpiredCommitLog, Cleaning::UnusedTopics]
             {

@@ -21,7 +21,7 @@ use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::lists::KvTable;
 use rmq_protocol::frame::{Frame, Request};
 use rmq_protocol::names::{BrokerName, MessageQueue, QueueId, TopicName};
-use rmq_protocol::request::table::RequestCode;
+use rmq_protocol::request::codes::RequestCode;
 use tokio::sync::Mutex;
 
 use crate::faults::addresses::Addresses;
@@ -303,7 +303,7 @@ impl LinkedCluster {
     /// Returns the end of the commit log of the broker in `seat`, or `None` if the broker does not
     /// answer in time.
     pub async fn log_end(&self, seat: u8) -> Option<i64> {
-        let answer = self.ask(seat, &Request::bare(RequestCode::GetBrokerRuntimeInfo)).await?;
+        let answer = self.ask(seat, &Request::of(RequestCode::GetBrokerRuntimeInfo)).await?;
         let info = KvTable::decode(answer.body()).unwrap();
         Some(info.table["commitLogMaxOffset"].parse().unwrap())
     }
@@ -311,7 +311,7 @@ impl LinkedCluster {
     /// Asks the broker in `seat` to change a setting at run time. Errors are ignored, because the
     /// broker may be down or reject the change.
     pub async fn set(&self, seat: u8, key: &str, value: &str) {
-        let request = Request::bare(RequestCode::UpdateBrokerConfig);
+        let request = Request::of(RequestCode::UpdateBrokerConfig);
         self.ask(seat, &request.with_body(format!("{key}={value}\n"))).await;
     }
 

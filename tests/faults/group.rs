@@ -31,8 +31,8 @@ use rmq_protocol::headers::messages::pull::PullMessageHeader;
 use rmq_protocol::headers::messages::send::{SendMessageHeader, SendMessageReply};
 use rmq_protocol::message::received::decode_records;
 use rmq_protocol::names::{BrokerName, QueueId, QueueOffset};
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 use rmq_remoting::client::Client;
 use rmq_remoting::connection::NoRequests;
 
@@ -149,7 +149,8 @@ async fn produce(known: Arc<Known>, ports: Vec<u16>, queue: i32, extent: Extent)
             properties: Some(format!("UNIQ_KEY\u{1}{body}").into()),
             ..SendMessageHeader::default()
         };
-        let request = Request::short(RequestCode::SendMessageV2, &header).with_body(body.clone());
+        let request =
+            Request::with_short_header(RequestCode::SendMessageV2, &header).with_body(body.clone());
         while !known.stop.load(Ordering::Relaxed) {
             let address = format!("127.0.0.1:{}", ports[random.random_range(0..MEMBERS)]);
             let answer = client.call(&address, &request, SOON).await.ok();
@@ -184,7 +185,7 @@ async fn read(known: Arc<Known>, ports: Vec<u16>, queue: i32, extent: Extent) {
             subscription: Some("*".into()),
             ..PullMessageHeader::default()
         };
-        let request = Request::new(RequestCode::PullMessage, &header);
+        let request = Request::with_header(RequestCode::PullMessage, &header);
         let address = format!("127.0.0.1:{}", ports[random.random_range(0..MEMBERS)]);
         let answer = client.call(&address, &request, SOON).await.ok();
         for message in answer
@@ -402,7 +403,7 @@ impl Group {
         let mut wait = Wait::begin();
         loop {
             tokio::time::sleep(POLL).await;
-            let brokers = self.admin.all_brokers().await.unwrap();
+            let brokers = self.admin.view().await.unwrap().present();
             let leader = brokers.iter().find(|broker| broker.is_master()).and_then(|leader| {
                 self.ports.iter().position(|port| leader.address == format!("127.0.0.1:{port}"))
             });

@@ -8,7 +8,7 @@ use rmq_protocol::headers::messages::pull::PullMessageReply;
 use rmq_protocol::headers::offsets::{OffsetReply, QueryConsumerOffsetHeader};
 use rmq_protocol::message::received::{ReceivedMessage, decode_records};
 use rmq_protocol::names::{GroupName, QueueId, QueueOffset};
-use rmq_protocol::request::table::RequestCode;
+use rmq_protocol::request::codes::RequestCode;
 
 use crate::faults::cluster::{LinkedCluster, PAIRS, QUEUES, TOPIC};
 use crate::faults::producers::Id;
@@ -65,14 +65,14 @@ impl Peer {
             topic: TOPIC.into(),
             queue_id: QueueId(queue),
         };
-        let answer = self.ask(&Request::new(RequestCode::QueryConsumerOffset, &header));
+        let answer = self.ask(&Request::with_header(RequestCode::QueryConsumerOffset, &header));
         let reply: OffsetReply = answer.header().unwrap();
         reply.offset.map_or(-1, |offset| offset.0)
     }
 
     /// Returns the end offset of the broker's commit log.
     pub fn log_end(&mut self) -> i64 {
-        let answer = self.ask(&Request::bare(RequestCode::GetBrokerRuntimeInfo));
+        let answer = self.ask(&Request::of(RequestCode::GetBrokerRuntimeInfo));
         let info = KvTable::decode(answer.body()).unwrap();
         info.table["commitLogMaxOffset"].parse().unwrap()
     }

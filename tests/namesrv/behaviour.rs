@@ -8,9 +8,8 @@ use rmq_protocol::frame::Request;
 use rmq_protocol::headers::kv::{KvConfigKeyHeader, KvNamespaceHeader, PutKvConfigHeader};
 use rmq_protocol::headers::register::{BrokerNameHeader, RegisterBrokerHeader};
 use rmq_protocol::headers::route::GetRouteInfoHeader;
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 use rmq_util::addresses::AddressList;
 
 use crate::namesrv::server::{TestServer, master, table, topic};
@@ -18,7 +17,7 @@ use crate::support::async_connection::AsyncPeer;
 use crate::support::waiting::Wait;
 
 async fn cluster_info(peer: &mut AsyncPeer) -> ClusterInfo {
-    let answer = peer.call(&Request::bare(RequestCode::GetBrokerClusterInfo)).await;
+    let answer = peer.call(&Request::of(RequestCode::GetBrokerClusterInfo)).await;
     ClusterInfo::decode(answer.body()).unwrap()
 }
 
@@ -75,7 +74,7 @@ async fn unknown_codes_are_answered() {
     let server = TestServer::start().await;
     let mut peer = server.peer().await;
     for code in [4711, RequestCode::SendMessage.code(), RequestCode::PullMessage.code()] {
-        let answer = peer.call(&Request::bare(RequestCode::from(code))).await;
+        let answer = peer.call(&Request::of(RequestCode::from(code))).await;
         assert_eq!(answer.response_code(), ResponseCode::RequestCodeNotSupported);
         assert_eq!(answer.remark, Some(format!(" request type {code} not supported")));
     }
@@ -87,7 +86,7 @@ async fn a_body_that_does_not_match_its_crc_is_refused() {
     let mut peer = server.peer().await;
     let who = RegisterBrokerHeader { body_crc32: 4711, ..master("broker-a", "127.0.0.1:10911") };
     let body = table(1, [topic("t", 4)]).encode();
-    let request = Request::new(RequestCode::RegisterBroker, &who).with_body(body);
+    let request = Request::with_header(RequestCode::RegisterBroker, &who).with_body(body);
     let answer = peer.call(&request).await;
     assert_eq!(
         (answer.response_code(), answer.remark.as_deref()),
@@ -102,11 +101,11 @@ async fn a_compressed_registration_says_the_same() {
     let mut peer = server.peer().await;
     let who = RegisterBrokerHeader { compressed: true, ..master("broker-a", "127.0.0.1:10911") };
     let body = table(1, [topic("one", 3), topic("two", 5)]);
-    let request = Request::new(RequestCode::RegisterBroker, &who);
+    let request = Request::with_header(RequestCode::RegisterBroker, &who);
     let answer = peer.call(&request.with_body(body.encode_compressed())).await;
     assert_eq!(answer.response_code(), ResponseCode::Success);
     assert_eq!(peer.route("two").await.unwrap().queue_datas[0].write_queue_nums, 5);
-    let garbage = Request::new(RequestCode::RegisterBroker, &who).with_body(body.encode());
+    let garbage = Request::with_header(RequestCode::RegisterBroker, &who).with_body(body.encode());
     assert_eq!(peer.call(&garbage).await.response_code(), ResponseCode::SystemError);
     assert!(peer.route("one").await.is_some(), "the connection and the routes stay");
 }
@@ -140,7 +139,7 @@ async fn new_clients_get_standard_json_and_old_ones_what_they_know() {
 async fn write_permission(peer: &mut AsyncPeer, code: RequestCode) {
     let header = BrokerNameHeader { broker_name: "broker-a".into() };
     assert_eq!(
-        peer.call(&Request::new(code, &header)).await.response_code(),
+        peer.call(&Request::with_header(code, &header)).await.response_code(),
         ResponseCode::Success
     );
 }
@@ -172,7 +171,7 @@ async fn set_order(peer: &mut AsyncPeer, value: &str) {
         value: Some(value.to_owned()),
     };
     assert_eq!(
-        peer.call(&Request::new(RequestCode::PutKvConfig, &header)).await.response_code(),
+        peer.call(&Request::with_header(RequestCode::PutKvConfig, &header)).await.response_code(),
         ResponseCode::Success
     );
 }
@@ -186,7 +185,7 @@ async fn routes_carry_the_order_configuration_when_asked_to() {
     set_order(&mut peer, "broker-a:4").await;
     let order = async |peer: &mut AsyncPeer| peer.route("t").await.unwrap().order_topic_conf;
     assert_eq!(order(&mut peer).await, None);
-    let update = Request::bare(RequestCode::UpdateNamesrvConfig);
+    let update = Request::of(RequestCode::UpdateNamesrvConfig);
     let answer = peer.call(&update.with_body("orderMessageEnable = true \n")).await;
     assert_eq!(answer.response_code(), ResponseCode::Success);
     assert_eq!(order(&mut peer).await.as_deref(), Some("broker-a:4"));
@@ -211,11 +210,13 @@ async fn the_key_value_configuration_is_kept_as_apache_keeps_it() {
     let mut peer = again.peer().await;
     let header =
         KvConfigKeyHeader { namespace: "ORDER_TOPIC_CONFIG".to_owned(), key: "t".to_owned() };
-    let get = Request::new(RequestCode::GetKvConfig, &header);
+    let get = Request::with_header(RequestCode::GetKvConfig, &header);
     let answer = peer.call(&get).await;
     assert_eq!(answer.fields().get("value").unwrap().as_deref(), Some("broker-a:4"));
     assert_eq!(
-        peer.call(&Request::new(RequestCode::DeleteKvConfig, &header)).await.response_code(),
+        peer.call(&Request::with_header(RequestCode::DeleteKvConfig, &header))
+            .await
+            .response_code(),
         ResponseCode::Success
     );
     assert_eq!(peer.call(&get).await.response_code(), ResponseCode::QueryNotFound);
@@ -234,7 +235,7 @@ async fn the_key_value_configuration_stays_short_enough_for_an_answer() {
             key: Some(key.to_owned()),
             value: Some("v".repeat(len)),
         };
-        Request::new(RequestCode::PutKvConfig, &header)
+        Request::with_header(RequestCode::PutKvConfig, &header)
     };
     assert_eq!(
         peer.call(&request("long", 2_000_000)).await.response_code(),
@@ -248,7 +249,7 @@ async fn the_key_value_configuration_stays_short_enough_for_an_answer() {
     }
     let answer = peer.call(&request("8", 1_000_000)).await;
     assert_eq!(answer.response_code(), ResponseCode::SystemError);
-    let list = Request::new(
+    let list = Request::with_header(
         RequestCode::GetKvListByNamespace,
         &KvNamespaceHeader { namespace: "N".to_owned() },
     );
@@ -265,8 +266,7 @@ async fn a_configuration_change_touches_its_line_only() {
     std::fs::write(&file, "# ours\nlistenPort=9876\norderMessageEnable=false\nclusterTest=false\n")
         .unwrap();
     let mut peer = server.peer().await;
-    let update =
-        |text: &'static str| Request::bare(RequestCode::UpdateNamesrvConfig).with_body(text);
+    let update = |text: &'static str| Request::of(RequestCode::UpdateNamesrvConfig).with_body(text);
     assert_eq!(
         peer.call(&update("orderMessageEnable=true\nnoSuchKey=1")).await.response_code(),
         ResponseCode::Success
@@ -296,7 +296,7 @@ async fn a_configuration_change_touches_its_line_only() {
         (ResponseCode::Success, Some("at the next start: listenPort"))
     );
     assert!(std::fs::read_to_string(&file).unwrap().contains("listenPort=9999"));
-    let shown = peer.call(&Request::bare(RequestCode::GetNamesrvConfig)).await;
+    let shown = peer.call(&Request::of(RequestCode::GetNamesrvConfig)).await;
     assert!(!std::str::from_utf8(shown.body()).unwrap().contains("9999"));
 }
 
@@ -304,7 +304,7 @@ async fn a_configuration_change_touches_its_line_only() {
 async fn a_header_field_of_the_wrong_type_is_refused_by_name() {
     let server = TestServer::start().await;
     let mut peer = server.peer().await;
-    let mut request = Request::new(
+    let mut request = Request::with_header(
         RequestCode::GetRouteInfoByTopic,
         &GetRouteInfoHeader { topic: "t".into(), accept_standard_json_only: None },
     );
@@ -326,17 +326,17 @@ async fn a_write_allow_list_keeps_strangers_from_changing_anything() {
     let mut stranger = server.peer().await;
     let impostor = RegisterBrokerHeader { broker_addr: "127.0.0.1:6666".to_owned(), ..who };
     let requests = [
-        Request::new(RequestCode::RegisterBroker, &impostor).with_body(body.encode()),
-        Request::new(RequestCode::UnregisterBroker, &impostor),
-        Request::new(RequestCode::QueryDataVersion, &impostor),
-        Request::bare(RequestCode::WipeWritePermOfBroker),
-        Request::bare(RequestCode::AddWritePermOfBroker),
-        Request::bare(RequestCode::DeleteTopicInNamesrv),
-        Request::bare(RequestCode::RegisterTopicInNamesrv),
-        Request::bare(RequestCode::BrokerHeartbeat),
-        Request::bare(RequestCode::PutKvConfig),
-        Request::bare(RequestCode::DeleteKvConfig),
-        Request::bare(RequestCode::UpdateNamesrvConfig).with_body("writeAllowList=*"),
+        Request::with_header(RequestCode::RegisterBroker, &impostor).with_body(body.encode()),
+        Request::with_header(RequestCode::UnregisterBroker, &impostor),
+        Request::with_header(RequestCode::QueryDataVersion, &impostor),
+        Request::of(RequestCode::WipeWritePermOfBroker),
+        Request::of(RequestCode::AddWritePermOfBroker),
+        Request::of(RequestCode::DeleteTopicInNamesrv),
+        Request::of(RequestCode::RegisterTopicInNamesrv),
+        Request::of(RequestCode::BrokerHeartbeat),
+        Request::of(RequestCode::PutKvConfig),
+        Request::of(RequestCode::DeleteKvConfig),
+        Request::of(RequestCode::UpdateNamesrvConfig).with_body("writeAllowList=*"),
     ];
     for request in requests {
         let answer = stranger.call(&request).await;
@@ -350,7 +350,7 @@ async fn a_write_allow_list_keeps_strangers_from_changing_anything() {
     let route = stranger.route("t").await.unwrap();
     assert_eq!(route.broker_datas[0].broker_addrs[&0], "127.0.0.1:10911");
     // The list itself can only be changed in the file.
-    let update = Request::bare(RequestCode::UpdateNamesrvConfig).with_body("writeAllowList=*");
+    let update = Request::of(RequestCode::UpdateNamesrvConfig).with_body("writeAllowList=*");
     let mut operator = server.peer_from([127, 0, 1, 7]).await;
     assert_eq!(operator.call(&update).await.response_code(), ResponseCode::NoPermission);
 }
@@ -360,7 +360,7 @@ async fn a_broker_of_rocketmq_5_registers_one_topic_and_finds_its_members() {
     let server = TestServer::start().await;
     let mut broker = server.peer().await;
     broker.register(&master("broker-a", "127.0.0.1:10911"), &table(1, [topic("old", 4)])).await;
-    let request = |kind: RequestKind, name: &'static str, value: &'static str| {
+    let request = |kind: RequestCode, name: &'static str, value: &'static str| {
         let mut request = Request::of(kind);
         request.fields.set(name, value);
         request
@@ -372,7 +372,7 @@ async fn a_broker_of_rocketmq_5_registers_one_topic_and_finds_its_members() {
         assert_eq!(
             broker
                 .call(
-                    &request(RequestKind::RegisterTopicInNamesrv, "topic", "new").with_body(queues)
+                    &request(RequestCode::RegisterTopicInNamesrv, "topic", "new").with_body(queues)
                 )
                 .await
                 .response_code(),
@@ -383,13 +383,13 @@ async fn a_broker_of_rocketmq_5_registers_one_topic_and_finds_its_members() {
     assert_eq!((queues.len(), queues[0].read_queue_nums), (1, 3));
     assert_eq!(
         broker
-            .call(&request(RequestKind::BrokerHeartbeat, "brokerAddr", "127.0.0.1:10911"))
+            .call(&request(RequestCode::BrokerHeartbeat, "brokerAddr", "127.0.0.1:10911"))
             .await
             .response_code(),
         ResponseCode::Success
     );
     let members =
-        broker.call(&request(RequestKind::GetBrokerMemberGroup, "brokerName", "broker-a")).await;
+        broker.call(&request(RequestCode::GetBrokerMemberGroup, "brokerName", "broker-a")).await;
     let members = String::from_utf8_lossy(members.body());
     assert!(members.starts_with(r#"{"brokerMemberGroup":{"brokerAddrs":{0:"127.0.0.1:10911"}"#));
 }

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use rmq_namesrv::config::NamesrvConfig;
+use rmq_namesrv::config::keys::NamesrvConfig;
 use rmq_namesrv::{NameServer, Running};
 use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::data_version::DataVersion;
@@ -12,8 +12,8 @@ use rmq_protocol::bodies::topic_config::{TopicConfig, TopicConfigTable};
 use rmq_protocol::frame::{Frame, Request};
 use rmq_protocol::headers::register::RegisterBrokerHeader;
 use rmq_protocol::headers::route::GetRouteInfoHeader;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 use rmq_util::clock::TimestampMs;
 use tokio::net::TcpSocket;
 
@@ -40,7 +40,7 @@ impl TestServer {
             ..NamesrvConfig::default()
         };
         change(&mut config);
-        Self { running: NameServer::start(config).await.unwrap(), directory }
+        Self { running: NameServer::start(config).unwrap(), directory }
     }
 
     pub fn kv_file(&self) -> PathBuf {
@@ -68,7 +68,8 @@ impl AsyncPeer {
         who: &RegisterBrokerHeader,
         body: &RegisterBrokerBody,
     ) -> Frame {
-        let request = Request::new(RequestCode::RegisterBroker, who).with_body(body.encode());
+        let request =
+            Request::with_header(RequestCode::RegisterBroker, who).with_body(body.encode());
         let answer = self.call(&request).await;
         assert_eq!(answer.response_code(), ResponseCode::Success, "{:?}", answer.remark);
         answer
@@ -77,7 +78,8 @@ impl AsyncPeer {
     pub async fn route(&mut self, topic: &str) -> Option<TopicRouteData> {
         let header =
             GetRouteInfoHeader { topic: topic.into(), accept_standard_json_only: Some(true) };
-        let answer = self.call(&Request::new(RequestCode::GetRouteInfoByTopic, &header)).await;
+        let answer =
+            self.call(&Request::with_header(RequestCode::GetRouteInfoByTopic, &header)).await;
         match answer.response_code() {
             ResponseCode::Success => Some(TopicRouteData::decode(answer.body()).unwrap()),
             ResponseCode::TopicNotExist => None,

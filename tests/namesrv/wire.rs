@@ -18,8 +18,8 @@ use rmq_protocol::headers::register::{
     AddWritePermReply, RegisterBrokerHeader, RegisterBrokerReply, WipeWritePermReply,
 };
 use rmq_protocol::headers::route::GetRouteInfoHeader;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 
 use crate::namesrv::server::{TestServer, master, table, topic};
 use crate::support::async_connection::AsyncPeer;
@@ -77,7 +77,7 @@ async fn answers_are_those_of_apache() {
         let Some(theirs) = &exchange.response else {
             // A one-way request: the next response belongs to the following request.
             peer.write(&exchange.request).await;
-            peer.call(&Request::bare(RequestCode::GetBrokerClusterInfo)).await;
+            peer.call(&Request::of(RequestCode::GetBrokerClusterInfo)).await;
             continue;
         };
         // The brokers register on their own connection, which stays open during the exchange.
@@ -169,7 +169,7 @@ async fn put(peer: &mut AsyncPeer, namespace: &str, key: &str, value: &str) {
         key: Some(key.to_owned()),
         value: Some(value.to_owned()),
     };
-    let answer = peer.call(&Request::new(RequestCode::PutKvConfig, &header)).await;
+    let answer = peer.call(&Request::with_header(RequestCode::PutKvConfig, &header)).await;
     assert_eq!(answer.code, 0, "{:?}", answer.remark);
 }
 

@@ -36,7 +36,7 @@ fn unknown_keys_are_reported_with_line_suggestion_and_value_in_force() {
         let path = example_file(name);
         let text = std::fs::read_to_string(&path).unwrap();
         let options = BrokerOptions { config: Some(path), ..BrokerOptions::default() };
-        let (config, warnings) = options.load().unwrap();
+        let (config, _, warnings) = options.load().unwrap();
         assert_eq!(config.is_slave(), name.ends_with("-s.properties"));
         let mut unknown = Vec::new();
         for warning in &warnings {
@@ -92,7 +92,7 @@ fn a_file_gives_the_same_configuration_as_in_apache() {
     let (ours, _) = options.print_config(false).unwrap();
     let ours: std::collections::HashMap<&str, &str> =
         ours.lines().filter_map(|line| line.split_once('=')).collect();
-    let (_, warnings) = options.load().unwrap();
+    let (_, _, warnings) = options.load().unwrap();
     let mut compared = 0;
     for (key, value) in APACHE.lines().filter_map(|line| line.split_once('=')) {
         // Apache also shows unknown keys. `enablePropertyFilter` differs on purpose
@@ -150,7 +150,7 @@ fn options_override_the_file_and_spaces_after_values_are_removed() {
         advertise: Some("10.0.0.2".to_owned()),
         ..BrokerOptions::default()
     };
-    let (config, warnings) = options.load().unwrap();
+    let (config, _, warnings) = options.load().unwrap();
     assert_eq!(warnings, []);
     assert_eq!(config.listen_port, 2222);
     assert_eq!(config.broker_address(), "10.0.0.2:2222");
@@ -196,7 +196,7 @@ fn unknown_keys_and_invalid_values_are_reported_with_the_value_in_force() {
         "brokerName = b \nlistenport=1\n\nautoCreateTopicEnable=yes\nmapedFileSizeCommitLog=1\nnonsense=1\n",
     );
     let options = BrokerOptions { config: Some(path.clone()), ..BrokerOptions::default() };
-    let (config, warnings) = options.load().unwrap();
+    let (config, _, warnings) = options.load().unwrap();
     assert_eq!(config.broker_name, "b");
     assert!(config.auto_create_topic_enable);
     let shown: Vec<String> = warnings.iter().map(Warning::to_string).collect();

@@ -13,8 +13,8 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use rmq_protocol::frame::Request;
+use rmq_protocol::request::codes::RequestCode::{GetBrokerClusterInfo, GetConsumerListByGroup};
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode::{GetBrokerClusterInfo, GetConsumerListByGroup};
 
 use crate::outcomes::apache::Apache;
 use crate::outcomes::contents;

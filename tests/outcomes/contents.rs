@@ -3,7 +3,7 @@
 //! The body of a message says where it is: `order-b-0-2` is on `broker-b`, in queue 0, at offset 2.
 
 use rmq_protocol::frame::Request;
-use rmq_protocol::request::table::RequestCode::*;
+use rmq_protocol::request::codes::RequestCode::*;
 use serde_json::{Value, json};
 
 use crate::support::requests::{commit, request, send};
@@ -76,7 +76,7 @@ pub fn lite(letter: &str) -> Vec<Request> {
 pub fn account() -> Vec<Request> {
     let fields = "accessKey=shop-app,secretKey=shop-secret,whiteRemoteAddress=127.0.0.7,admin=true,\
         defaultTopicPerm=SUB,defaultGroupPerm=SUB,topicPerms=Orders=PUB,groupPerms=billing=SUB";
-    let mut white_list = Request::bare(UpdateGlobalWhiteAddrsConfig);
+    let mut white_list = Request::of(UpdateGlobalWhiteAddrsConfig);
     white_list.fields.set("globalWhiteAddrs", "127.0.0.1,127.0.0.8");
     vec![request(UpdateAndCreateAclConfig, fields), white_list]
 }
@@ -95,7 +95,7 @@ pub fn user(name: &str) -> Vec<Request> {
 /// Makes the connection a member of the producer group `shop`.
 pub fn producer() -> Request {
     let heartbeat = json!({"clientID": "shop@1", "producerDataSet": [{"groupName": "shop"}]});
-    Request::bare(HeartBeat).with_body(heartbeat.to_string())
+    Request::of(HeartBeat).with_body(heartbeat.to_string())
 }
 
 /// A trace that says that `order-b-0-0` was sent.
@@ -134,7 +134,7 @@ pub fn group(name: &str, attributes: Value) -> Request {
         "whichBrokerWhenConsumeSlowly": 2,
         "attributes": attributes,
     });
-    Request::bare(UpdateAndCreateSubscriptionGroup).with_body(settings.to_string())
+    Request::of(UpdateAndCreateSubscriptionGroup).with_body(settings.to_string())
 }
 
 pub fn message(topic: &str, queue: i32, body: &str, properties: &str) -> Request {

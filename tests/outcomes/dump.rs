@@ -16,17 +16,14 @@ use std::path::Path;
 use rmq_protocol::bodies::json::fastjson;
 use rmq_protocol::frame::Request;
 use rmq_protocol::message::received::{ReceivedMessage, decode_records};
+use rmq_protocol::request::codes::RequestCode;
+use rmq_protocol::request::codes::RequestCode::*;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode::{self, *};
 use serde_json::Value;
 
 use crate::outcomes::effects::matches;
 use crate::support::connection::Peer;
 use crate::support::requests::{field, pull, pulled, request};
-
-pub const READ_LOG: RequestCode = Unknown(51_110);
-const SURVEY_NAMESRV: RequestCode = Unknown(51_126);
-const SURVEY_GROUPS: RequestCode = Unknown(51_128);
 
 /// Beginnings of the topics that brokers create. The dump lacks their messages and routes.
 const BUILT_IN: &[&str] =
@@ -65,7 +62,7 @@ impl Dump {
             let file: Value = fastjson::read(&std::fs::read(kv_file).unwrap()).unwrap();
             self.add(format!("{name} kv"), &file["configTable"]);
         }
-        let survey = json(peer, SURVEY_NAMESRV);
+        let survey = json(peer, SurveyNamesrv);
         for broker in list(&survey["vanished"]).iter().chain(list(&survey["stoppedMasters"])) {
             self.insert(format!("{name} expects {}", text(&broker["name"])), "true");
         }
@@ -111,7 +108,7 @@ impl Dump {
     }
 
     fn read_config(&mut self, name: &str, peer: &mut Peer, code: RequestCode) {
-        let answer = peer.ask(&Request::bare(code));
+        let answer = peer.ask(&Request::of(code));
         assert_eq!(answer.response_code(), ResponseCode::Success, "{code:?}: {:?}", answer.remark);
         let lines = str::from_utf8(answer.body()).unwrap().lines();
         for (key, value) in lines.filter_map(|line| line.split_once('=')) {
@@ -141,7 +138,7 @@ impl Dump {
 
     /// Only losses in removed queues are facts. The others follow from offsets and messages.
     fn read_losses(&mut self, name: &str, peer: &mut Peer) {
-        for entry in list(&json(peer, SURVEY_GROUPS)["entries"]) {
+        for entry in list(&json(peer, SurveyGroups)["entries"]) {
             let group = text(&entry["group"]);
             for loss in list(&entry["losses"]) {
                 let [topic, queue, loss] = list(loss) else { panic!("{loss} is no loss") };
@@ -155,7 +152,7 @@ impl Dump {
 
     /// Delayed messages cannot be pulled, so they are read from the commit log.
     fn read_timers(&mut self, name: &str, peer: &mut Peer) {
-        let log = peer.ask(&request(READ_LOG, "offset=0,length=1000000"));
+        let log = peer.ask(&request(ReadLog, "offset=0,length=1000000"));
         assert_eq!(log.response_code(), ResponseCode::Success, "{:?}", log.remark);
         let (mut timers, _) = decode_records(log.body_bytes());
         timers.retain(|message| &*message.topic == "rmq_sys_wheel_timer");
@@ -214,7 +211,7 @@ fn is_built_in(topic: &str) -> bool {
 }
 
 pub fn json(peer: &mut Peer, code: RequestCode) -> Value {
-    let answer = peer.ask(&Request::bare(code));
+    let answer = peer.ask(&Request::of(code));
     assert_eq!(answer.response_code(), ResponseCode::Success, "{code:?}: {:?}", answer.remark);
     if answer.body().is_empty() {
         return Value::Null;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use rmq_protocol::frame::Request;
-use rmq_protocol::request::table::RequestCode::*;
+use rmq_protocol::request::codes::RequestCode::*;
 
 use crate::outcomes::dump::Dump;
 use crate::support::requests::request;
@@ -20,7 +20,7 @@ pub fn requests(initial: &Dump, now: &Dump, filling: &[Addressed]) -> Option<Vec
         let words = Vec::from_iter(fact.split(' '));
         let server = words[0];
         let setting =
-            |code, key| Request::bare(code).with_body(format!("{key}={}", initial.value(fact)));
+            |code, key| Request::of(code).with_body(format!("{key}={}", initial.value(fact)));
         servers.insert(server);
         let undoing = match words[1..] {
             ["message" | "timer", ..] => return None,

@@ -15,8 +15,8 @@ use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::lists::KvTable;
 use rmq_protocol::frame::{Frame, Request};
 use rmq_protocol::message::received::ReceivedMessage;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 
 use crate::support::connection::Peer;
 use crate::support::damage::{Damage, Files, damaged_messages};
@@ -295,7 +295,7 @@ impl Brokers {
     }
 
     fn lists(&self, node: usize, code: RequestCode, text: &str) -> Checked {
-        let answer = self.confirmed(node, &Request::bare(code))?;
+        let answer = self.confirmed(node, &Request::of(code))?;
         require(
             String::from_utf8_lossy(answer.body()).contains(text),
             format!("n{node} lacks {text:?}"),

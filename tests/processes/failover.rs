@@ -18,8 +18,8 @@ use rmq_protocol::frame::Request;
 use rmq_protocol::headers::members::TransferLeaderHeader;
 use rmq_protocol::headers::messages::send::{SendMessageHeader, SendMessageReply};
 use rmq_protocol::names::{QueueId, QueueOffset};
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 use rmq_remoting::client::Client;
 use rmq_remoting::connection::NoRequests;
 use tokio::runtime::Runtime;
@@ -116,7 +116,7 @@ impl Group {
 
 /// The address of the leader according to the name server.
 pub async fn leader(client: &Client, namesrv: &str) -> Option<String> {
-    let request = Request::bare(RequestCode::GetBrokerClusterInfo);
+    let request = Request::of(RequestCode::GetBrokerClusterInfo);
     let answer = client.call(namesrv, &request, Duration::from_millis(500)).await.ok()?;
     let info = ClusterInfo::decode(answer.body()).ok()?;
     info.broker_addr_table.get(NAME)?.broker_addrs.get(&MASTER_ID).cloned()
@@ -146,7 +146,7 @@ pub fn message(queue: i32, body: &str) -> Request {
         properties: Some(format!("UNIQ_KEY\u{1}{body}").into()),
         ..SendMessageHeader::default()
     };
-    Request::short(RequestCode::SendMessageV2, &header).with_body(body.to_owned())
+    Request::with_short_header(RequestCode::SendMessageV2, &header).with_body(body.to_owned())
 }
 
 /// The bodies of the messages that the broker at `address` serves from a queue.
@@ -248,7 +248,7 @@ fn a_leader_that_stops_passes_messages_on_until_producers_know_the_next() {
     let runtime = Runtime::new().unwrap();
     let client = Client::new(Arc::new(NoRequests));
     let old = group.leader_after(None);
-    let drain = Request::bare(RequestCode::UpdateBrokerConfig).with_body("drainSeconds=3600");
+    let drain = Request::of(RequestCode::UpdateBrokerConfig).with_body("drainSeconds=3600");
     assert_eq!(Peer::local(port_of(&old)).ask(&drain).response_code(), ResponseCode::Success);
     eventually("a message is accepted", || runtime.block_on(send(&client, &old, 0, "first")));
     let mut producer = Peer::local(port_of(&old));
@@ -299,8 +299,8 @@ fn transfer_under_load(ports: &[u16]) -> (Option<String>, Duration) {
         let transferring = scope.spawn(|| {
             until_more_are_accepted();
             let header = TransferLeaderHeader::default();
-            let answer =
-                Peer::local(ports[0]).ask(&Request::new(RequestCode::TransferLeader, &header));
+            let answer = Peer::local(ports[0])
+                .ask(&Request::with_header(RequestCode::TransferLeader, &header));
             until_more_are_accepted();
             (answer.response_code() != ResponseCode::Success)
                 .then(|| answer.remark.unwrap_or_default())
@@ -389,7 +389,7 @@ fn a_member_that_was_restored_from_a_copy_says_so_and_waits_for_the_others() {
     group.run(behind);
     until("the member abstains", || !node_process::votes(&group.store_of(restored)));
     until("the member says why", || {
-        let figures = Peer::local(others[0]).ask(&Request::bare(RequestCode::GetBrokerRuntimeInfo));
+        let figures = Peer::local(others[0]).ask(&Request::of(RequestCode::GetBrokerRuntimeInfo));
         String::from_utf8_lossy(figures.body()).contains("the store is a copy")
     });
     group.run(intact);

@@ -15,8 +15,8 @@ use std::process::{Child, ChildStdin, Command, Stdio};
 use rmq_protocol::frame::Request;
 use rmq_protocol::headers::messages::send::{SendMessageHeader, SendMessageReply};
 use rmq_protocol::names::{QueueId, QueueOffset};
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 
 use crate::support::connection::Peer;
 use crate::support::node_process::{self, NodeProcess};
@@ -127,7 +127,7 @@ fn send(peer: &mut Peer, id: &str, queue: i32) -> Result<(i32, QueueOffset), (i3
         ..SendMessageHeader::default()
     };
     let body = format!("{id} {}", "z".repeat(body_len()));
-    let request = Request::short(RequestCode::SendMessageV2, &header).with_body(body);
+    let request = Request::with_short_header(RequestCode::SendMessageV2, &header).with_body(body);
     let answer = peer.ask(&request);
     if answer.response_code() != ResponseCode::Success {
         return Err((answer.code, answer.remark.unwrap_or_default()));

@@ -11,8 +11,8 @@ use rmq_protocol::bodies::route::MASTER_ID;
 use rmq_protocol::frame::Request;
 use rmq_protocol::headers::members::ChangeMembersHeader;
 use rmq_protocol::names::BrokerName;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 use rmq_remoting::client::Client;
 use rmq_remoting::connection::NoRequests;
 
@@ -140,8 +140,7 @@ fn a_master_becomes_a_group_and_its_members_change_under_load() {
         ports.lock().push(nodes.ports[id]);
     }
     runtime.block_on(admin.transfer_leader(&group, Some("n1"))).unwrap();
-    let preferred =
-        Request::bare(RequestCode::UpdateBrokerConfig).with_body("preferredLeaderId=n0");
+    let preferred = Request::of(RequestCode::UpdateBrokerConfig).with_body("preferredLeaderId=n0");
     assert_eq!(Peer::local(nodes.ports[1]).ask(&preferred).response_code(), ResponseCode::Success);
     let leads = |id: usize| {
         let figures = runtime.block_on(admin.cluster_list()).unwrap();

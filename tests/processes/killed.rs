@@ -19,8 +19,8 @@ use rmq_protocol::headers::topics::UpdateTopicHeader;
 use rmq_protocol::message::batch::BatchMessage;
 use rmq_protocol::message::record::parse_offset_message_id;
 use rmq_protocol::names::QueueId;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 
 use crate::support::connection::Peer;
 use crate::support::node_process::{self, NodeProcess};
@@ -98,7 +98,8 @@ fn make(random: &mut StdRng, topic: &str, name: &str, opaque: i32) -> OnItsWay {
         let properties = Some(format!("UNIQ_KEY\u{1}{}", ids[0]).into());
         let header = SendMessageHeader { properties, ..header };
         let body = body(&ids[0], random.random_range(0..3000));
-        let request = Request::short(RequestCode::SendMessageV2, &header).with_body(body);
+        let request =
+            Request::with_short_header(RequestCode::SendMessageV2, &header).with_body(body);
         return OnItsWay { ids, bytes: request.encode(opaque, false) };
     }
     let mut batch = Vec::new();
@@ -108,7 +109,8 @@ fn make(random: &mut StdRng, topic: &str, name: &str, opaque: i32) -> OnItsWay {
         let message = BatchMessage { flag: 0, body: body.as_bytes(), properties: &properties };
         message.encode(&mut batch).unwrap();
     }
-    let request = Request::short(RequestCode::SendBatchMessage, &header).with_body(batch);
+    let request =
+        Request::with_short_header(RequestCode::SendBatchMessage, &header).with_body(batch);
     OnItsWay { ids, bytes: request.encode(opaque, false) }
 }
 
@@ -314,7 +316,8 @@ fn await_slave(port: u16, topic: &str) {
             ..SendMessageHeader::default()
         };
         let body = format!("{topic}-first-{opaque} ");
-        let request = Request::short(RequestCode::SendMessageV2, &header).with_body(body);
+        let request =
+            Request::with_short_header(RequestCode::SendMessageV2, &header).with_body(body);
         if peer.ask(&request).response_code() == ResponseCode::Success {
             return;
         }
@@ -333,6 +336,6 @@ fn create(port: u16, topic: &str) {
         ..UpdateTopicHeader::default()
     };
     let mut peer = Peer::local(port);
-    let request = Request::new(RequestCode::UpdateAndCreateTopic, &header);
+    let request = Request::with_header(RequestCode::UpdateAndCreateTopic, &header);
     assert_eq!(peer.ask(&request).response_code(), ResponseCode::Success);
 }

@@ -14,8 +14,8 @@ use rmq_protocol::headers::messages::pull::PullMessageHeader;
 use rmq_protocol::headers::messages::send::SendMessageHeader;
 use rmq_protocol::headers::register::RegisterBrokerHeader;
 use rmq_protocol::names::QueueOffset;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 
 use crate::support::connection::Peer;
 use crate::support::node_process::{self, NodeProcess};
@@ -45,7 +45,7 @@ fn waiting_pull(topic: &str) -> Request {
         subscription: Some("*".into()),
         ..PullMessageHeader::default()
     };
-    Request::new(RequestCode::PullMessage, &header)
+    Request::with_header(RequestCode::PullMessage, &header)
 }
 
 #[test]
@@ -55,7 +55,7 @@ fn a_held_pull_does_not_keep_its_body() {
     let port = free_port();
     let broker = start_broker(root.path(), port);
     let mut peer = Peer::local(port);
-    let send = Request::new(
+    let send = Request::with_header(
         RequestCode::SendMessage,
         &SendMessageHeader {
             topic: "T".into(),
@@ -75,7 +75,7 @@ fn a_held_pull_does_not_keep_its_body() {
         peer.write(&pull.encode(100 + opaque, false)).unwrap();
     }
     // The broker reads the requests of a connection in order, so it has read all pulls.
-    assert_eq!(peer.ask(&Request::bare(LAST)).response_code(), ResponseCode::Success);
+    assert_eq!(peer.ask(&Request::of(LAST)).response_code(), ResponseCode::Success);
     broker.until_below(before + 200);
     // The pulls are still held: one message answers them all.
     assert_eq!(
@@ -106,9 +106,7 @@ fn questions_to_a_silent_consumer_have_a_limit() {
         producer_data_set: Vec::new(),
     };
     silent
-        .write(
-            &Request::bare(RequestCode::HeartBeat).with_body(heartbeat.encode()).encode(1, false),
-        )
+        .write(&Request::of(RequestCode::HeartBeat).with_body(heartbeat.encode()).encode(1, false))
         .unwrap();
     while !silent.frame().unwrap().is_response() {}
     let header = ConsumerRunningInfoHeader {
@@ -116,7 +114,7 @@ fn questions_to_a_silent_consumer_have_a_limit() {
         client_id: "silent".into(),
         ..Default::default()
     };
-    let question = Request::new(RequestCode::GetConsumerRunningInfo, &header);
+    let question = Request::with_header(RequestCode::GetConsumerRunningInfo, &header);
     let question = question.with_body(vec![b'x'; 8 * MIB]).encode(1, false);
     let mut asking = Peer::local(port);
     for number in 0..QUESTIONS {
@@ -161,7 +159,7 @@ fn a_name_server_gives_back_what_brokers_took() {
                 ..RegisterBrokerHeader::default()
             };
             let mut peer = Peer::local(port);
-            let request = Request::new(RequestCode::RegisterBroker, &header);
+            let request = Request::with_header(RequestCode::RegisterBroker, &header);
             assert_eq!(
                 peer.ask(&request.with_body(body.encode())).response_code(),
                 ResponseCode::Success

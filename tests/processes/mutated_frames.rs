@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use procfs::process::FDTarget;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use rmq_protocol::frame::{Frame, Request};
-use rmq_protocol::request::table::RequestCode;
+use rmq_protocol::request::codes::RequestCode;
 
 use crate::ordinary_client;
 use crate::support::captured_frames;
@@ -77,7 +77,7 @@ impl Broker {
         // The broker may close the connection after the first frame.
         let brought = peer.write(&frames.bytes).and_then(|()| {
             if frames.framed {
-                peer.write(&Request::bare(LAST).encode(LAST_OPAQUE, false))
+                peer.write(&Request::of(LAST).encode(LAST_OPAQUE, false))
             } else {
                 peer.finish_writing()
             }
@@ -161,7 +161,7 @@ fn changed_inside(seed: &[u8], body: bool, seeds: &[Vec<u8>], random: &mut StdRn
         let value = &mut fields.0[number].1;
         *value = String::from_utf8_lossy(&changed(value.as_bytes(), seeds, random)).into_owned();
     }
-    let request = Request { fields, ..Request::bare(frame.request_code()) };
+    let request = Request { fields, ..Request::of(frame.request_code()) };
     request.with_body(bytes).encode(frame.opaque, frame.is_oneway())
 }
 

@@ -3,8 +3,8 @@
 use rmq_protocol::frame::Request;
 use rmq_protocol::headers::messages::pull::PullMessageHeader;
 use rmq_protocol::headers::messages::send::SendMessageHeader;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 
 use crate::support::connection::Peer;
 use crate::support::waiting::Wait;
@@ -19,7 +19,7 @@ pub fn send_and_pull(port: u16, topic: &str) {
         default_topic_queue_nums: 1,
         ..SendMessageHeader::default()
     };
-    let send = Request::short(RequestCode::SendMessageV2, &header).with_body(&b"x"[..]);
+    let send = Request::with_short_header(RequestCode::SendMessageV2, &header).with_body(&b"x"[..]);
     until_success(&mut peer, &send);
     let header = PullMessageHeader {
         consumer_group: "G".into(),
@@ -28,7 +28,7 @@ pub fn send_and_pull(port: u16, topic: &str) {
         sys_flag: 4,
         ..PullMessageHeader::default()
     };
-    until_success(&mut peer, &Request::new(RequestCode::PullMessage, &header));
+    until_success(&mut peer, &Request::with_header(RequestCode::PullMessage, &header));
 }
 
 /// Repeats `request` until the answer has code 0: a broker may be busy for a moment, and a message

@@ -14,8 +14,8 @@ use rmq_protocol::headers::offsets::{OffsetReply, TopicQueueHeader};
 use rmq_protocol::message::receipt_handle::ReceiptHandle;
 use rmq_protocol::message::received::decode_records;
 use rmq_protocol::names::QueueId;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 use rmq_remoting::client::Client;
 use rmq_remoting::connection::NoRequests;
 use tokio::runtime::Runtime;
@@ -48,7 +48,7 @@ fn send(peer: &mut Peer, topic: &str, body: &str) {
         queue_id: QueueId(-1),
         ..SendMessageHeader::default()
     };
-    let request = Request::short(RequestCode::SendMessageV2, &header);
+    let request = Request::with_short_header(RequestCode::SendMessageV2, &header);
     assert_eq!(
         peer.ask(&request.with_body(body.to_owned())).response_code(),
         ResponseCode::Success
@@ -65,7 +65,7 @@ fn pop(topic: &str, max: i32, invisible_time: i64) -> Request {
         poll_time: 200,
         ..PopMessageHeader::default()
     };
-    Request::new(RequestCode::PopMessage, &header)
+    Request::with_header(RequestCode::PopMessage, &header)
 }
 
 /// Receives messages of `topic`: their bodies, and the requests that acknowledge them.
@@ -91,7 +91,7 @@ pub fn receive(
             offset: message.queue_offset,
         };
         let body = String::from_utf8(message.body.to_vec()).unwrap();
-        (body, Request::new(RequestCode::AckMessage, &header))
+        (body, Request::with_header(RequestCode::AckMessage, &header))
     });
     received.collect()
 }
@@ -136,7 +136,7 @@ fn until_saved(peer: &mut Peer) {
     let mut saved = || {
         let header =
             TopicQueueHeader { topic: "rmq_sys_pop_progress".into(), queue_id: QueueId(0) };
-        let answer = peer.ask(&Request::new(RequestCode::GetMaxOffset, &header));
+        let answer = peer.ask(&Request::with_header(RequestCode::GetMaxOffset, &header));
         let end = answer.header::<OffsetReply>().unwrap().offset.unwrap().0;
         // Another group changes its progress, so that there is always something to save.
         send(peer, "Tick", "tick");

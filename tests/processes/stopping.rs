@@ -5,7 +5,7 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::mpsc::{Sender, channel};
 
 use rmq_protocol::frame::Reply;
-use rmq_protocol::request::table::RequestCode;
+use rmq_protocol::request::codes::RequestCode;
 
 use crate::support::connection::{Peer, read_frame};
 use crate::support::node_process::{self, NodeProcess};

@@ -25,9 +25,9 @@ use rmq_protocol::headers::offsets::{
 use rmq_protocol::message::received::decode_records;
 use rmq_protocol::message::sys_flag;
 use rmq_protocol::names::{MessageQueue, QueueId, QueueOffset};
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_protocol::request::signature::Credentials;
-use rmq_protocol::request::table::RequestCode;
 use rmq_protocol::version::Language;
 use rmq_remoting::client::Client;
 use rmq_remoting::connection::NoRequests;
@@ -60,7 +60,7 @@ impl Caller {
     }
 
     fn has_text(&self, port: u16, code: RequestCode, text: &str) -> bool {
-        let answer = self.call(port, &Request::bare(code));
+        let answer = self.call(port, &Request::of(code));
         answer.is_some_and(|answer| String::from_utf8_lossy(answer.body()).contains(text))
     }
 
@@ -90,7 +90,7 @@ impl Caller {
     fn transfer_to(&self, port: u16) {
         let header = TransferLeaderHeader { transferee_id: Some(self.name_of(port)) };
         until("the member leads", || {
-            self.confirmed(&Request::new(RequestCode::TransferLeader, &header));
+            self.confirmed(&Request::with_header(RequestCode::TransferLeader, &header));
             self.leader() == port
         });
     }
@@ -104,7 +104,7 @@ fn lock(client: &str) -> Request {
     };
     let body =
         LockBatchBody { client_id: client.into(), consumer_group: "G".into(), mq_set: vec![queue] };
-    Request::bare(RequestCode::LockBatchMq).with_body(body.encode())
+    Request::of(RequestCode::LockBatchMq).with_body(body.encode())
 }
 
 fn offset_in(answer: &Frame) -> i64 {
@@ -132,11 +132,12 @@ fn locks_and_moved_offsets_survive_the_death_of_the_leader() {
         commit_offset: QueueOffset(3),
     };
     let mut port = caller.leader();
-    caller.confirmed(&Request::new(RequestCode::UpdateConsumerOffset, &commit));
+    caller.confirmed(&Request::with_header(RequestCode::UpdateConsumerOffset, &commit));
     for _ in 0..2 {
         let member = group.kill(port);
         assert_eq!([locked("second"), locked("first")], [0, 1]);
-        let committed = caller.confirmed(&Request::new(RequestCode::QueryConsumerOffset, &query));
+        let committed =
+            caller.confirmed(&Request::with_header(RequestCode::QueryConsumerOffset, &query));
         assert_eq!(offset_in(&committed), 3);
         group.run(member);
         caller.transfer_to(port);
@@ -152,10 +153,11 @@ fn a_late_member_continues_the_queues_whose_messages_are_deleted() {
     caller.confirmed(&message(1, "quiet"));
     (0..4).for_each(|_| drop(caller.confirmed(&message(0, "busy").with_body(vec![0; 600_000]))));
     let queue = TopicQueueHeader { topic: "Failover".into(), queue_id: QueueId(1) };
-    let end = offset_in(&caller.confirmed(&Request::new(RequestCode::GetMaxOffset, &queue)));
+    let end =
+        offset_in(&caller.confirmed(&Request::with_header(RequestCode::GetMaxOffset, &queue)));
     for (member, port) in group.ports.iter().enumerate() {
         until("the entries of the first file are removed", || {
-            caller.call(*port, &Request::bare(RequestCode::DeleteExpiredCommitLog));
+            caller.call(*port, &Request::of(RequestCode::DeleteExpiredCommitLog));
             let state = std::fs::read(group.store_of(member).join("group/state.json")).unwrap();
             serde_json::from_slice::<serde_json::Value>(&state).unwrap()["removed_end"].as_i64()
                 > Some(0)
@@ -186,7 +188,7 @@ fn the_removal_of_a_member_that_the_majority_needs_is_refused() {
         let header =
             ChangeMembersHeader { remove: Some(caller.name_of(*alive)), ..Default::default() };
         let answer =
-            caller.call(leader, &Request::new(RequestCode::ChangeGroupMembers, &header))?;
+            caller.call(leader, &Request::with_header(RequestCode::ChangeGroupMembers, &header))?;
         (answer.response_code() != ResponseCode::ServiceNotAvailable)
             .then(|| answer.remark.unwrap_or_default())
     });
@@ -220,7 +222,7 @@ fn a_new_secret_reaches_a_member_that_was_down() {
     };
     until("the running members have the new secret", || {
         let is_changed = |port: &u16| {
-            old.call(*port, &Request::new(RequestCode::UpdateAndCreateAclConfig, &header));
+            old.call(*port, &Request::with_header(RequestCode::UpdateAndCreateAclConfig, &header));
             new.has_text(*port, RequestCode::GetBrokerConfig, "brokerId")
         };
         group.ports.iter().filter(|port| **port != down).filter(|port| is_changed(port)).count()
@@ -242,7 +244,7 @@ fn users_reach_a_member_that_was_down_and_outlive_the_leader() {
     let mut group = Group::start_with(with_users);
     let admin = Caller::of(&group, Some("first-secret"));
     let change = |code, field: &'static str, value: &str, body: &'static str| {
-        let mut request = Request::bare(code).with_body(body);
+        let mut request = Request::of(code).with_body(body);
         request.fields.set(field, value.to_owned());
         request
     };
@@ -282,7 +284,7 @@ fn pull(offset: i64) -> Request {
         suspend_timeout_millis: 120_000,
         ..PullMessageHeader::default()
     };
-    Request::new(RequestCode::PullMessage, &header)
+    Request::with_header(RequestCode::PullMessage, &header)
 }
 
 /// The next answer on the connection.
@@ -307,7 +309,7 @@ fn push_consumer(port: u16) -> Peer {
         consumer_data_set: vec![consumer],
         ..Default::default()
     };
-    let heartbeat = Request::bare(RequestCode::HeartBeat).with_body(data.encode());
+    let heartbeat = Request::of(RequestCode::HeartBeat).with_body(data.encode());
     until("the port is open", || TcpStream::connect(("127.0.0.1", port)).is_ok());
     let mut peer = Peer::local(port);
     peer.write(&Request { language: Language::Java, ..heartbeat }.encode(1, false)).unwrap();
@@ -333,7 +335,7 @@ fn a_consumer_whose_member_has_died_is_made_to_rebalance() {
     let mut group = Group::start_with(with_stable_port);
     let caller = Caller::of(&group, None);
     let header = ConsumerGroupHeader { consumer_group: "G".into() };
-    let list = Request::new(RequestCode::GetConsumerListByGroup, &header);
+    let list = Request::with_header(RequestCode::GetConsumerListByGroup, &header);
     let listed = || ConsumerList::decode(caller.confirmed(&list).body()).unwrap().consumer_id_list;
     for kills_leader in [false, true] {
         let entry = if kills_leader { caller.leader() } else { caller.follower() };
@@ -387,7 +389,7 @@ fn a_pull_at_the_address_of_the_group_outlives_the_leader_and_is_released_by_a_s
 
     group.run(member);
     let queue = TopicQueueHeader { topic: "Failover".into(), queue_id: QueueId(2) };
-    let end = Request::new(RequestCode::GetMaxOffset, &queue);
+    let end = Request::with_header(RequestCode::GetMaxOffset, &queue);
     peer.write(&pull(offset_in(&caller.confirmed(&end))).encode(3, false)).unwrap();
     peer.write(&end.encode(4, false)).unwrap();
     assert_eq!(answer(&mut peer).unwrap().opaque, 4);

@@ -22,8 +22,8 @@ async fn an_answer_does_not_wait_for_another_request() {
     let (server, state) = echo_server(NO_LIMIT).await;
     let address = server.local_addr().to_string();
     let client = client();
-    let held = Request::bare(HELD).with_body("held");
-    let quick = Request::bare(ECHO).with_body("quick");
+    let held = Request::of(HELD).with_body("held");
+    let quick = Request::of(ECHO).with_body("quick");
     let held = client.call(&address, &held, PATIENCE);
     tokio::pin!(held);
     // The held request is sent before the quick one.
@@ -42,7 +42,7 @@ async fn an_answer_does_not_wait_for_another_request() {
 #[tokio::test]
 async fn the_server_asks_its_client() {
     let (server, _) = echo_server(NO_LIMIT).await;
-    let request = Request::bare(ASK_BACK).with_body("and back");
+    let request = Request::of(ASK_BACK).with_body("and back");
     let address = server.local_addr().to_string();
     let answer = client().call(&address, &request, PATIENCE).await.unwrap();
     assert_eq!(answer.body(), b"and back");
@@ -53,12 +53,12 @@ async fn a_late_answer_is_dropped_and_the_connection_stays() {
     let (server, state) = echo_server(NO_LIMIT).await;
     let address = server.local_addr().to_string();
     let client = client();
-    let held = Request::bare(HELD);
+    let held = Request::of(HELD);
     let error = client.call(&address, &held, Duration::from_millis(50)).await.unwrap_err();
     assert!(matches!(error, CallError::Timeout { .. }), "{error}");
     assert!(error.to_string().contains(&address), "{error}");
     state.release.notify_one();
-    let echo = Request::bare(ECHO).with_body("next");
+    let echo = Request::of(ECHO).with_body("next");
     assert_eq!(client.call(&address, &echo, PATIENCE).await.unwrap().body(), b"next");
     assert_eq!(server.connections(), 1);
 }
@@ -68,7 +68,7 @@ async fn a_call_fails_at_once_when_the_connection_ends() {
     let (server, state) = echo_server(NO_LIMIT).await;
     let address = server.local_addr().to_string();
     let client = client();
-    let held = Request::bare(HELD);
+    let held = Request::of(HELD);
     let call = client.call(&address, &held, NO_LIMIT);
     let stop = async {
         until("the connection is there", || server.connections() == 1).await;
@@ -87,7 +87,7 @@ async fn a_client_finds_a_restarted_server_again() {
     let local = server.local_addr();
     let address = local.to_string();
     let client = client();
-    let echo = Request::bare(ECHO).with_body("hello");
+    let echo = Request::of(ECHO).with_body("hello");
     client.call(&address, &echo, PATIENCE).await.unwrap();
     server.stop().await;
     let error = client.call(&address, &echo, PATIENCE).await.unwrap_err();
@@ -119,7 +119,7 @@ async fn many_callers_share_a_connection_and_get_their_own_answers() {
         let address = address.clone();
         tokio::spawn(async move {
             let body = format!("{i}-").repeat(i * 7);
-            let request = Request::bare(ECHO).with_body(body.clone());
+            let request = Request::of(ECHO).with_body(body.clone());
             let answer = client.call(&address, &request, PATIENCE).await.unwrap();
             assert_eq!(answer.body(), body.as_bytes());
         })

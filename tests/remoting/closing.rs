@@ -48,7 +48,7 @@ async fn closing_wakes_a_silent_connection_and_its_callers() {
     let (stream, _far_end) = tokio::io::duplex(1024);
     let router = Arc::new(EchoRouter(Arc::default()));
     let mut running = Box::pin(connection.clone().run(stream, router, NO_LIMIT));
-    let request = Request::bare(HELD);
+    let request = Request::of(HELD);
     let mut call = pin!(connection.call(&request, NO_LIMIT));
     let (driver, driver_waker) = Bell::new();
     let (caller, caller_waker) = Bell::new();
@@ -112,7 +112,7 @@ impl Router for Counter {
 async fn the_last_words_of_a_peer_that_takes_no_answer_are_heard() {
     let connection = undriven().await;
     let (stream, mut far_end) = tokio::io::duplex(1024);
-    let request = Request::bare(ECHO);
+    let request = Request::of(ECHO);
     far_end.write_all(&request.encode(1, true)).await.unwrap();
     far_end.write_all(&request.encode(2, true)).await.unwrap();
     drop(far_end);

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use rmq_protocol::frame::{Frame, Reply, Request};
-use rmq_protocol::request::table::RequestCode;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_remoting::connection::{Connection, Router};
 use rmq_remoting::server::Server;
 use tokio::sync::Notify;
@@ -50,7 +50,7 @@ impl Router for EchoRouter {
                     connection.reply(&request, &Reply::with_body(request.body_bytes()));
                 })),
                 ASK_BACK => drop(tokio::spawn(async move {
-                    let question = Request::bare(ECHO).with_body(request.body_bytes());
+                    let question = Request::of(ECHO).with_body(request.body_bytes());
                     let answer = connection.call(&question, PATIENCE).await.unwrap();
                     connection.reply(&request, &Reply::with_body(answer.body_bytes()));
                 })),
@@ -115,5 +115,5 @@ impl AsyncPeer {
 
 /// Encodes an echo request for `body`.
 pub fn echo(opaque: i32, body: &str) -> Vec<u8> {
-    Request::bare(ECHO).with_body(body.to_owned()).encode(opaque, false)
+    Request::of(ECHO).with_body(body.to_owned()).encode(opaque, false)
 }

@@ -57,7 +57,7 @@ async fn the_longest_frame_passes() {
 async fn a_one_way_request_gets_no_answer() {
     let (server, _) = echo_server(NO_LIMIT).await;
     let mut peer = connect(&server).await;
-    peer.write(&Request::bare(ECHO).encode(1, true)).await;
+    peer.write(&Request::of(ECHO).encode(1, true)).await;
     peer.write(&echo(2, "next")).await;
     assert_eq!(peer.next().await.unwrap().opaque, 2);
 }
@@ -117,7 +117,7 @@ async fn a_panic_in_a_handler_ends_its_own_connection() {
     let mut neighbour = connect(&server).await;
     neighbour.works().await;
     let mut peer = connect(&server).await;
-    peer.write(&Request::bare(PANIC).encode(1, false)).await;
+    peer.write(&Request::of(PANIC).encode(1, false)).await;
     assert!(peer.next().await.is_none());
     tokio::time::timeout(PATIENCE, state.closed.notified()).await.expect("the router is told");
     until("it is off the list", || server.connections() == 1).await;

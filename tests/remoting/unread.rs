@@ -44,7 +44,7 @@ async fn requests_of_one_read_wait_for_the_answers_to_those_before() {
     let server = Server::bind(any, generous.clone(), NO_LIMIT).await.unwrap();
     let mut peer = connect(&server).await;
     // First, one-way requests: so many that the server enlarges its read buffer.
-    let mut bytes = Request::bare(ECHO).with_body(vec![0; 64]).encode(0, true).repeat(40_000);
+    let mut bytes = Request::of(ECHO).with_body(vec![0; 64]).encode(0, true).repeat(40_000);
     let before = 40_000;
     (1..=QUESTIONS).for_each(|n| bytes.extend(echo(n as i32, "")));
     peer.write(&bytes).await;
@@ -140,7 +140,7 @@ async fn two_ends_that_flood_each_other_do_not_wait_for_each_other() {
         calls.spawn(async move {
             // The body travels in both directions twice.
             let body = vec![n as u8; ANSWER];
-            let request = Request::bare(ASK_BACK).with_body(body.clone());
+            let request = Request::of(ASK_BACK).with_body(body.clone());
             let answer = client.call(&address, &request, PATIENCE).await.unwrap();
             assert!(answer.body() == body, "another call's answer");
         });

@@ -111,7 +111,7 @@ fn check(store: &Store, placed: &[(i32, Appended)], log_min: i64) {
     for (number, (_, place)) in placed.iter().enumerate() {
         let from = TimestampMs(0);
         let to = TimestampMs(i64::MAX);
-        let found = store.query_index("T", &format!("key{number}"), 8, from, to).records.len();
+        let found = store.query_index("T", &format!("key{number}"), 8, from, to).0.records.len();
         assert_eq!(found, usize::from(place.physical_offset.0 >= log_min), "key{number}");
     }
 }

@@ -53,7 +53,7 @@ fn a_broker_with_its_own_index_sizes_opens_the_converted_store() {
     let store = open(config);
     let first_id = "C000020266BCA348F0577161D2F30000";
     until("the first message is found by its id", || {
-        let found = store.query_index("T", first_id, 1, TimestampMs(0), TimestampMs(i64::MAX));
+        let found = store.query_index("T", first_id, 1, TimestampMs(0), TimestampMs(i64::MAX)).0;
         found.records.len() == 1
     });
 }

@@ -431,7 +431,7 @@ fn sends_to_a_topic_that_is_being_deleted_stop_no_other_topic() {
     append(&store, &config, &[Message::new("T", 0, "before")]);
     wait_dispatched(&store);
     disk.set_hook(Arc::new(SendsMeanwhile(Mutex::new(Some((store.clone(), config.clone()))))));
-    store.delete_topic("T").unwrap();
+    store.delete_topics(&["T"]).unwrap();
     for topic in ["U", "T", "U"] {
         append(&store, &config, &[Message::new(topic, 0, "after")]);
         wait_dispatched(&store);
@@ -458,7 +458,7 @@ fn an_index_without_room_is_rebuilt_at_the_next_start() {
     let file = dir.join(&setup.disk.list(&dir).unwrap()[0].name);
     assert!(setup.disk.read(&file).unwrap().unwrap().iter().all(|byte| *byte == 0));
     let store = setup.reopen();
-    let found = store.query_index("T", "key", 32, TimestampMs(0), TimestampMs(i64::MAX));
+    let found = store.query_index("T", "key", 32, TimestampMs(0), TimestampMs(i64::MAX)).0;
     assert_eq!(found.records.len(), 1);
 }
 
@@ -473,7 +473,7 @@ fn an_index_without_room_catches_up_when_there_is_some() {
     let found = |key: &str| {
         let from = TimestampMs(0);
         let to = TimestampMs(i64::MAX);
-        setup.store.query_index("T", key, 32, from, to).records.len()
+        setup.store.query_index("T", key, 32, from, to).0.records.len()
     };
     append_key("before");
     setup.set(|s| &s.create, true);

@@ -45,7 +45,7 @@ fn assert_found_once(store: &Store, keys: Range<usize>) {
     wait_dispatched(store);
     until("the index has caught up", || !store.index_failed());
     for key in keys.map(|key| format!("key{key}")) {
-        let found = store.query_index("T", &key, 10, TimestampMs(0), TimestampMs(i64::MAX));
+        let found = store.query_index("T", &key, 10, TimestampMs(0), TimestampMs(i64::MAX)).0;
         assert_eq!(found.records.len(), 1, "{key}");
     }
 }

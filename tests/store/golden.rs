@@ -104,7 +104,7 @@ fn check_keys(store: &Store, message: &Value) {
     let keys = message["keys"].as_str().unwrap_or_default().split(' ');
     for key in message["unique_id"].as_str().into_iter().chain(keys).filter(|key| !key.is_empty()) {
         let ever = (TimestampMs(0), TimestampMs(i64::MAX));
-        let found = store.query_index(topic, key, 64, ever.0, ever.1);
+        let found = store.query_index(topic, key, 64, ever.0, ever.1).0;
         let physical = message["physical"].as_i64().unwrap();
         assert!(
             found

@@ -187,7 +187,7 @@ impl Ledger {
     /// Deletes the topic [`DELETED`]. No message may be in progress.
     pub fn delete(&self, store: &Store) {
         self.deletions_begun.fetch_add(1, Ordering::SeqCst);
-        if store.delete_topic(DELETED).is_ok() {
+        if store.delete_topics(&[DELETED]).is_ok() {
             self.deletions_done.fetch_add(1, Ordering::SeqCst);
         }
     }
@@ -259,7 +259,7 @@ impl Ledger {
         }
         for key in [id.to_owned(), id.replace('m', "key-")] {
             let topic = &sent.message.topic;
-            let found = store.query_index(topic, &key, 32, TimestampMs(0), TimestampMs(i64::MAX));
+            let found = store.query_index(topic, &key, 32, TimestampMs(0), TimestampMs(i64::MAX)).0;
             let is_it = |bytes: &bytes::Bytes| {
                 Record::decode(bytes).is_ok_and(|record| record.physical_offset == offset)
             };

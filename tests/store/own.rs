@@ -89,7 +89,7 @@ fn survives_clean_and_unclean_restarts() {
         let store = open(config.clone());
         assert!(!store.recovery_report().clean);
         check(&store, &expected);
-        let found = store.query_index("T", "key-7", 32, TimestampMs(0), TimestampMs(i64::MAX));
+        let found = store.query_index("T", "key-7", 32, TimestampMs(0), TimestampMs(i64::MAX)).0;
         assert_eq!(found.records.len(), 1);
         let [result] = append(&store, &config, &[Message::new("T", 0, "more")])[..] else {
             panic!("one result")
@@ -186,8 +186,9 @@ fn prepared_and_rolled_back_records_have_no_place_in_the_queue() {
     append(&store, &config, &messages);
     wait_dispatched(&store);
     assert_eq!(bodies(&store, "T", 0), [b"committed".to_vec()]);
-    let found =
-        |key| store.query_index("T", key, 32, TimestampMs(0), TimestampMs(i64::MAX)).records.len();
+    let found = |key| {
+        store.query_index("T", key, 32, TimestampMs(0), TimestampMs(i64::MAX)).0.records.len()
+    };
     assert_eq!([found("prepared"), found("rolled-back"), found("committed")], [1, 0, 1]);
 }
 
@@ -325,7 +326,7 @@ fn a_topic_that_is_no_folder_name_gets_no_files() {
     assert_eq!(placed[0].status, AppendStatus::QueueGone);
     wait_dispatched(&store);
     assert_eq!(files(dir.path()), ["store"]);
-    store.delete_topic("..").unwrap();
+    store.delete_topics(&[".."]).unwrap();
     assert_eq!(
         append(&store, &config, &[Message::new("T", 0, "b")])[0].status,
         AppendStatus::Stored
@@ -370,7 +371,7 @@ fn a_deleted_queue_that_returns_with_a_torn_unit_stays_empty() {
     let path = dir.path().join("consumequeue/T/0/00000000000000000000");
     let mut units = std::fs::read(&path).unwrap();
     let store = open(config.clone());
-    store.delete_topic("T").unwrap();
+    store.delete_topics(&["T"]).unwrap();
     store.close().unwrap();
     drop(store);
     units[24..32].fill(1);
@@ -388,7 +389,7 @@ fn a_handle_of_a_deleted_topic_leads_nowhere() {
     append(&store, &config, &[Message::new("T", 0, "before")]);
     wait_dispatched(&store);
     let (late, receiver) = group(&store, &config, &[Message::new("T", 0, "late")]);
-    store.delete_topic("T").unwrap();
+    store.delete_topics(&["T"]).unwrap();
     store.submit(late).unwrap();
     let placed = receiver.recv_timeout(std::time::Duration::from_secs(20)).unwrap();
     assert_eq!(placed[0].status, AppendStatus::QueueGone);

@@ -127,10 +127,10 @@ fn offsets_by_time() {
     let max = store.max_offset("TopicTest", id).0;
     assert!(max > 50);
     for offset in 0..max {
-        let found = store.offset_by_time("TopicTest", id, time(offset));
+        let found = store.offset_by_time("TopicTest", id, time(offset)).unwrap();
         assert_eq!(time(found.0), time(offset));
     }
-    let at = |time| store.offset_by_time("TopicTest", id, TimestampMs(time)).0;
+    let at = |time| store.offset_by_time("TopicTest", id, TimestampMs(time)).unwrap().0;
     assert_eq!(at(0), 0);
     assert_eq!(at(i64::MAX), max - 1);
     // The message with the nearest time is found.

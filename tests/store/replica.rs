@@ -53,7 +53,7 @@ fn a_copy_has_the_same_bytes_and_queues() {
     assert_eq!(slave.max_physical_offset(), master.max_physical_offset());
     wait_dispatched(&slave);
     check(&slave, &expected);
-    let found = slave.query_index("T", "key-77", 1, TimestampMs(0), TimestampMs(i64::MAX));
+    let found = slave.query_index("T", "key-77", 1, TimestampMs(0), TimestampMs(i64::MAX)).0;
     assert_eq!(found.records.len(), 1);
     master.close().unwrap();
     slave.close().unwrap();

@@ -80,7 +80,7 @@ fn verify(store: &Store, noted: &[Noted]) {
         }
         if line.indexed {
             let ever = (TimestampMs(0), TimestampMs(i64::MAX));
-            let found = store.query_index(&line.topic, &line.key, 32, ever.0, ever.1).records;
+            let found = store.query_index(&line.topic, &line.key, 32, ever.0, ever.1).0.records;
             assert!(found.iter().eq([&line.bytes]), "{}#{}", line.topic, line.key);
         }
     }

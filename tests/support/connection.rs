@@ -9,8 +9,8 @@ use rmq_protocol::headers::messages::pull::{PullMessageHeader, PullMessageReply}
 use rmq_protocol::message::received::{ReceivedMessage, decode_records};
 use rmq_protocol::message::record::Record;
 use rmq_protocol::names::{QueueId, QueueOffset};
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 
 use crate::support::waiting::PATIENCE;
 
@@ -94,7 +94,7 @@ impl Peer {
             subscription: Some("*".into()),
             ..PullMessageHeader::default()
         };
-        self.ask(&Request::new(RequestCode::PullMessage, &header))
+        self.ask(&Request::with_header(RequestCode::PullMessage, &header))
     }
 
     /// Reads a whole queue. Fails on gaps and wrong checksums.

@@ -6,7 +6,7 @@ use std::net::{SocketAddr, TcpStream};
 
 use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::stats::ConsumeStats;
-use rmq_protocol::request::table::RequestCode;
+use rmq_protocol::request::codes::RequestCode;
 use serde_json::Value;
 
 use super::connection::Peer;

@@ -2,11 +2,11 @@
 
 use rmq_protocol::frame::{Frame, Request};
 use rmq_protocol::message::received::{ReceivedMessage, decode_records};
-use rmq_protocol::request::table::RequestCode;
+use rmq_protocol::request::codes::RequestCode;
 
 /// Builds a request from fields such as `topic=T,queueId=0`.
 pub fn request(code: RequestCode, fields: &str) -> Request {
-    let mut request = Request::bare(code);
+    let mut request = Request::of(code);
     for (name, value) in fields.split(',').map(|field| field.split_once('=').unwrap()) {
         request.fields.set(name.to_owned(), value);
     }
@@ -25,7 +25,7 @@ pub fn create_topic(name: &str) -> Request {
 
 /// Creates a group that retries a message once.
 pub fn create_group(name: &str) -> Request {
-    Request::bare(RequestCode::UpdateAndCreateSubscriptionGroup)
+    Request::of(RequestCode::UpdateAndCreateSubscriptionGroup)
         .with_body(format!(r#"{{"groupName":"{name}","retryMaxTimes":1}}"#))
 }
 

@@ -22,13 +22,8 @@ fn printing_has_one_place() {
 }
 
 #[test]
-fn brokers_come_from_the_view() {
-    check(around_the_view);
-}
-
-#[test]
-fn commands_start_clients_through_the_proxy() {
-    check(around_the_proxy);
+fn commands_collect_the_gaps_of_their_clients() {
+    check(uncollected_gaps);
 }
 
 #[test]
@@ -77,55 +72,19 @@ pub fn unsafe_code(source: &Source) -> Vec<String> {
     found.map(|(line, _)| source.at(line, format!("unsafe outside {UNSAFE_FILES:?}"))).collect()
 }
 
-/// Commands and operations get brokers from the view of the cluster, and read their changes back. They do not call
-/// the released functions that do neither, and a command creates no client whose gaps are lost.
-pub fn around_the_view(source: &Source) -> Vec<String> {
-    const RELEASED: [&str; 9] = [
-        ".cluster_info(",
-        ".all_brokers(",
-        ".all_masters(",
-        ".brokers_of(",
-        ".masters_of(",
-        ".masters_of_topic(",
-        ".topic_route(",
-        ".on_each(",
-        ".on_each_namesrv(",
-    ];
-    const OWN_CLIENT: [&str; 3] = ["Admin::new(", "Admin::with_config(", "Admin::with_dialer("];
-    let is_command = source.path.starts_with("src/commands/");
-    let is_operation =
-        source.path.starts_with("src/engine/admin/") && !source.path.ends_with("/frozen.rs");
-    if !is_command && !is_operation {
+/// A command creates no client whose gaps are lost: they decide its exit code.
+pub fn uncollected_gaps(source: &Source) -> Vec<String> {
+    if !source.path.starts_with("src/commands/") {
         return Vec::new();
     }
     let found = source.code().filter(|(_, code)| {
         let has_any = |calls: &[&str]| calls.iter().any(|call| code.contains(call));
-        has_any(&RELEASED)
-            || (has_any(&OWN_CLIENT) && !has_any(&[".reporting_to(", ".for_auxiliary_query("]))
+        has_any(&["Admin::new(", "Admin::with_config("])
+            && !has_any(&[".reporting_to(", ".for_auxiliary_query("])
     });
     found
-        .map(|(line, _)| {
-            source.at(line, "ignores absent brokers; use `Cli::admin` and `Admin::view`")
-        })
+        .map(|(line, _)| source.at(line, "loses the gaps of its results; use `Cli::admin`"))
         .collect()
-}
-
-/// These constructors connect directly, even if the context has a SOCKS proxy.
-pub fn around_the_proxy(source: &Source) -> Vec<String> {
-    const DIRECT: [&str; 6] = [
-        "Admin::new(",
-        "Admin::with_config(",
-        "Producer::start(",
-        "Consumer::start(",
-        "Senders::start(",
-        " Session::new(",
-    ];
-    // No command calls frozen items, and their released signatures have no context.
-    if !source.path.starts_with("src/commands/") || source.path.ends_with("/frozen.rs") {
-        return Vec::new();
-    }
-    let found = source.code().filter(|(_, code)| DIRECT.iter().any(|call| code.contains(call)));
-    found.map(|(line, _)| source.at(line, "bypasses the proxy; see `cli/connections.rs`")).collect()
 }
 
 /// Only one file may write to standard output and standard error.

@@ -6,7 +6,6 @@
 
 mod code;
 mod documents;
-mod frozen;
 mod generated;
 mod imports;
 #[path = "../support/isolation.rs"]
@@ -18,7 +17,7 @@ mod sources;
 mod translations;
 
 use code::{
-    allowed_lints, around_the_view, exposed_to_the_user, first_line, machine_paths, printing,
+    allowed_lints, exposed_to_the_user, first_line, machine_paths, printing, uncollected_gaps,
     unfinished, unsafe_code,
 };
 use documents::citations;
@@ -39,15 +38,7 @@ fn each_rule_can_fail() {
         (function_size, "src/x.rs", &long_function, "fn f() {\n}\n"),
         (unsafe_code, "src/x.rs", "let x = unsafe { y };", "#![deny(unsafe_code)] // unsafe"),
         (printing, "src/x.rs", "eprintln!(\"x\");", "// println!"),
-        (around_the_view, "src/commands/x.rs", "admin.all_masters()", "admin.view()"),
-        (frozen::globs, "src/x.rs", "pub use y::*;", "use y::*;"),
-        (
-            frozen::views,
-            "src/x.rs",
-            "use rmq_protocol::request::table::RequestCode;",
-            "pub use self::frozen::Role;",
-        ),
-        (frozen::views, "src/x.rs", "broker.config()", "broker.settings()"),
+        (uncollected_gaps, "src/commands/x.rs", "Admin::with_config(config)", "cli.admin()"),
         (exposed_to_the_user, "src/engine/store/lib.rs", "mod x;", "mod isolation;"),
         (unfinished, "src/x.rs", "todo!()", "// todo!()"),
         (first_line, "src/x.rs", "use x;", "//! X.\n"),

@@ -7,7 +7,7 @@ pub const MAX_FILE_LINES: usize = 600;
 /// Maximum lines of code in a function. Blank lines and comments do not count.
 pub const MAX_FUNCTION_LINES: usize = 70;
 /// Files that contain one long table and may exceed the limit.
-const TABLE_FILES: &[&str] = &["src/engine/protocol/request/kinds.rs"];
+const TABLE_FILES: &[&str] = &["src/engine/protocol/request/codes.rs"];
 
 #[test]
 fn files_are_short() {

@@ -1,7 +1,7 @@
 //! Every captured body is decoded into its type and encoded again without changes.
 
 use rmq_protocol::bodies::json::fastjson::to_standard;
-use rmq_protocol::request::table::RequestCode;
+use rmq_protocol::request::codes::RequestCode;
 use serde_json::Value;
 
 use crate::support::captured_frames::{exchanges, frame};

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use rmq_protocol::frame::{Frame, Head, HeaderForm, WriteFields};
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::ext::{FieldList, FieldSink, Fields};
-use rmq_protocol::request::table::RequestCode;
 
 use crate::support::captured_frames::{exchanges, frame};
 use crate::wire::java_order::{bucket, buckets_for};

@@ -34,6 +34,7 @@ use rmq_protocol::frame::Frame;
 use rmq_protocol::headers::acl::*;
 use rmq_protocol::headers::admin::*;
 use rmq_protocol::headers::clients::*;
+use rmq_protocol::headers::five::LiteHeader;
 use rmq_protocol::headers::groups::*;
 use rmq_protocol::headers::kv::*;
 use rmq_protocol::headers::members::*;
@@ -47,12 +48,13 @@ use rmq_protocol::headers::messages::send_back::*;
 use rmq_protocol::headers::messages::transaction::*;
 use rmq_protocol::headers::offsets::*;
 use rmq_protocol::headers::register::*;
+use rmq_protocol::headers::rmq_only::*;
 use rmq_protocol::headers::route::*;
 use rmq_protocol::headers::topics::*;
 use rmq_protocol::headers::users::*;
 use rmq_protocol::message::record::Record;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::ext::{FieldError, FieldList, Header, NoFields, Spelling};
-use rmq_protocol::request::table::RequestCode;
 
 /// A body that was decoded and encoded again.
 pub enum Again {
@@ -133,7 +135,7 @@ macro_rules! retell {
                     fields: fields::<$request>(frame, Spelling::$spelling),
                     body: <$request_body>::retell(frame.body()),
                 }, )*
-                RequestCode::Unknown(code) => panic!("the request table has no row for {code}"),
+                RequestCode::Other(code) => panic!("the request table has no row for {code}"),
             }
         }
 
@@ -144,7 +146,7 @@ macro_rules! retell {
                     fields: fields::<$reply>(frame, Spelling::Long),
                     body: <$reply_body>::retell(frame.body()),
                 }, )*
-                RequestCode::Unknown(code) => panic!("the request table has no row for {code}"),
+                RequestCode::Other(code) => panic!("the request table has no row for {code}"),
             }
         }
     };
@@ -249,7 +251,7 @@ retell! {
     PollingInfo Long PollingInfoHeader [Nothing] => PollingInfoReply [Nothing];
     BatchAckMessage Long NoFields [BatchAckBody] => NoFields [Nothing];
     LitePullMessage Long PullMessageHeader<'_> [Nothing] => PullMessageReply [Records];
-    // The types of these bodies are private. `tests/broker/five/` checks their JSON.
+    // The tests of the broker check the JSON of the opaque bodies from here on.
     UpdateAndCreateTopicList Long NoFields [Opaque] => NoFields [Nothing];
     UpdateAndCreateGroupList Long NoFields [Opaque] => NoFields [Nothing];
     QueryTopicsByConsumer Long GroupHeader [Nothing] => NoFields [TopicList];
@@ -271,6 +273,39 @@ retell! {
     DeleteAcl Long SubjectHeader [Nothing] => NoFields [Nothing];
     GetAcl Long SubjectHeader [Nothing] => NoFields [Opaque];
     ListAcls Long ListAclsHeader [Nothing] => NoFields [Opaque];
+    UpdateStaticTopic Long UpdateTopicHeader [Opaque] => NoFields [Nothing];
+    GetEpochs Long NoFields [Nothing] => NoFields [Opaque];
+    DeleteTopicList Long NoFields [Opaque] => NoFields [Nothing];
+    DeleteGroupList Long NoFields [Opaque] => NoFields [Nothing];
+    ReadLog Long ReadLogHeader [Nothing] => NoFields [Opaque];
+    ScrubStore Long NoFields [Nothing] => NoFields [Nothing];
+    SkipDamaged Long NoFields [Nothing] => NoFields [Nothing];
+    SurveyTopics Long SnapshotPageHeader [Nothing] => NoFields [Opaque];
+    SurveyGroup Long ConsumerGroupHeader [Nothing] => NoFields [Opaque];
+    SurveyMessage Long MessageOfGroupHeader [Nothing] => NoFields [Opaque];
+    AcknowledgeLosses Long AcknowledgeLossesHeader [Nothing] => NoFields [Opaque];
+    UnblockQueue Long MessageOfGroupHeader [Nothing] => NoFields [Opaque];
+    SurveyNamesrv Long NoFields [Nothing] => NoFields [Opaque];
+    ForgetBroker Long BrokerNameHeader [Nothing] => NoFields [Nothing];
+    SurveyGroups Long SnapshotPageHeader [Nothing] => NoFields [Opaque];
+    PurgeTopic Long PurgeHeader [Nothing] => NoFields [Opaque];
+    PreviewPurge Long PurgeHeader [Nothing] => NoFields [Opaque];
+    SetPolicy Long SetPolicyHeader [Nothing] => NoFields [Nothing];
+    SurveyPolicies Long NoFields [Nothing] => NoFields [Opaque];
+    SurveySpace Long NoFields [Nothing] => NoFields [Opaque];
+    AddTopics Long NoFields [Opaque] => NoFields [Nothing];
+    SurveyReader Long GroupTopicHeader [Nothing] => NoFields [Opaque];
+    ReleaseMessages Long NoFields [Opaque] => NoFields [Opaque];
+    SurveyQueues Long NoFields [Nothing] => NoFields [Opaque];
+    SurveyTraffic Long NoFields [Nothing] => NoFields [Opaque];
+    SurveyKey Long KeySearchHeader [Nothing] => NoFields [Opaque];
+    NoteWaitingBroker Long NoFields [Opaque] => NoFields [Nothing];
+    GetBrokerLiteInfo Long NoFields [Nothing] => NoFields [Opaque];
+    GetParentTopicInfo Long LiteHeader [Nothing] => NoFields [Opaque];
+    GetLiteTopicInfo Long LiteHeader [Nothing] => NoFields [Opaque];
+    GetLiteClientInfo Long LiteHeader [Nothing] => NoFields [Opaque];
+    GetLiteGroupInfo Long LiteHeader [Nothing] => NoFields [Opaque];
+    TriggerLiteDispatch Long LiteHeader [Nothing] => NoFields [Nothing];
     TransferLeader Long TransferLeaderHeader [Nothing] => TransferLeaderReply [Nothing];
     ChangeGroupMembers Long ChangeMembersHeader [Nothing] => ChangeMembersReply [Nothing];
 }

@@ -45,7 +45,7 @@ pub fn fetch(cli: &Cli, text: &str) -> Rows<FoundRow> {
     if text.is_empty() {
         return Err(CommandError::usage("there is no text to find"));
     }
-    let (matches, problem) = cli.inquire(async |admin| Ok(admin.matches_of(text).await?))?;
+    let (matches, problem) = cli.inquire(async |admin| Ok(admin.find(text).await?))?;
     let found = Vec::from_iter(matches.into_iter().map(FoundRow::from));
     if let Some(problem) = problem {
         return Ok(Report { found, ending: Err(problem.into()) });

@@ -30,7 +30,6 @@ pub struct ChangeRun<'c> {
     subjects: RefCell<Vec<Missed>>,
 }
 
-#[doc(hidden)]
 impl Cli {
     /// Asks `question` before a change of `brokers`. If they belong to several clusters, the user has to confirm
     /// that, also without a question.

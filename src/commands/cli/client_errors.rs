@@ -46,12 +46,6 @@ impl From<ClientError> for CommandError {
                 );
                 (headline, Some(causes.join("\n")))
             }
-            // The client library calls a queue id just a number. The error of a command is more
-            // exact.
-            ClientError::NoQueue { topic, wanted } if wanted.contains("number") => {
-                let wanted = wanted.replace("number", "queue number");
-                (format!("topic {topic} has no {wanted}"), None)
-            }
             _ => (text, None),
         };
         Self { kind, headline, cause, hint }
@@ -81,7 +75,7 @@ fn kind(error: &ClientError) -> Kind {
             ClientError::NoRoute { .. }
             | ClientError::NoCluster { .. }
             | ClientError::NoBroker { .. }
-            | ClientError::NoQueue { .. },
+            | ClientError::NoSuchQueue { .. },
             _,
         ) => Kind::NotFound,
         (
@@ -121,7 +115,9 @@ fn hint(error: &ClientError) -> Option<String> {
             None => format!("`rmq topic list`, or `rmq topic create {}`", quoted(topic)),
         }),
         ClientError::NoCluster { .. } => Some("rmq cluster list".to_owned()),
-        ClientError::NoQueue { topic, .. } => Some(format!("rmq topic route {}", quoted(topic))),
+        ClientError::NoQueue { topic, .. } | ClientError::NoSuchQueue { topic, .. } => {
+            Some(format!("rmq topic route {}", quoted(topic)))
+        }
         ClientError::Broker { remark, .. }
             if error.is_refused() && remark.contains(TOOLS_GROUP) =>
         {

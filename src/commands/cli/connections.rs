@@ -1,26 +1,19 @@
-//! Starts the clients of a command.
-//!
-//! Commands start every client here, so that none of them bypasses the SOCKS proxy of its cluster.
+//! Decides how the clients of a command reach their cluster: directly, or through a SOCKS proxy.
 
 use crate::contexts::context_of_environment;
 use crate::error::{CommandError, CommandResult, Kind};
 use crate::invocation::Cli;
 use crate::java::socks;
 use rmq_admin::Admin;
-use rmq_client::consume::pull::PullConsumer;
-use rmq_client::consume::push::PushConsumer;
-use rmq_client::consume::push_config::PushConfig;
-use rmq_client::produce::producer::{Producer, ProducerConfig};
 use rmq_client::session::config::{ClientConfig, NamesrvAddrs, share_a_name_server};
 use rmq_remoting::dial::socks::SocksProxy;
 use rmq_remoting::dial::{Dialer, ProxyRule};
 
-#[doc(hidden)]
 impl Cli {
-    /// How the clients of this command reach the cluster of `config`.
-    pub fn dialer(&self, config: &ClientConfig) -> CommandResult<Dialer> {
-        let rules = self.proxy_rules(&config.namesrv)?;
-        Ok(self.out.used_clusters.dialer(&config.namesrv, rules))
+    /// How the clients of this command reach the cluster behind `namesrv`.
+    pub(crate) fn dialer(&self, namesrv: &NamesrvAddrs) -> CommandResult<Dialer> {
+        let rules = self.proxy_rules(namesrv)?;
+        Ok(self.out.used_clusters.dialer(namesrv, rules))
     }
 
     fn proxy_rules(&self, namesrv: &NamesrvAddrs) -> CommandResult<Vec<ProxyRule>> {
@@ -58,24 +51,8 @@ impl Cli {
     }
 
     /// A client for auxiliary requests, whose failure does not make the result of the command incomplete.
-    pub fn side_admin(&self, config: ClientConfig) -> CommandResult<Admin> {
-        let dialer = self.dialer(&config)?;
-        Ok(Admin::with_dialer(config, dialer).for_queries_only().for_auxiliary_query())
-    }
-
-    pub fn producer(&self, config: ProducerConfig) -> CommandResult<Producer> {
-        let dialer = self.dialer(&config.client)?;
-        Ok(Producer::start_with(config, dialer))
-    }
-
-    pub fn pull_consumer(&self, config: ClientConfig, group: &str) -> CommandResult<PullConsumer> {
-        let dialer = self.dialer(&config)?;
-        Ok(PullConsumer::start_with(config, group.into(), dialer))
-    }
-
-    pub async fn push_consumer(&self, config: PushConfig) -> CommandResult<PushConsumer> {
-        let dialer = self.dialer(&config.client)?;
-        Ok(PushConsumer::start_with(config, dialer).await?)
+    pub fn side_admin(&self, config: ClientConfig) -> Admin {
+        Admin::with_config(config).for_queries_only().for_auxiliary_query()
     }
 
     /// Replaces the hint of `error` if a SOCKS proxy or an unreachable private network has caused it.

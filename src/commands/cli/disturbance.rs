@@ -6,7 +6,6 @@
 use super::error::{CommandError, CommandResult};
 use super::invocation::Cli;
 
-#[doc(hidden)]
 impl Cli {
     /// Asks for the name of the context if it is protected. Otherwise asks for a yes if there are
     /// `warnings`, unless `--yes` is given. `action` continues the words "this command".

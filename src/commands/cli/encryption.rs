@@ -52,7 +52,7 @@ pub fn encryption(
         certificates: certificate.map(|path| named("--cert", path)),
         trust: ca.map(|path| named("--ca", path)),
     };
-    ClientTls::with_trust_file(Dialling { trust, own }).map(Some).map_err(explain)
+    ClientTls::new(Dialling { trust, own }).map(Some).map_err(explain)
 }
 
 fn named(key: &'static str, path: &Path) -> Named {

@@ -10,7 +10,7 @@ use super::encryption::encryption;
 use super::error::{CommandError, CommandResult, Kind};
 use super::local_contexts;
 use super::signals::ctrl_c::CtrlC;
-use crate::contexts::{Context, Contexts, context_of_environment, frozen};
+use crate::contexts::{Context, Contexts, context_of_environment};
 use crate::output::Printer;
 use crate::output::selection::ViewArgs;
 use crate::output::suggestions::for_same_cluster;
@@ -43,7 +43,6 @@ impl Cli {
     }
 
     /// The same options for the cluster with the name servers `namesrv`, without a context.
-    #[doc(hidden)]
     pub fn at_name_servers(&self, namesrv: &str) -> Self {
         self.with_options(GlobalArgs {
             namesrv: Some(namesrv.into()),
@@ -54,7 +53,6 @@ impl Cli {
 
     /// For a command that uses two clusters: the same options for the context `name`. If the context has
     /// an account, it signs, whatever the options and the environment say.
-    #[doc(hidden)]
     pub fn in_context(&self, name: &str) -> CommandResult<Self> {
         let mut global =
             GlobalArgs { context: Some(name.to_owned()), namesrv: None, ..self.global.clone() };
@@ -68,7 +66,6 @@ impl Cli {
     }
 
     /// The same command with other options. Its gaps also make the result of this command incomplete.
-    #[doc(hidden)]
     pub fn with_options(&self, global: GlobalArgs) -> Self {
         let mut other = Self::new(global);
         other.out.gaps = self.out.gaps.clone();
@@ -85,6 +82,7 @@ impl Cli {
     pub fn client_config_for(&self, namesrv: NamesrvAddrs) -> CommandResult<ClientConfig> {
         let mut config = ClientConfig::new(namesrv);
         config.call_timeout = self.global.timeout;
+        config.dialer = self.dialer(&config.namesrv)?;
 
         let context = self.context()?;
         let context = context.as_ref().map(|(_, context)| context);
@@ -119,7 +117,6 @@ impl Cli {
 
     /// Returns the context that applies, with its name: that of `--context`, then that of `RMQ_CONTEXT`, or the
     /// current one if neither `-n` nor `NAMESRV_ADDR` selects a cluster. The two variables must agree.
-    #[doc(hidden)]
     pub fn context(&self) -> CommandResult<Option<(String, Context)>> {
         let owned = |(name, context): (&str, &Context)| (name.to_owned(), context.clone());
         match (&self.global.namesrv, &self.global.context) {
@@ -167,7 +164,6 @@ impl Cli {
     }
 
     /// Returns a hint whose commands use the cluster of this command.
-    #[doc(hidden)]
     pub fn suggestion(&self, hint: &str) -> String {
         if self.out.is_for_browser() {
             hint.to_owned()
@@ -178,7 +174,6 @@ impl Cli {
 
     /// Whether the command may send requests to client applications, for details that the brokers lack. The
     /// console repeats its commands automatically, so it sends none.
-    #[doc(hidden)]
     pub fn may_ask_members(&self) -> bool {
         !self.out.is_for_browser()
     }
@@ -226,19 +221,8 @@ impl Cli {
         }
     }
 
-    /// Like [`Cli::confirm`], for an action that affects `context`. If the context is protected,
-    /// the user has to type its name, and `--yes` has no effect.
-    pub fn confirm_in(
-        &self,
-        context: Option<(&str, &frozen::Context)>,
-        question: &str,
-    ) -> CommandResult {
-        let protected = context.filter(|(_, context)| context.protected).map(|(name, _)| name);
-        self.confirm_protected(protected, question)
-    }
-
-    /// Like [`Cli::confirm_in`], with the name of the context if it is protected.
-    #[doc(hidden)]
+    /// Like [`Cli::confirm`]. If `protected` names a context, the user has to type that name, and
+    /// `--yes` has no effect.
     pub fn confirm_protected(&self, protected: Option<&str>, question: &str) -> CommandResult {
         if let Some(name) = protected {
             let question = format!("{question} Context {name} is protected; type its name");
@@ -274,34 +258,28 @@ impl Cli {
     }
 
     /// Creates a client of the cluster. If it misses a broker, the command ends with [`Kind::Partial`].
-    #[doc(hidden)]
     pub fn admin(&self) -> CommandResult<Admin> {
-        self.admin_with(self.client_config()?)
+        Ok(self.admin_with(self.client_config()?))
     }
 
     /// Like [`Cli::admin`], with other settings.
-    #[doc(hidden)]
-    pub fn admin_with(&self, config: ClientConfig) -> CommandResult<Admin> {
+    pub fn admin_with(&self, config: ClientConfig) -> Admin {
         let expected = self.expected_masters(&config.namesrv);
-        let dialer = self.dialer(&config)?;
         let gaps = self.out.gaps.clone();
-        Ok(Admin::with_dialer(config, dialer).expecting(expected).reporting_to(gaps))
+        Admin::with_config(config).expecting(expected).reporting_to(gaps)
     }
 
     /// Like [`Cli::admin`], for a command that changes nothing.
-    #[doc(hidden)]
     pub fn read_only_admin(&self) -> CommandResult<Admin> {
         Ok(self.admin()?.for_queries_only())
     }
 
     /// Like [`Cli::with_admin`], for a command that changes nothing.
-    #[doc(hidden)]
     pub fn look<T>(&self, work: impl AsyncFnOnce(Admin) -> CommandResult<T>) -> CommandResult<T> {
         self.block_on(work(self.read_only_admin()?))
     }
 
     /// The number of masters that the context expects, if `namesrv` are its name servers.
-    #[doc(hidden)]
     pub fn expected_masters(&self, namesrv: &NamesrvAddrs) -> Option<usize> {
         // The client settings have failed already if the context cannot be read.
         let (_, context) = self.context().ok()??;
@@ -310,15 +288,13 @@ impl Cli {
     }
 
     /// Like [`Cli::look`], but waits only once for a server that does not respond.
-    #[doc(hidden)]
     pub fn inquire<T>(
         &self,
         work: impl AsyncFnOnce(Admin) -> CommandResult<T>,
     ) -> CommandResult<T> {
         let config = self.client_config()?;
         let expected = self.expected_masters(&config.namesrv);
-        let dialer = self.dialer(&config)?;
-        let admin = Admin::for_examination(config, dialer).expecting(expected);
+        let admin = Admin::for_examination(config).expecting(expected);
         let result = self.block_on(work(admin.reporting_to(self.out.gaps.clone())));
         self.out.print_recorded_warnings();
         result

@@ -141,13 +141,11 @@ impl Row {
     }
 
     /// For a command that only repeats another one: leaves it out of the lists in help texts.
-    #[doc(hidden)]
     pub const fn hidden(self) -> Self {
         Self { is_hidden: true, ..self }
     }
 
     /// For a command that only reads, and is no view: gives it `--allow-partial`.
-    #[doc(hidden)]
     pub const fn reading(self) -> Self {
         Self { is_reading: true, ..self }
     }
@@ -157,13 +155,11 @@ impl Row {
     }
 
     /// For a command that does not connect to a cluster: says what it acts on.
-    #[doc(hidden)]
     pub const fn on(self, scope: Scope) -> Self {
         Self { scope, ..self }
     }
 
     /// Whether a command line for this command can have `word` as its first word.
-    #[doc(hidden)]
     pub fn begins_with(&self, word: &str) -> bool {
         self.path.split(' ').next() == Some(word) || self.alias == Some(word)
     }
@@ -233,14 +229,12 @@ impl Row {
             .after_help(tail)
     }
 
-    #[doc(hidden)]
     pub fn examples_text(&self) -> String {
         let lines = self.examples.iter().map(|example| continued(&format!("  {example}")));
         format!("Examples:\n{}", Vec::from_iter(lines).join("\n"))
     }
 
     /// Returns the paragraphs that describe the command, without its headline.
-    #[doc(hidden)]
     pub fn description(&self) -> String {
         let parser = (self.augment)(clap::Command::new(self.path));
         // The first paragraph of the doc comment is the headline of the help text.
@@ -250,7 +244,6 @@ impl Row {
     }
 
     /// Returns the exit codes with their meanings, in ascending order.
-    #[doc(hidden)]
     pub fn exit_codes(&self) -> Vec<(u8, &'static str)> {
         let mut codes = vec![(0, "done"), (Kind::Usage.exit_code(), Kind::Usage.meaning())];
         codes.extend(self.exits.iter().map(|kind| (kind.exit_code(), kind.meaning())));
@@ -300,7 +293,6 @@ impl Table {
 
     /// Creates a parser that treats `arguments` as [`Table::parser`] would. If they begin with a
     /// command, it leaves out the other commands, which take most of the time of a short run.
-    #[doc(hidden)]
     pub fn parser_for(&self, arguments: &[OsString]) -> clap::Command {
         let help = Help::wanted_by(arguments);
         let first = arguments.get(1).and_then(|word| word.to_str());
@@ -322,7 +314,6 @@ impl Table {
     }
 
     /// Completes the parser `root`, and hides in each command the global options without an effect.
-    #[doc(hidden)]
     pub fn tailored(&self, mut root: clap::Command) -> clap::Command {
         // Copies the global options into each command.
         root.build();

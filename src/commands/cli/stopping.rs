@@ -24,7 +24,6 @@ impl Stopping {
     }
 
     /// Runs `work` until it ends or a signal arrives.
-    #[doc(hidden)]
     pub async fn or<T>(
         &mut self,
         work: impl Future<Output = CommandResult<T>>,
@@ -42,7 +41,6 @@ impl Stopping {
     }
 
     /// Like [`Stopping::asked`], and returns which signal has arrived.
-    #[doc(hidden)]
     pub async fn next(&mut self) -> Signal {
         tokio::select! {
             () = self.interrupt.pressed() => Signal::SIGINT,

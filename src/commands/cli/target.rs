@@ -21,12 +21,10 @@ pub struct TargetArgs {
 
 impl TargetArgs {
     /// Selects `cluster`, for commands that apply to whole clusters only.
-    #[doc(hidden)]
     pub fn of_cluster(cluster: Option<String>) -> Self {
         Self { cluster, broker: None }
     }
 
-    #[doc(hidden)]
     pub fn of_broker(broker: &str) -> Self {
         Self { cluster: None, broker: Some(broker.to_owned()) }
     }
@@ -44,13 +42,11 @@ impl TargetArgs {
     }
 
     /// Like [`TargetArgs::one`], with the brokers that the name server knows.
-    #[doc(hidden)]
     pub async fn resolve(&self, admin: &Admin) -> CommandResult<Target> {
         self.only_target(self.view(admin).await?)
     }
 
     /// Like [`TargetArgs::resolve`], for a caller that has the view of all clusters.
-    #[doc(hidden)]
     pub fn resolve_in(&self, all: ClusterView) -> CommandResult<Target> {
         self.only_target(self.select(all)?)
     }
@@ -67,7 +63,6 @@ impl TargetArgs {
     }
 
     /// Returns the selected brokers, including slaves, of which at least one is registered. Without a selection, returns all.
-    #[doc(hidden)]
     pub async fn view(&self, admin: &Admin) -> CommandResult<ClusterView> {
         if let Some(address) = self.address() {
             return Ok(admin.view_of(&Target::Broker(address.to_owned())).await?);
@@ -90,14 +85,12 @@ impl TargetArgs {
     }
 
     /// Like [`TargetArgs::view`], without slaves, unless `--broker` has the address of one.
-    #[doc(hidden)]
     pub async fn view_of_masters(&self, admin: &Admin) -> CommandResult<ClusterView> {
         let view = self.view(admin).await?;
         Ok(if self.broker.is_some() { view } else { view.masters() })
     }
 
     /// The selected masters that have `topic`.
-    #[doc(hidden)]
     pub async fn view_of_topic(
         &self,
         admin: &Admin,
@@ -122,19 +115,16 @@ impl TargetArgs {
     }
 
     /// The value of `--cluster`.
-    #[doc(hidden)]
     pub fn cluster(&self) -> Option<&str> {
         self.cluster.as_deref()
     }
 
     /// Whether `--cluster` or `--broker` is given.
-    #[doc(hidden)]
     pub fn is_named(&self) -> bool {
         self.cluster.is_some() || self.broker.is_some()
     }
 
     /// Returns the value of `--broker` if it is an address.
-    #[doc(hidden)]
     pub fn address(&self) -> Option<&str> {
         self.broker.as_deref().filter(|broker| broker.contains(':'))
     }

@@ -122,7 +122,7 @@ fn console_options(node: &NamesrvNode) -> GlobalArgs {
 
 /// Prints the configuration that results from `options`.
 fn print(cli: &Cli, options: &NamesrvOptions) -> CommandResult {
-    let (config, warnings) = options.checked()?;
+    let (config, warnings) = options.load()?;
     warn(cli, &warnings);
     cli.out.text(config.to_text().trim_end())
 }

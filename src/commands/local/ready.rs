@@ -6,7 +6,7 @@ use super::nodes::running;
 use rmq_cli::command::Command;
 use rmq_cli::error::{CommandError, CommandResult, Kind};
 use rmq_cli::invocation::Cli;
-use rmq_node::{NodeRecord, health, run_dir};
+use rmq_node::{health, run_dir};
 
 /// Timeout for the response of a server.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -31,8 +31,9 @@ impl Command for Ready {
         for node in &running {
             let address = &node.listens.first().unwrap_or(&node.address);
             if let Some(problem) = cli.block_on(async { Ok(problem(address).await) })? {
-                let NodeRecord { role, name, .. } = node;
-                return Err(CommandError::failed(format!("{role} {name} is not ready: {problem}")));
+                let kind = node.kind.name();
+                let name = &node.name;
+                return Err(CommandError::failed(format!("{kind} {name} is not ready: {problem}")));
             }
         }
         cli.out.text("ready")

@@ -117,7 +117,7 @@ impl Run {
         stopping: &mut Stopping,
     ) -> CommandResult<i32> {
         let failed = |error| CommandError::failed("the command cannot be watched").because(error);
-        let broker = view.cluster.nodes.iter().find(|node| node.kind() == NodeKind::Broker);
+        let broker = view.cluster.nodes.iter().find(|node| node.kind == NodeKind::Broker);
         let Some((program, arguments)) = self.words.split_first() else { return Ok(0) };
 
         let mut command = tokio::process::Command::new(platform::find_program(program));
@@ -169,14 +169,14 @@ fn start_watcher(dir: &Path) -> io::Result<Child> {
 /// Starts the cluster on a free block of ports. Other runs avoid the block while the returned
 /// listener exists.
 async fn start(dir: &Path, mut options: UpOptions) -> CommandResult<(UpView, TcpListener)> {
-    options.request.settings.insert(0, ("consolePort".to_owned(), "0".to_owned()));
+    options.settings.insert(0, ("consolePort".to_owned(), "0".to_owned()));
     let mut problem = CommandError::failed("no ports are free");
     for _ in 0..ATTEMPTS {
         let first = rand::random_range(PORTS) / BLOCK * BLOCK;
         let Ok(claim) = TcpListener::bind((Ipv4Addr::LOCALHOST, first)) else { continue };
-        options.request.namesrv_port = Some(first + 1);
-        options.request.base_port = Some(first + 12);
-        match throwaway_clusters(dir).up_with(&options).await {
+        options.namesrv_port = Some(first + 1);
+        options.base_port = Some(first + 12);
+        match throwaway_clusters(dir).up(&options).await {
             Ok(view) => return Ok((view, claim)),
             // A file of --conf can fix a port.
             Err(error @ ClusterError::PortTaken { port, .. }) if port / BLOCK == first / BLOCK => {

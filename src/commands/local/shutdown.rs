@@ -70,7 +70,7 @@ pub fn stop_servers(cli: &Cli, which: Servers) -> CommandResult {
     let mut stopped = 0;
     for kind in which.kinds() {
         let mut nodes = running()?;
-        nodes.retain(|node| node.kind() == *kind);
+        nodes.retain(|node| node.kind == *kind);
         // Most machines run no proxy or controller, so `all` does not report that they are missing.
         let is_rare = matches!(kind, NodeKind::Proxy | NodeKind::Controller);
         if nodes.is_empty() && (!is_rare || which != Servers::All) {

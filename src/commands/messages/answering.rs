@@ -2,7 +2,6 @@
 
 use super::message_format::MessageFormat;
 use super::message_view::with_fields;
-use rmq_cli::error::CommandResult;
 use rmq_cli::invocation::Cli;
 use rmq_client::consume::delivery::Delivery;
 use rmq_client::consume::push_config::PushConfig;
@@ -11,20 +10,16 @@ use rmq_protocol::message::properties::property;
 
 /// Sends a reply for each message that requests one.
 pub struct Answering {
-    pub(crate) producer: Producer,
-    pub(crate) text: MessageFormat,
+    producer: Producer,
+    text: MessageFormat,
 }
 
 impl Answering {
-    /// Starts a producer for the replies, with the connections of `cli`, and the client settings and
-    /// the group of `config`. `text` is the format of the reply.
-    pub(crate) fn start_with(
-        cli: &Cli,
-        config: &PushConfig,
-        text: MessageFormat,
-    ) -> CommandResult<Self> {
+    /// Starts a producer for the replies, with the client settings and the group of `config`.
+    /// `text` is the format of the reply.
+    pub(crate) fn start(config: &PushConfig, text: MessageFormat) -> Self {
         let producer = ProducerConfig::new(config.client.clone(), config.group.clone());
-        Ok(Self { producer: cli.producer(producer)?, text })
+        Self { producer: Producer::start(producer), text }
     }
 
     /// Replies to `message` if it requests a reply. `number` is the message's position in the

@@ -7,7 +7,6 @@ pub mod answering;
 pub mod consume;
 pub mod content;
 pub mod dlq;
-mod frozen;
 pub mod input;
 pub mod java_text;
 pub mod message;

@@ -22,45 +22,32 @@ use rmq_util::text::bodies::body_text;
 #[serde(rename_all = "camelCase")]
 pub struct MessageView {
     /// The topic.
-    #[doc(hidden)]
     pub topic: TopicName,
     /// Name of the broker.
-    #[doc(hidden)]
     pub broker_name: BrokerName,
     /// Id of the queue.
-    #[doc(hidden)]
     pub queue_id: QueueId,
     /// Offset in the queue.
-    #[doc(hidden)]
     pub queue_offset: QueueOffset,
     /// Message id that the producer assigned.
-    #[doc(hidden)]
     pub msg_id: String,
     /// Offset id: the broker's address and the offset in its commit log.
-    #[doc(hidden)]
     pub offset_msg_id: String,
     /// The tag.
-    #[doc(hidden)]
     pub tag: Option<String>,
     /// The message keys.
-    #[doc(hidden)]
     pub keys: Vec<String>,
     /// Properties that the sender set, except tag and keys.
-    #[doc(hidden)]
     pub properties: BTreeMap<String, String>,
     /// The body; null if it is not UTF-8.
-    #[doc(hidden)]
     pub body: Option<String>,
     /// The body in hexadecimal digits if it is not UTF-8, otherwise null.
-    #[doc(hidden)]
     pub body_hex: Option<String>,
     /// Size of the body in bytes.
-    #[doc(hidden)]
     pub body_size: usize,
     /// When the producer created the message.
     pub(crate) born_timestamp: TimestampMs,
     /// When the broker stored the message.
-    #[doc(hidden)]
     pub store_timestamp: TimestampMs,
     /// Address of the producer, `ip:port`.
     pub(crate) born_host: String,
@@ -69,7 +56,6 @@ pub struct MessageView {
     /// Offset in the commit log.
     pub(crate) commit_log_offset: PhysicalOffset,
     /// Number of retries so far.
-    #[doc(hidden)]
     pub reconsume_times: i32,
     /// The body, if it is text in GBK.
     #[serde(skip)]
@@ -116,13 +102,11 @@ impl MessageView {
 }
 
 impl MessageView {
-    #[doc(hidden)]
     pub fn lite_topic(&self) -> Option<&str> {
         self.properties.get(property::LITE_TOPIC).map(String::as_str)
     }
 
     /// The body, if it is text in UTF-8 or GBK.
-    #[doc(hidden)]
     pub fn text(&self) -> Option<&str> {
         self.body.as_deref().or(self.gbk_text.as_deref())
     }

@@ -20,7 +20,7 @@ use rmq_admin::{Admin, for_many};
 use rmq_cli::values::Start;
 use rmq_client::consume::pull::{PullConsumer, PullResult, only_on_master};
 use rmq_client::consume::subscription::Filter;
-use rmq_client::error::{ClientError, Result};
+use rmq_client::error::{ClientError, QueueAccess, Result};
 use rmq_client::session::read_ahead::ReadAhead;
 use rmq_protocol::message::received::ReceivedMessage;
 use rmq_protocol::names::{MessageQueue, QueueId, QueueOffset, TopicName};
@@ -168,7 +168,6 @@ impl Reader {
     }
 
     /// Waits until the start in each queue is known, so that no message sent afterwards is missed.
-    #[doc(hidden)]
     pub async fn until_positioned(&mut self) {
         self.positioned.recv().await;
     }
@@ -222,15 +221,18 @@ pub(crate) async fn selected_queues(
         if let Some(id) = reading.queue {
             queues.retain(|queue| queue.queue_id == id);
             if queues.is_empty() {
-                return Err(ClientError::NoQueue { topic: topic.clone(), wanted: id.to_string() });
+                return Err(ClientError::NoSuchQueue {
+                    topic: topic.clone(),
+                    access: QueueAccess::Read,
+                    queue_id: id,
+                    broker: None,
+                });
             }
         }
         selected.append(&mut queues);
     }
     match closed_topic {
-        Some(topic) if selected.is_empty() => {
-            Err(ClientError::NoQueue { topic: topic.clone(), wanted: "readable".to_owned() })
-        }
+        Some(topic) if selected.is_empty() => Err(ClientError::no_readable_queue(topic)),
         _ => Ok(selected),
     }
 }

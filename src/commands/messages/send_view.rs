@@ -12,22 +12,17 @@ use rmq_protocol::names::{BrokerName, QueueId, QueueOffset, TopicName};
 #[serde(rename_all = "camelCase")]
 pub struct SendView {
     /// SEND_OK, or which flush or replication did not finish in time.
-    #[doc(hidden)]
     pub send_status: &'static str,
     /// Message id that the producer assigned; several ids of a batch are separated by commas.
-    #[doc(hidden)]
     pub msg_id: String,
     /// Offset id: the broker's address and the offset in its commit log; several ids of a batch are
     /// separated by commas.
     pub(crate) offset_msg_id: String,
     /// The topic.
-    #[doc(hidden)]
     pub topic: TopicName,
     /// Name of the broker.
-    #[doc(hidden)]
     pub broker_name: BrokerName,
     /// Id of the queue.
-    #[doc(hidden)]
     pub queue_id: QueueId,
     /// Offset in the queue.
     pub(crate) queue_offset: QueueOffset,

@@ -216,7 +216,7 @@ async fn fetch_names(
             })
         }
         Kind::Group => parted(
-            admin.all_group_names().await?.iter().map(ToString::to_string).collect(),
+            admin.group_names().await?.iter().map(ToString::to_string).collect(),
             &is_user_group,
         ),
         Kind::Broker => {

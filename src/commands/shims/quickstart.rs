@@ -7,6 +7,7 @@ use rmq_cli::error::{CommandError, CommandResult, Kind};
 use rmq_cli::invocation::{Cli, interrupted};
 use rmq_cli::stopping::Stopping;
 use rmq_client::consume::delivery::Delivery;
+use rmq_client::consume::push::PushConsumer;
 use rmq_client::consume::push_config::PushConfig;
 use rmq_client::consume::queues::offset_store::StartAt;
 use rmq_client::consume::subscription::Filter;
@@ -31,7 +32,7 @@ const THREADS: u64 = 20;
 pub fn producer(cli: &Cli, _: &[String]) -> CommandResult {
     let config = ProducerConfig::new(cli.client_config()?, PRODUCER_GROUP);
     cli.run_to_end(async {
-        let producer = cli.producer(config)?;
+        let producer = Producer::start(config);
         let outcome = send_all(cli, &producer).await;
         producer.shutdown().await;
         outcome
@@ -84,7 +85,7 @@ pub fn consumer(cli: &Cli, _: &[String]) -> CommandResult {
     let config = config.subscribe(TOPIC, Filter::All);
     cli.run_to_end(async {
         let mut stopping = Stopping::listen()?;
-        let mut consumer = cli.push_consumer(config).await?;
+        let mut consumer = PushConsumer::start(config).await?;
         cli.out.text("Consumer Started.")?;
 
         let mut outcome = Ok(());

@@ -19,7 +19,7 @@ use rmq_protocol::headers::clients::ProducerGroupHeader;
 use rmq_protocol::headers::groups::GetBrokerConsumeStatsHeader;
 use rmq_protocol::headers::rmq_only::{ALL_DAMAGE_STATS, AT_NEXT_START};
 use rmq_protocol::names::GroupName;
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_util::properties;
 
 /// Files and queues that a broker can be told to delete.
@@ -34,11 +34,11 @@ pub enum Cleaning {
 }
 
 impl Cleaning {
-    fn code(self) -> RequestKind {
+    fn code(self) -> RequestCode {
         match self {
-            Self::ExpiredConsumeQueues => RequestKind::CleanExpiredConsumeQueue,
-            Self::ExpiredCommitLog => RequestKind::DeleteExpiredCommitLog,
-            Self::UnusedTopics => RequestKind::CleanUnusedTopic,
+            Self::ExpiredConsumeQueues => RequestCode::CleanExpiredConsumeQueue,
+            Self::ExpiredCommitLog => RequestCode::DeleteExpiredCommitLog,
+            Self::UnusedTopics => RequestCode::CleanUnusedTopic,
         }
     }
 }
@@ -46,15 +46,19 @@ impl Cleaning {
 impl Admin {
     /// Returns the settings of every broker of `target`, including slaves.
     pub async fn broker_configs(&self, target: &Target) -> Result<Vec<BrokerConfigRow>> {
-        Ok(self.configs_of(self.view_of(target).await?.present()).await)
+        self.whole(|admin| async move {
+            Ok(admin.configs_of(admin.view_of(target).await?.present()).await)
+        })
+        .await
     }
 
     /// Returns the settings of each of `brokers`. Keeps their order.
+    #[doc(hidden)]
     pub async fn configs_of(&self, brokers: Vec<BrokerAt>) -> Vec<BrokerConfigRow> {
         let rows = for_all(brokers, |broker| {
             let admin = self.clone();
             async move {
-                let request = Request::of(RequestKind::GetBrokerConfig);
+                let request = Request::of(RequestCode::GetBrokerConfig);
                 let response = admin.session().ask(&broker.address, broker.named(), &request).await;
                 let (config, error) = match response {
                     Ok(response) => {
@@ -80,19 +84,12 @@ impl Admin {
     #[doc(hidden)]
     pub async fn settings_at(&self, address: &str) -> Result<Vec<properties::Property>> {
         let response =
-            self.session().ask(address, None, &Request::of(RequestKind::GetBrokerConfig)).await?;
+            self.session().ask(address, None, &Request::of(RequestCode::GetBrokerConfig)).await?;
         Ok(properties::parse(&String::from_utf8_lossy(response.body())))
     }
 
-    /// Returns the runtime statistics (request code 28) of each of `brokers`. Keeps their order.
-    pub async fn broker_figures(
-        &self,
-        brokers: Vec<BrokerAt>,
-    ) -> Vec<(BrokerAt, Result<BTreeMap<String, String>>)> {
-        self.statistics_of_each(brokers, None).await
-    }
-
-    /// Like [`Admin::broker_figures`]. A `field` in the request makes rmq brokers add statistics.
+    /// Returns the runtime statistics (request code 28) of each of `brokers`, in their order.
+    /// A `field` in the request makes rmq brokers add statistics.
     #[doc(hidden)]
     pub async fn statistics_of_each(
         &self,
@@ -128,18 +125,7 @@ impl Admin {
         Ok([outcomes, absent, scope.incomplete].concat())
     }
 
-    /// Sets `key` on each of `brokers`.
-    #[doc(hidden)]
-    pub async fn config_set_on(
-        &self,
-        brokers: &[BrokerAt],
-        key: &str,
-        value: &str,
-    ) -> Vec<Outcome> {
-        self.set_on_brokers(brokers, &[(key.to_owned(), value.to_owned())]).await
-    }
-
-    /// Like [`Admin::config_set_on`], for several keys with their values.
+    /// Sets the keys in `settings` to their values on each of `brokers`.
     #[doc(hidden)]
     pub async fn set_on_brokers(
         &self,
@@ -147,7 +133,7 @@ impl Admin {
         settings: &[(String, String)],
     ) -> Vec<Outcome> {
         let text = properties::to_text(settings);
-        let mut request = Request::of(RequestKind::UpdateBrokerConfig).with_body(text);
+        let mut request = Request::of(RequestCode::UpdateBrokerConfig).with_body(text);
         request.fields.set(AT_NEXT_START, true.to_string());
         self.change_each(brokers, request).await
     }
@@ -162,11 +148,12 @@ impl Admin {
         value: &str,
     ) -> Vec<Outcome> {
         let request =
-            Request::of(RequestKind::UpdateBrokerConfig).with_body(properties::line(key, value));
+            Request::of(RequestCode::UpdateBrokerConfig).with_body(properties::line(key, value));
         self.change_each(brokers, request).await
     }
 
     /// Tells each of `brokers` to delete old files or queues.
+    #[doc(hidden)]
     pub async fn clean(&self, brokers: &[BrokerAt], what: Cleaning) -> Vec<Outcome> {
         self.change_each(brokers, Request::of(what.code())).await
     }
@@ -174,28 +161,29 @@ impl Admin {
     /// Returns the health of the broker at `address`, with the progress of the check of its store.
     #[doc(hidden)]
     pub async fn health_report(&self, address: &str) -> Result<HealthReport> {
-        let mut request = Request::of(RequestKind::GetBrokerRuntimeInfo);
+        let mut request = Request::of(RequestCode::GetBrokerRuntimeInfo);
         request.fields.set(ALL_DAMAGE_STATS, "true".to_owned());
         let statistics: KvTable = self.body_of(address, None, &request, self.timeout()).await?;
         HealthReport::from_runtime_info(&statistics.table)
-            .map_err(|error| ClientError::bad_response(request.kind(), address, error))
+            .map_err(|error| ClientError::bad_response(request.code, address, error))
     }
 
     /// Starts a check for damage on each of `brokers`.
     #[doc(hidden)]
     pub async fn scrub(&self, brokers: &[BrokerAt]) -> Vec<Outcome> {
-        self.change_each(brokers, Request::of(RequestKind::ScrubStore)).await
+        self.change_each(brokers, Request::of(RequestCode::ScrubStore)).await
     }
 
     /// Makes each of `brokers` skip the damaged messages that wait for a repair.
     #[doc(hidden)]
     pub async fn skip_damaged(&self, brokers: &[BrokerAt]) -> Vec<Outcome> {
-        self.change_each(brokers, Request::of(RequestKind::SkipDamaged)).await
+        self.change_each(brokers, Request::of(RequestCode::SkipDamaged)).await
     }
 
     /// Returns all producers that are connected to the broker at `address`.
+    #[doc(hidden)]
     pub async fn producers_of(&self, address: &str) -> Result<ProducerTable> {
-        let request = Request::of(RequestKind::GetAllProducerInfo);
+        let request = Request::of(RequestCode::GetAllProducerInfo);
         self.body_of(address, None, &request, self.timeout()).await
     }
 
@@ -207,7 +195,7 @@ impl Admin {
         group: &GroupName,
     ) -> Result<ProducerConnection> {
         let header = ProducerGroupHeader { producer_group: group.clone() };
-        let request = Request::with_header(RequestKind::GetProducerConnectionList, &header);
+        let request = Request::with_header(RequestCode::GetProducerConnectionList, &header);
         match self.body_of(address, None, &request, self.timeout()).await {
             Err(ClientError::Broker { remark, .. }) if remark.ends_with("not exist") => {
                 Ok(ProducerConnection::default())
@@ -218,6 +206,7 @@ impl Admin {
 
     /// Returns the progress of all consumer groups on the broker at `address`, for all topics or
     /// only for ordered ones.
+    #[doc(hidden)]
     pub async fn consume_stats_of(
         &self,
         address: &str,
@@ -225,11 +214,11 @@ impl Admin {
         timeout: Duration,
     ) -> Result<ConsumeStatsList> {
         let header = GetBrokerConsumeStatsHeader { is_order: ordered_only };
-        let request = Request::with_header(RequestKind::GetBrokerConsumeStats, &header);
+        let request = Request::with_header(RequestCode::GetBrokerConsumeStats, &header);
         self.body_of(address, None, &request, timeout).await
     }
 }
 
 fn setting_change(key: &str, value: &str) -> Request {
-    Request::of(RequestKind::UpdateBrokerConfig).with_body(properties::line(key, value))
+    Request::of(RequestCode::UpdateBrokerConfig).with_body(properties::line(key, value))
 }

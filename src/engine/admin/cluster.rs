@@ -13,7 +13,7 @@ use rmq_protocol::bodies::route::MASTER_ID;
 use rmq_protocol::frame::Request;
 use rmq_protocol::headers::rmq_only::RMQ_VERSION;
 use rmq_protocol::names::BrokerName;
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_util::clock::TimestampMs;
 
 const MILLIS_PER_HOUR: f64 = 3_600_000.0;
@@ -36,12 +36,15 @@ impl Admin {
     /// # Errors
     /// No name server responds. A broker that does not respond has a row with its error instead.
     pub async fn cluster_list(&self) -> Result<Vec<BrokerRow>> {
-        Ok(self
-            .brokers_with_pairs(self.view().await?.present())
-            .await
-            .into_iter()
-            .map(|listed| listed.row)
-            .collect())
+        self.whole(|admin| async move {
+            Ok(admin
+                .brokers_with_pairs(admin.view().await?.present())
+                .await
+                .into_iter()
+                .map(|listed| listed.row)
+                .collect())
+        })
+        .await
     }
 
     /// The registered members of a failover group, for the commands that expect it to lack a master at times.
@@ -123,7 +126,7 @@ impl Admin {
         broker: Option<&BrokerName>,
         field: Option<&'static str>,
     ) -> Result<BTreeMap<String, String>> {
-        let mut request = Request::of(RequestKind::GetBrokerRuntimeInfo);
+        let mut request = Request::of(RequestCode::GetBrokerRuntimeInfo);
         if let Some(field) = field {
             request.fields.set(field, true.to_string());
         }

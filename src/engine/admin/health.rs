@@ -10,7 +10,6 @@ use crate::cluster::{group_place, log_end};
 use crate::servers::BrokerAt;
 use crate::view::GroupPlace;
 use crate::{Admin, for_all};
-use rmq_client::error::Result;
 use rmq_client::session::abilities::ServerKind;
 use rmq_protocol::bodies::absence::{Absence, AbsentMaster};
 use rmq_protocol::bodies::health::{HealthReport, PairHealth};
@@ -47,6 +46,12 @@ pub struct BrokerHealth {
     pub group: Option<GroupPlace>,
     /// The problem; null if the broker is healthy.
     pub problem: Option<String>,
+    /// For the leader of a pair: a machine that has a broker and the witness.
+    #[serde(skip)]
+    pub shared_machine: Option<String>,
+    /// The members of its group, in the form of `dLegerPeers`.
+    #[serde(skip)]
+    peers: String,
 }
 
 impl From<&AbsentMaster> for BrokerHealth {
@@ -69,31 +74,18 @@ impl From<&AbsentMaster> for BrokerHealth {
             behind_bytes: None,
             group: None,
             problem: Some(problem),
+            shared_machine: None,
+            peers: String::new(),
         }
     }
 }
 
 type Statistics = BTreeMap<String, String>;
 
-/// The health of a broker, with details that only rmq's commands use.
-pub struct CheckedBroker {
-    pub row: BrokerHealth,
-    /// The members of its group, in the form of `dLegerPeers`.
-    peers: String,
-    /// For the leader of a pair: a machine that has a broker and the witness.
-    pub shared_machine: Option<String>,
-}
-
 impl Admin {
     /// Checks each of `brokers`. Keeps their order. A broker that does not respond is a row with
     /// this problem, not an error, and so is a member of a group that no name server knows.
-    pub async fn health_of(&self, brokers: Vec<BrokerAt>) -> Result<Vec<BrokerHealth>> {
-        Ok(self.check_brokers(brokers).await.into_iter().map(|checked| checked.row).collect())
-    }
-
-    /// Like [`Admin::health_of`], with the details.
-    #[doc(hidden)]
-    pub async fn check_brokers(&self, brokers: Vec<BrokerAt>) -> Vec<CheckedBroker> {
+    pub async fn health_of(&self, brokers: Vec<BrokerAt>) -> Vec<BrokerHealth> {
         // Read the log ends of the masters first, so that each slave has a fixed end to reach.
         let masters: BTreeMap<BrokerName, Option<i64>> =
             for_all(brokers.iter().filter(|broker| broker.is_master()).cloned(), |broker| {
@@ -116,20 +108,16 @@ impl Admin {
         let mut checked = rows.await;
 
         // Add the members of failover groups that do not respond to their leaders.
-        let silent: Vec<_> =
-            checked.iter().flat_map(|broker| silent_members(&broker.row, &broker.peers)).collect();
-        for member in silent {
+        for member in Vec::from_iter(checked.iter().flat_map(silent_members)) {
             let of_group = |row: &BrokerHealth| row.broker_name == member.broker_name;
-            let mut rows = checked.iter_mut().map(|broker| &mut broker.row);
-            match rows.find(|row| of_group(row) && row.broker_id == member.broker_id) {
+            match checked.iter_mut().find(|row| of_group(row) && row.broker_id == member.broker_id)
+            {
                 Some(row) => row.problem = row.problem.take().or(member.problem),
                 None => {
-                    let before = checked.iter().rposition(|CheckedBroker { row, .. }| {
-                        of_group(row) && row.broker_id < member.broker_id
-                    });
-                    let silent =
-                        CheckedBroker { row: member, peers: String::new(), shared_machine: None };
-                    checked.insert(before.map_or(0, |at| at + 1), silent);
+                    let before = checked
+                        .iter()
+                        .rposition(|row| of_group(row) && row.broker_id < member.broker_id);
+                    checked.insert(before.map_or(0, |at| at + 1), member);
                 }
             }
         }
@@ -138,7 +126,7 @@ impl Admin {
 
     /// Checks one broker. `master` is the end of its master's commit log. It is `None` if there is
     /// no master, and `Some(None)` if the master does not respond.
-    async fn health(&self, broker: BrokerAt, master: Option<Option<i64>>) -> CheckedBroker {
+    async fn health(&self, broker: BrokerAt, master: Option<Option<i64>>) -> BrokerHealth {
         let statistics = self.broker_runtime(&broker.address, None).await;
         let group = statistics.as_ref().ok().and_then(group_place);
         let peers =
@@ -167,7 +155,7 @@ impl Admin {
             },
         };
 
-        let row = BrokerHealth {
+        BrokerHealth {
             cluster: broker.cluster,
             broker_name: broker.name,
             broker_id: broker.id,
@@ -175,8 +163,9 @@ impl Admin {
             behind_bytes,
             group,
             problem,
-        };
-        CheckedBroker { row, peers: peers.unwrap_or_default(), shared_machine }
+            shared_machine,
+            peers: peers.unwrap_or_default(),
+        }
     }
 
     /// Returns the number of bytes that the slave lacks up to `end`. Waits at most [`STEP`] for the
@@ -208,7 +197,7 @@ impl Admin {
         }
 
         // Every broker has a topic with its own name.
-        match self.for_auxiliary_query().route(&TopicName::from(master.name.as_str())).await {
+        match self.for_auxiliary_query().topic_route(&TopicName::from(master.name.as_str())).await {
             Ok(route) if is_writable(&route, &master.name) => {
                 let has_slave =
                     route.broker(&master.name).is_some_and(|broker| broker.broker_addrs.len() > 1);
@@ -275,15 +264,15 @@ fn why_not_replicating(statistics: &Statistics) -> Option<String> {
     }
 }
 
-/// A row for each member that does not respond to `leader`. Its address is the one in `peers`.
-fn silent_members(leader: &BrokerHealth, peers: &str) -> Vec<BrokerHealth> {
+/// A row for each member that does not respond to `leader`. Its address is the one that the leader knows.
+fn silent_members(leader: &BrokerHealth) -> Vec<BrokerHealth> {
     if leader.broker_id != MASTER_ID {
         return Vec::new();
     }
     let Some(group) = &leader.group else { return Vec::new() };
 
     let row = |member: &String| {
-        let mut peers = peers.split(';').filter_map(|peer| peer.split_once('-'));
+        let mut peers = leader.peers.split(';').filter_map(|peer| peer.split_once('-'));
         let address = peers.find(|(name, _)| name == member).map(|(_, address)| address);
         Some(BrokerHealth {
             broker_id: member.strip_prefix('n')?.parse::<i64>().ok()?.checked_add(1)?,
@@ -291,6 +280,7 @@ fn silent_members(leader: &BrokerHealth, peers: &str) -> Vec<BrokerHealth> {
             behind_bytes: None,
             group: Some(GroupPlace { member: member.clone(), silent: Vec::new(), ..group.clone() }),
             problem: Some(format!("{member} does not answer the leader of its group")),
+            shared_machine: None,
             ..leader.clone()
         })
     };

@@ -13,7 +13,6 @@ pub mod broker;
 pub(crate) mod change;
 pub mod cluster;
 pub mod export;
-mod frozen;
 pub mod groups;
 pub mod health;
 pub mod members;
@@ -60,6 +59,10 @@ const MANY_AT_ONCE: usize = 256;
 
 /// Client for the administration of the cluster behind some name servers. It joins no group and has
 /// no background tasks.
+///
+/// No method ignores an absent master. A change has an [`Outcome`](servers::outcome::Outcome) for each
+/// broker, and that of an absent master is a failure. A query either names the brokers that it lacks
+/// in its result, or fails with [`ClientError::Incomplete`](rmq_client::error::ClientError::Incomplete).
 #[derive(Clone)]
 pub struct Admin {
     session: Arc<Session>,
@@ -73,6 +76,8 @@ pub struct Admin {
     expected_masters: Option<usize>,
     /// Whether results are those of Apache's tool, without what further requests could add.
     is_like_mqadmin: bool,
+    /// Whether a lag stays as Apache's brokers report it, without the requests that would correct it.
+    keeps_reported_lag: bool,
     /// Whether the status of groups stays unknown where it needs the whole table of a broker.
     skips_group_tables: bool,
     proxy_members: Arc<RecentProxyMembers>,
@@ -89,13 +94,7 @@ impl Admin {
 
     /// Creates a client with other settings.
     pub fn with_config(config: ClientConfig) -> Self {
-        Self::with_dialer(config, Dialer::default())
-    }
-
-    /// Like [`Admin::with_config`], with the connections of `dialer`.
-    #[doc(hidden)]
-    pub fn with_dialer(config: ClientConfig, dialer: Dialer) -> Self {
-        let session = Session::with_dialer(config, dialer);
+        let session = Session::new(config);
         // A change must not miss the brokers of a slow name server.
         session.namesrv.set_awaits_all(true);
         session.client.wait_while_receiving();
@@ -113,6 +112,12 @@ impl Admin {
     #[doc(hidden)]
     pub fn like_mqadmin(self) -> Self {
         Self { is_like_mqadmin: true, ..self.without_group_tables() }
+    }
+
+    /// The same client for a caller that uses no lag, or shows the lag as Apache's tool does.
+    #[doc(hidden)]
+    pub fn with_reported_lag(&self) -> Self {
+        Self { keeps_reported_lag: true, ..self.clone() }
     }
 
     /// The same client for a query that is repeated often, and does not need the status of a group.
@@ -137,12 +142,14 @@ impl Admin {
             named_topics: Arc::default(),
             expected_masters: None,
             is_like_mqadmin: false,
+            keeps_reported_lag: false,
             skips_group_tables: false,
             proxy_members: Arc::default(),
         }
     }
 
     /// Returns the underlying session, for requests about single queues.
+    #[doc(hidden)]
     pub fn session(&self) -> &Arc<Session> {
         &self.session
     }
@@ -172,7 +179,7 @@ impl Admin {
         timeout: Duration,
     ) -> Result<B> {
         let body = Box::pin(self.whole_body(address, broker, request, timeout)).await?;
-        B::decode(&body).map_err(unreadable_body(request.kind(), address))
+        B::decode(&body).map_err(unreadable_body(request.code, address))
     }
 
     fn whole_body<'a>(
@@ -183,7 +190,7 @@ impl Admin {
         timeout: Duration,
     ) -> BoxFuture<'a, Result<Bytes>> {
         Box::pin(async move {
-            if let Some(paging) = Paging::of(request.kind())
+            if let Some(paging) = Paging::of(request.code)
                 && self.session.config.credentials.is_some()
                 && self.abilities(address).await?.lists_in_pages()
             {

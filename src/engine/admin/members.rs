@@ -12,8 +12,8 @@ use rmq_protocol::headers::members::{
     ChangeMembersHeader, ChangeMembersReply, TransferLeaderHeader, TransferLeaderReply,
 };
 use rmq_protocol::names::BrokerName;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::ext::Header;
-use rmq_protocol::request::kinds::RequestKind;
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_remoting::connection::CallError;
 
@@ -26,25 +26,27 @@ impl Admin {
     /// Lets `to` lead `group`, or its most complete follower. Returns the new leader.
     pub async fn transfer_leader(&self, group: &BrokerName, to: Option<&str>) -> Result<String> {
         let header = TransferLeaderHeader { transferee_id: to.map(str::to_owned) };
-        let code = RequestKind::TransferLeader;
+        let code = RequestCode::TransferLeader;
         let response: TransferLeaderReply = self.ask_leader(group, code, &header).await?;
         Ok(response.leader)
     }
 
     /// Adds a member to `group` or removes one. If the change takes longer, the response says so, and
     /// this must be called again.
+    #[doc(hidden)]
     pub async fn change_members(
         &self,
         group: &BrokerName,
         change: &ChangeMembersHeader,
     ) -> Result<ChangeMembersReply> {
-        self.ask_leader(group, RequestKind::ChangeGroupMembers, change).await
+        self.ask_leader(group, RequestCode::ChangeGroupMembers, change).await
     }
 
     /// Tells the member at `address` not to wait for the members `lost` after a power cut.
+    #[doc(hidden)]
     pub async fn declare_lost(&self, address: &str, lost: &[String]) -> Result<()> {
         let header = ChangeMembersHeader { lost: Some(lost.join(",")), ..Default::default() };
-        let request = Request::with_header(RequestKind::ChangeGroupMembers, &header);
+        let request = Request::with_header(RequestCode::ChangeGroupMembers, &header);
         self.session().ask(address, None, &request).await.map(drop)
     }
 
@@ -52,7 +54,7 @@ impl Admin {
     async fn ask_leader<'h, A: for<'a> Header<'a>>(
         &self,
         group: &BrokerName,
-        code: RequestKind,
+        code: RequestCode,
         header: &impl Header<'h>,
     ) -> Result<A> {
         let deadline = Instant::now() + ELECTION_TIMEOUT;
@@ -71,7 +73,7 @@ impl Admin {
     async fn ask_any_member<'h, A: for<'a> Header<'a>>(
         &self,
         group: &BrokerName,
-        code: RequestKind,
+        code: RequestCode,
         header: &impl Header<'h>,
     ) -> Result<A> {
         // Each member passes the request on to the leader, so the group may lack a master.

@@ -21,7 +21,7 @@ use rmq_protocol::headers::register::{
     AddWritePermReply, BrokerNameHeader, ONLY_WIPED, WipeWritePermReply,
 };
 use rmq_protocol::names::{BrokerName, TopicName};
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_util::properties;
 
@@ -36,19 +36,19 @@ impl Admin {
             key: Some(key.to_owned()),
             value: Some(value.to_owned()),
         };
-        self.change_name_servers(Request::with_header(RequestKind::PutKvConfig, &header)).await
+        self.change_name_servers(Request::with_header(RequestCode::PutKvConfig, &header)).await
     }
 
     /// Deletes `key` in `namespace` on every name server.
     pub async fn kv_delete(&self, namespace: &str, key: &str) -> Vec<Outcome> {
         let header = KvConfigKeyHeader { namespace: namespace.to_owned(), key: key.to_owned() };
-        self.change_name_servers(Request::with_header(RequestKind::DeleteKvConfig, &header)).await
+        self.change_name_servers(Request::with_header(RequestCode::DeleteKvConfig, &header)).await
     }
 
     /// Returns the value of `key` in `namespace`, or `None` if there is none.
     pub async fn kv_get(&self, namespace: &str, key: &str) -> Result<Option<String>> {
         let header = KvConfigKeyHeader { namespace: namespace.to_owned(), key: key.to_owned() };
-        let request = Request::with_header(RequestKind::GetKvConfig, &header);
+        let request = Request::with_header(RequestCode::GetKvConfig, &header);
         let responses = self.session.namesrv.call_all(&request).await?;
         if responses.all_have_code(ResponseCode::QueryNotFound) {
             return Ok(None);
@@ -57,7 +57,7 @@ impl Admin {
         let mut values = BTreeMap::new();
         for NamesrvResponse { address, frame } in responses.successes() {
             let reply: GetKvConfigReply =
-                frame.header().map_err(unreadable(request.kind(), address))?;
+                frame.header().map_err(unreadable(request.code, address))?;
             values.insert(address, reply.value);
         }
 
@@ -79,22 +79,19 @@ impl Admin {
         key: &str,
     ) -> Result<Option<String>> {
         let header = KvConfigKeyHeader { namespace: namespace.to_owned(), key: key.to_owned() };
-        let request = Request::with_header(RequestKind::GetKvConfig, &header);
+        let request = Request::with_header(RequestCode::GetKvConfig, &header);
         let Some(response) =
             none_on(ResponseCode::QueryNotFound, self.session.ask(address, None, &request).await)?
         else {
             return Ok(None);
         };
-        Ok(response
-            .header::<GetKvConfigReply>()
-            .map_err(unreadable(request.kind(), address))?
-            .value)
+        Ok(response.header::<GetKvConfigReply>().map_err(unreadable(request.code, address))?.value)
     }
 
     /// Returns all keys and values in `namespace` (request code 219).
     pub async fn kv_list(&self, namespace: &str) -> Result<BTreeMap<String, String>> {
         let header = KvNamespaceHeader { namespace: namespace.to_owned() };
-        let request = Request::with_header(RequestKind::GetKvListByNamespace, &header);
+        let request = Request::with_header(RequestCode::GetKvListByNamespace, &header);
         match self.body_of_name_servers::<KvTable>(&request).await {
             Ok(table) => Ok(table.table),
             Err(error) if error.response_code() == Some(ResponseCode::QueryNotFound) => {
@@ -110,8 +107,8 @@ impl Admin {
         namespace: &str,
     ) -> Vec<Result<BTreeMap<String, String>>> {
         let header = KvNamespaceHeader { namespace: namespace.to_owned() };
-        let request = Request::with_header(RequestKind::GetKvListByNamespace, &header);
-        let kind = request.kind();
+        let request = Request::with_header(RequestCode::GetKvListByNamespace, &header);
+        let kind = request.code;
         let decode = |(address, response): (String, Result<Frame>)| {
             let Some(response) = none_on(ResponseCode::QueryNotFound, response)? else {
                 return Ok(BTreeMap::new());
@@ -123,7 +120,7 @@ impl Admin {
 
     /// Returns the settings of every name server.
     pub async fn namesrv_configs(&self) -> Vec<NamesrvConfigRow> {
-        let request = Request::of(RequestKind::GetNamesrvConfig);
+        let request = Request::of(RequestCode::GetNamesrvConfig);
         let responses = self.ask_each_namesrv(request).await;
         responses
             .into_iter()
@@ -142,16 +139,10 @@ impl Admin {
             .collect()
     }
 
-    /// Sets `key` on every name server.
-    pub async fn namesrv_config_set(&self, key: &str, value: &str) -> Vec<Outcome> {
-        self.set_on_name_servers(&[(key.to_owned(), value.to_owned())]).await
-    }
-
-    /// Like [`Admin::namesrv_config_set`], for several keys with their values.
-    #[doc(hidden)]
-    pub async fn set_on_name_servers(&self, settings: &[(String, String)]) -> Vec<Outcome> {
+    /// Sets the keys in `settings` to their values on every name server.
+    pub async fn namesrv_config_set(&self, settings: &[(String, String)]) -> Vec<Outcome> {
         let text = properties::to_text(settings);
-        self.change_name_servers(Request::of(RequestKind::UpdateNamesrvConfig).with_body(text))
+        self.change_name_servers(Request::of(RequestCode::UpdateNamesrvConfig).with_body(text))
             .await
     }
 
@@ -162,9 +153,9 @@ impl Admin {
     pub async fn write_perm(&self, broker: &BrokerName, writable: bool) -> Vec<WritePermRow> {
         let header = BrokerNameHeader { broker_name: broker.clone() };
         let kind = if writable {
-            RequestKind::AddWritePermOfBroker
+            RequestCode::AddWritePermOfBroker
         } else {
-            RequestKind::WipeWritePermOfBroker
+            RequestCode::WipeWritePermOfBroker
         };
         let mut request = Request::with_header(kind, &header);
         let wants_only_wiped = writable && !self.is_like_mqadmin;
@@ -281,9 +272,9 @@ struct PermissionChange {
 }
 
 impl PermissionChange {
-    fn of(kind: RequestKind, response: &Frame, address: &str) -> Result<Self> {
+    fn of(kind: RequestCode, response: &Frame, address: &str) -> Result<Self> {
         let topics = match kind {
-            RequestKind::AddWritePermOfBroker => {
+            RequestCode::AddWritePermOfBroker => {
                 response.header::<AddWritePermReply>().map(|reply| reply.add_topic_count)
             }
             _ => response.header::<WipeWritePermReply>().map(|reply| reply.wipe_topic_count),

@@ -13,7 +13,7 @@ use rmq_protocol::bodies::stats::BrokerStatsData;
 use rmq_protocol::frame::Request;
 use rmq_protocol::headers::admin::ViewBrokerStatsHeader;
 use rmq_protocol::names::{GroupName, TopicName, is_group_topic};
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
 
 /// Name of the statistic of stored messages; the key is a topic.
@@ -30,6 +30,7 @@ pub fn day_sum(statistics: &BrokerStatsData) -> i64 {
 impl Admin {
     /// Returns the statistic `name` for `key` from the broker at `address`. Returns `None` if the
     /// broker has counted nothing for it.
+    #[doc(hidden)]
     pub async fn statistic(
         &self,
         address: &str,
@@ -38,7 +39,7 @@ impl Admin {
     ) -> Result<Option<BrokerStatsData>> {
         let header =
             ViewBrokerStatsHeader { stats_name: name.to_owned(), stats_key: key.to_owned() };
-        let request = Request::with_header(RequestKind::ViewBrokerStatsData, &header);
+        let request = Request::with_header(RequestCode::ViewBrokerStatsData, &header);
         let outcome = self.body_of(address, None, &request, self.timeout()).await;
         match outcome {
             Err(error) if error.is_refused() => Err(error),
@@ -55,41 +56,31 @@ impl Admin {
         &self,
         only: Option<&str>,
     ) -> Result<Vec<(TopicName, Result<TopicTraffic>)>> {
-        self.counted_traffic(only, &Counting::corrected(self)).await
-    }
+        self.whole(|admin| async move {
+            let counting = Counting::of(&admin);
+            let (topics, known) = tokio::join!(admin.topic_names(), admin.known_groups());
+            let known = Arc::new(known);
+            let mut topics = topics?;
+            topics.retain(|topic| {
+                !is_group_topic(topic) && only.is_none_or(|only| topic.as_str() == only)
+            });
 
-    #[doc(hidden)]
-    pub async fn counted_traffic(
-        &self,
-        only: Option<&str>,
-        counting: &Counting,
-    ) -> Result<Vec<(TopicName, Result<TopicTraffic>)>> {
-        let (topics, known) = tokio::join!(self.topic_names(), self.known_groups());
-        let known = Arc::new(known);
-        let mut topics = topics?;
-        topics.retain(|topic| {
-            !is_group_topic(topic) && only.is_none_or(|only| topic.as_str() == only)
-        });
-
-        let traffic = for_all(topics, |topic| {
-            let admin = self.clone();
-            let counting = counting.clone();
-            let known = known.clone();
-            async move {
-                let traffic = admin.counted_topic_traffic(&topic, &known, &counting).await;
-                (topic, traffic)
-            }
-        });
-        Ok(traffic.await)
+            let traffic = for_all(topics, |topic| {
+                let admin = admin.clone();
+                let counting = counting.clone();
+                let known = known.clone();
+                async move {
+                    let traffic = admin.topic_traffic(&topic, &known, &counting).await;
+                    (topic, traffic)
+                }
+            });
+            Ok(traffic.await)
+        })
+        .await
     }
 
     /// Returns the message rates of `topic`, and of each group that consumes it.
-    pub async fn topic_traffic(&self, topic: &TopicName) -> Result<TopicTraffic> {
-        let known = self.known_groups().await;
-        self.counted_topic_traffic(topic, &known, &Counting::corrected(self)).await
-    }
-
-    async fn counted_topic_traffic(
+    async fn topic_traffic(
         &self,
         topic: &TopicName,
         known: &KnownGroups,

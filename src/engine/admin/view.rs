@@ -385,6 +385,7 @@ pub struct Found {
 
 impl Found {
     /// A result without names.
+    #[doc(hidden)]
     pub fn new(kind: FoundKind) -> Self {
         Self { kind, topic: None, group: None, client: None, id: None }
     }

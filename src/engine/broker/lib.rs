@@ -12,12 +12,12 @@
 //! This is an internal crate of rmq, and any release can change its items. Programs use the crate
 //! `rmq`. It may use `rmq-consensus`, `rmq-replication` and the crates that those use.
 
+mod accessors;
 pub mod acl;
 pub mod config;
 pub mod handlers;
 
 pub mod filter;
-mod frozen;
 pub mod operations;
 pub mod simulated;
 pub mod start;
@@ -80,17 +80,17 @@ use rmq_util::config_keys::running::Current;
 /// A running broker: its store and its tables. Request handlers get a reference to it.
 pub struct Broker {
     /// The configuration.
-    pub live_config: LiveConfig,
+    live_config: LiveConfig,
     /// Topics.
-    pub topics: Topics,
+    topics: Topics,
     /// Settings of consumer groups.
-    pub groups: Groups,
+    groups: Groups,
     /// Committed offsets of consumer groups.
-    pub offsets: Offsets,
+    offsets: Offsets,
     /// Levels and delivery progress of delayed messages.
-    pub delay: Arc<Delay>,
+    delay: Arc<Delay>,
     /// Messages that are delivered at a time that their producer has set.
-    pub timers: Arc<Timers>,
+    timers: Arc<Timers>,
     /// Progress of groups that acknowledge messages one by one.
     pops: Arc<Pops>,
     /// The positions in the state logs.
@@ -100,29 +100,27 @@ pub struct Broker {
     /// Decided transactions, and copies of open ones.
     transactions: Transactions,
     /// Online consumer groups.
-    pub consumers: Consumers,
+    consumers: Consumers,
     /// SQL92 filters of consumer groups.
-    pub filters: Arc<Filters>,
+    filters: Arc<Filters>,
     /// Access control; `None` if it is off.
-    pub acl: Option<Arc<Acl>>,
+    acl: Option<Arc<Acl>>,
     /// The users of ACL 2.0. They can be managed before it is switched on.
     users: Option<Arc<Users>>,
     /// Online producer groups.
-    pub producers: Producers,
+    producers: Producers,
     /// Queues locked for ordered consumption.
-    pub order_locks: OrderLocks,
+    order_locks: OrderLocks,
     /// The message store.
-    pub store: Arc<Store>,
+    store: Arc<Store>,
     /// Appends to the store, and counts what is stored.
-    #[doc(hidden)]
-    pub appender: Appender,
+    appender: Appender,
     /// Statistics.
-    pub stats: Arc<Stats>,
+    stats: Arc<Stats>,
     /// How fast the consumer groups finish messages.
     paces: Paces,
     /// A web console on the port of this broker, whose metrics are served with those of the broker.
-    #[doc(hidden)]
-    pub console: OnceLock<Arc<dyn HttpService>>,
+    console: OnceLock<Arc<dyn HttpService>>,
     /// The marks of groups that keep their unread messages, as the log has them.
     marks: Marks,
     /// How much of each rate limit is used.
@@ -131,9 +129,9 @@ pub struct Broker {
     audit: Arc<Audit>,
     tls: Arc<ServerTls>,
     /// Registration with the name servers.
-    pub registration: Registration,
+    registration: Registration,
     /// Replication progress of the slaves.
-    pub acknowledged: Arc<Acknowledged>,
+    acknowledged: Arc<Acknowledged>,
     /// The place of this broker in its group, if it belongs to one.
     group: OnceLock<GroupPlace>,
     /// On a slave: topics of the replicated messages.
@@ -190,9 +188,8 @@ impl Broker {
     }
 
     /// The current configuration.
-    #[doc(hidden)]
-    pub fn settings(&self) -> Current<BrokerConfig> {
-        self.live_config.in_use()
+    pub fn config(&self) -> Current<BrokerConfig> {
+        self.live_config.current()
     }
 
     /// The member of a group that this broker is. Tests stop it to simulate a crash.
@@ -214,7 +211,8 @@ impl Broker {
         }
     }
 
-    fn announcer(&self) -> Announcer<'_> {
+    /// Creates topics so that the name servers know them, and reads routes.
+    pub fn announcer(&self) -> Announcer<'_> {
         let Self { registration, live_config: config, topics, .. } = self;
         Announcer { registration, config, topics }
     }

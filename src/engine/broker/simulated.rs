@@ -20,7 +20,7 @@ use super::state::tables::master_copy::CopiedProgress;
 use super::state::tables::opening::OpenedTables;
 use super::state::tables::sharing::{SharedTables, Watcher};
 use super::state::tables::{FlushLog, Table, Tables};
-use crate::config::added::BrokerSettings;
+use crate::config::keys::BrokerConfig;
 use rmq_consensus::local::{Scope, Work};
 use rmq_protocol::bodies::snapshots::{Loss, LossCause};
 use rmq_protocol::bodies::users::UserInfo;
@@ -54,10 +54,9 @@ impl FlushLog for NoLog {
 impl MemberTables {
     pub fn open(
         disk: &dyn Disk,
-        settings: &BrokerSettings,
+        settings: &BrokerConfig,
         to_do: UnboundedSender<Work>,
     ) -> Result<Self, StartError> {
-        let settings = &settings.whole();
         let opened = OpenedTables::open(disk, settings, Wake::default())?;
         Ok(Self { opened, changes: Arc::new(Changes::new(to_do, group_timing(settings))) })
     }

@@ -1,16 +1,18 @@
 //! Errors of clients, with the details that a user needs to find the cause.
 
+use std::fmt;
 use std::time::Duration;
 
 use rmq_protocol::bodies::BodyError;
+use rmq_protocol::bodies::acl::ACCESS_CONTROL_OFF;
+use rmq_protocol::bodies::policy::RATE_LIMIT;
 use rmq_protocol::frame::Frame;
 use rmq_protocol::name_rules::NameError;
-use rmq_protocol::names::{BrokerName, MessageQueue, TopicName};
+use rmq_protocol::names::{BrokerName, MessageQueue, QueueId, TopicName};
 use rmq_protocol::request::availability::Availability;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::ext::FieldError;
-use rmq_protocol::request::kinds::RequestKind;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 use rmq_remoting::address_server::FetchError;
 use rmq_remoting::connection::CallError;
 use rmq_util::text::{counted, elapsed_text};
@@ -39,11 +41,30 @@ impl Obstacle {
     }
 }
 
+/// The permission that a client needs on a queue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum QueueAccess {
+    /// To consume messages.
+    Read,
+    /// To send messages.
+    Write,
+}
+
+impl fmt::Display for QueueAccess {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Read => "readable",
+            Self::Write => "writable",
+        })
+    }
+}
+
 /// Result of an operation of a client.
 pub type Result<T, E = ClientError> = std::result::Result<T, E>;
 
 /// Why an operation failed.
 #[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum ClientError {
     /// No name server responded. Holds every address tried and why it failed.
     #[error("no name server answered ({})", list_failures(tried))]
@@ -62,13 +83,25 @@ pub enum ClientError {
         /// Address of the name server.
         namesrv: String,
     },
-    /// The topic has a route, but no queue in it can be used.
-    #[error("topic {topic} has no {wanted} queue")]
+    /// The topic has a route, but none of its queues permits the access.
+    #[error("topic {topic} has no {access} queue")]
     NoQueue {
         /// The topic.
         topic: TopicName,
-        /// The requested kind of queue, such as `writable` or `writable number 3`.
-        wanted: String,
+        /// What the client wants to do with a queue.
+        access: QueueAccess,
+    },
+    /// The requested queue does not exist, or does not permit the access.
+    #[error("topic {topic} has no {access} queue number {queue_id}{}", on_broker(broker.as_ref()))]
+    NoSuchQueue {
+        /// The topic.
+        topic: TopicName,
+        /// What the client wants to do with the queue.
+        access: QueueAccess,
+        /// The requested id.
+        queue_id: QueueId,
+        /// The requested broker; `None` if any broker would do.
+        broker: Option<BrokerName>,
     },
     /// The known routes contain no address for this broker.
     #[error("no address is known for broker {broker}")]
@@ -98,12 +131,52 @@ pub enum ClientError {
         /// Address of the server.
         address: String,
     },
+    /// The request was not sent, because the server lacks it or would ignore a part of it.
+    #[error("{address} cannot serve the request: {reason}")]
+    Unsupported {
+        /// The request.
+        request: RequestCode,
+        /// Address of the server.
+        address: String,
+        /// What the server lacks, and what to do.
+        reason: String,
+    },
+    /// A server has confirmed a change, but does not show it.
+    #[error("{address} {problem}")]
+    NotApplied {
+        /// Address of the server.
+        address: String,
+        /// What the server has accepted, and what it shows.
+        problem: String,
+    },
+    /// A broker responds, but makes no progress with work that the operation waits for.
+    #[error("broker {broker} at {address} is stalled: {problem}")]
+    Stalled {
+        /// Name of the broker.
+        broker: BrokerName,
+        /// Address of the broker.
+        address: String,
+        /// The work that is not done.
+        problem: &'static str,
+    },
+    /// The state of the cluster does not allow the operation.
+    #[error("{problem}")]
+    ClusterState {
+        /// What stands in the way.
+        problem: String,
+    },
+    /// A broker is absent or has failed, so the result of a query would lack a part.
+    #[error("the result is incomplete: {}", causes.join("; "))]
+    Incomplete {
+        /// A sentence for each missing part.
+        causes: Vec<String>,
+    },
     /// The connection failed, or the request timed out.
     #[error(transparent)]
     Remoting(#[from] CallError),
     /// The response of a server cannot be decoded.
-    #[error("the answer of {address} to {} cannot be read: {problem}", request_name(RequestKind::from(*request)))]
-    BadAnswer {
+    #[error("the answer of {address} to {} cannot be read: {problem}", request_name(*request))]
+    BadResponse {
         /// The request.
         request: RequestCode,
         /// Address of the server.
@@ -177,7 +250,10 @@ impl ClientError {
         match self {
             Self::NoRoute { namesrv: address, .. }
             | Self::Broker { address, .. }
-            | Self::BadAnswer { address, .. }
+            | Self::Unsupported { address, .. }
+            | Self::NotApplied { address, .. }
+            | Self::Stalled { address, .. }
+            | Self::BadResponse { address, .. }
             | Self::Remoting(
                 CallError::Connect { address, .. }
                 | CallError::Handshake { address, .. }
@@ -219,16 +295,33 @@ impl ClientError {
             Self::SendFailed { attempts, .. } => {
                 attempts.last().is_some_and(|attempt| attempt.error.is_refused())
             }
-            // No queue has the permission. A queue id that does not exist is a different error.
-            Self::NoQueue { wanted, .. } => !wanted.contains("number"),
+            Self::NoQueue { .. } => true,
             _ => false,
         }
     }
 
     /// Whether the server does not have the request.
-    #[doc(hidden)]
     pub fn is_unsupported(&self) -> bool {
-        self.response_code() == Some(ResponseCode::RequestCodeNotSupported)
+        matches!(self, Self::Unsupported { .. })
+            || self.response_code() == Some(ResponseCode::RequestCodeNotSupported)
+    }
+
+    /// Whether a rate limit of the broker has rejected the request. A later attempt can succeed.
+    pub fn is_rate_limited(&self) -> bool {
+        match self {
+            // The protocol has no response code for a limit.
+            Self::Broker { remark, .. } => remark.contains(RATE_LIMIT),
+            Self::SendFailed { attempts, .. } => {
+                attempts.last().is_some_and(|attempt| attempt.error.is_rate_limited())
+            }
+            _ => false,
+        }
+    }
+
+    /// Whether a broker has rejected a request about accounts because it has no access control.
+    #[doc(hidden)]
+    pub fn is_access_control_off(&self) -> bool {
+        matches!(self, Self::Broker { remark, .. } if remark.ends_with(ACCESS_CONTROL_OFF))
     }
 
     /// Whether the account lacks the right for the request, or the server does not have the request.
@@ -240,21 +333,22 @@ impl ClientError {
     /// Whether the server lacks a request that all name servers or all brokers have.
     #[doc(hidden)]
     pub fn is_from_proxy(&self) -> bool {
-        let Self::Broker { request, .. } = self else { return false };
-        self.is_unsupported()
-            && RequestKind::from(*request).availability() == Availability::Everywhere
+        let (Self::Broker { request, .. } | Self::Unsupported { request, .. }) = self else {
+            return false;
+        };
+        self.is_unsupported() && request.availability() == Availability::Everywhere
     }
 
     /// Creates the error for a request that the server at `address` cannot handle.
     #[doc(hidden)]
-    pub fn unsupported(request: RequestKind, address: &str, remark: String) -> Self {
-        Self::Broker {
-            request: request.to_code(),
-            code: ResponseCode::RequestCodeNotSupported,
-            remark,
-            broker: None,
-            address: address.to_owned(),
-        }
+    pub fn unsupported(request: RequestCode, address: &str, reason: String) -> Self {
+        Self::Unsupported { request, address: address.to_owned(), reason }
+    }
+
+    /// Creates the error for a topic whose queues are all closed for reading.
+    #[doc(hidden)]
+    pub fn no_readable_queue(topic: &TopicName) -> Self {
+        Self::NoQueue { topic: topic.clone(), access: QueueAccess::Read }
     }
 
     /// Why a reachable server did not respond. `None` for all other errors.
@@ -269,7 +363,7 @@ impl ClientError {
     /// Creates the error for an unexpected response code.
     #[doc(hidden)]
     pub fn refused(
-        request: RequestKind,
+        request: RequestCode,
         response: &Frame,
         address: &str,
         broker: Option<&BrokerName>,
@@ -282,7 +376,7 @@ impl ClientError {
             remark = format!("{}; {}", remark.trim(), request.advice());
         }
         Self::Broker {
-            request: request.to_code(),
+            request: request,
             code: response.response_code(),
             remark,
             broker: broker.cloned(),
@@ -292,13 +386,9 @@ impl ClientError {
 
     /// Creates the error for a response that cannot be decoded.
     #[doc(hidden)]
-    pub fn bad_response(
-        request: RequestKind,
-        address: &str,
-        problem: impl std::fmt::Display,
-    ) -> Self {
-        Self::BadAnswer {
-            request: request.to_code(),
+    pub fn bad_response(request: RequestCode, address: &str, problem: impl fmt::Display) -> Self {
+        Self::BadResponse {
+            request: request,
             address: address.to_owned(),
             problem: problem.to_string(),
         }
@@ -306,13 +396,13 @@ impl ClientError {
 }
 
 /// Converts an error in a response header into a [`ClientError`] that names request and server.
-pub fn unreadable(request: RequestKind, address: &str) -> impl Fn(FieldError) -> ClientError + '_ {
+pub fn unreadable(request: RequestCode, address: &str) -> impl Fn(FieldError) -> ClientError + '_ {
     move |error| ClientError::bad_response(request, address, error)
 }
 
 /// Converts an error in a response body into a [`ClientError`] that names request and server.
 pub fn unreadable_body(
-    request: RequestKind,
+    request: RequestCode,
     address: &str,
 ) -> impl Fn(BodyError) -> ClientError + '_ {
     move |error| ClientError::bad_response(request, address, error)
@@ -327,6 +417,18 @@ pub fn none_on<T>(code: ResponseCode, outcome: Result<T>) -> Result<Option<T>> {
     }
 }
 
+/// Returns `None` if the server lacks the request, and otherwise the value or error in `outcome`.
+pub fn none_if_unsupported<T>(outcome: Result<T>) -> Result<Option<T>> {
+    match outcome {
+        Err(error) if error.is_unsupported() => Ok(None),
+        outcome => outcome.map(Some),
+    }
+}
+
+fn on_broker(broker: Option<&BrokerName>) -> String {
+    broker.map_or_else(String::new, |broker| format!(" on {broker}"))
+}
+
 fn list_failures(tried: &[(String, CallError)]) -> String {
     let texts: Vec<String> = tried.iter().map(|(_, error)| error.to_string()).collect();
     texts.join("; ")
@@ -337,9 +439,9 @@ fn list_or_none(names: &[String]) -> String {
 }
 
 /// Names a request; one that rmq sends but does not serve has only a number.
-fn request_name(request: RequestKind) -> String {
+fn request_name(request: RequestCode) -> String {
     match request {
-        RequestKind::Other(code) => format!("request {code}"),
+        RequestCode::Other(code) => format!("request {code}"),
         known => known.name().to_owned(),
     }
 }
@@ -354,7 +456,7 @@ fn refusal(request: RequestCode, code: ResponseCode, remark: &str) -> String {
     let reason = reason.strip_prefix(ACL_PACKAGE).unwrap_or(reason);
 
     if reason.trim().is_empty() {
-        return format!("{}: {code}", request_name(request.into()));
+        return format!("{}: {code}", request_name(request));
     }
     // Servers use this code for every error that has no code of its own.
     if code == ResponseCode::SystemError {

@@ -92,7 +92,7 @@ impl Clusters {
         let errors = log.try_clone().map_err(|error| system_error("open", &node.log, error))?;
 
         let mut child = platform::detach(&mut Command::new(&binary))
-            .arg(node.kind().name())
+            .arg(node.kind.name())
             .arg("-c")
             .arg(&node.config)
             .env(state_dir::RUN_DIR_VARIABLE, self.run_dir.path())
@@ -177,7 +177,7 @@ impl Clusters {
         let process = self.process_of(plan, node, running);
         NodeView {
             node: node.node.clone(),
-            role: node.role,
+            kind: node.kind,
             broker_name: node.broker_name.clone(),
             broker_id: node.broker_id,
             address: node.address.clone(),
@@ -219,7 +219,6 @@ fn refuse_other_port(node: &PlannedNode) -> Result<(), ClusterError> {
 
 impl Plan {
     /// Whether all brokers will require an account. The user can have added the setting to their files.
-    #[doc(hidden)]
     pub fn requires_accounts(&self) -> bool {
         self.of_kind(NodeKind::Broker).all(|broker| {
             let planned = properties::parse(&broker.config_text);
@@ -234,6 +233,6 @@ impl Plan {
     }
 
     pub(super) fn of_kind(&self, kind: NodeKind) -> impl Iterator<Item = &PlannedNode> {
-        self.nodes.iter().filter(move |node| node.kind() == kind)
+        self.nodes.iter().filter(move |node| node.kind == kind)
     }
 }

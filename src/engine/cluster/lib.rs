@@ -10,7 +10,6 @@
 //! clients.
 
 pub mod conf_dir;
-mod frozen;
 pub mod launch;
 pub mod life;
 mod lock;
@@ -40,7 +39,7 @@ use rmq_util::text::elapsed_text;
 pub use logs::{LogLine, LogTail, TailFrom};
 pub use plan::{Plan, PlannedNode};
 pub use spec::{ConfFile, PlanError, Spec, Topology};
-pub use state::{Place, UpRequest};
+pub use state::{Place, UpOptions};
 pub use view::{ClusterView, DownView, NodeState, NodeView, UpView};
 
 /// The local clusters of this user: everything the command line does with them.

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use super::launch::Launched;
 use super::plan::{Plan, PlannedNode};
 use super::spec::Spec;
-use super::state::{FoundSpec, UpOptions, UpRequest, mark_foreign_directories};
+use super::state::{FoundSpec, UpOptions, mark_foreign_directories};
 use super::{ClusterError, ClusterView, Clusters, DownView, NodeState, NodeView, Place, UpView};
 use rmq_node::NodeKind;
 use rmq_node::host::ports;
@@ -19,12 +19,11 @@ use rmq_node::host::process::ProcessId;
 use rmq_protocol::bodies::route::MASTER_ID;
 use rmq_protocol::frame::Request;
 use rmq_protocol::headers::register::BrokerNameHeader;
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_remoting::client::Client;
 use rmq_remoting::connection::NoRequests;
 use rmq_util::holder;
-use rmq_util::platform;
-use rmq_util::platform::Signal;
+use rmq_util::platform::{self, Signal};
 
 /// How long to wait for the end of a process after SIGKILL.
 const KILL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -40,23 +39,16 @@ struct Stopped {
 
 impl Clusters {
     /// Returns the nodes that [`Clusters::up`] would run. Changes nothing.
-    #[doc(hidden)]
     pub fn plan_for(&self, options: &UpOptions) -> Result<Plan, ClusterError> {
-        let known = self.find_or_new(&options.request.place)?.spec;
+        let known = self.find_or_new(&options.place)?.spec;
         Ok(Plan::new(&options.applied_to(&known)?)?)
     }
 
-    /// Starts all missing nodes, and waits until every broker is registered and writable.
-    pub async fn up(&self, request: &UpRequest) -> Result<UpView, ClusterError> {
-        self.up_with(&UpOptions { request: request.clone(), ..UpOptions::default() }).await
-    }
-
-    /// Like [`Clusters::up`], with all options of `rmq up`. After a failed start, stops the nodes
-    /// that this call has started.
-    #[doc(hidden)]
-    pub async fn up_with(&self, options: &UpOptions) -> Result<UpView, ClusterError> {
+    /// Starts all missing nodes, and waits until every broker is registered and writable. After a
+    /// failed start, stops the nodes that this call has started.
+    pub async fn up(&self, options: &UpOptions) -> Result<UpView, ClusterError> {
         let began = Instant::now();
-        let place = &options.request.place;
+        let place = &options.place;
         let _lock = self.lock_cluster(|| Ok(self.find_or_new(place)?.spec.dir)).await?;
         let FoundSpec { spec: known, exists } = self.find_or_new(place)?;
 
@@ -82,12 +74,12 @@ impl Clusters {
         if !exists && spec.dir != self.home.join(&spec.name) {
             mark_foreign_directories(&spec.dir)?;
         }
-        if spec != known || !options.request.settings.is_empty() {
+        if spec != known || !options.settings.is_empty() {
             // The files of a new cluster can be left from another one, so they get all settings.
             let former_plan = if exists { Plan::new(&known).ok() } else { None };
             for node in &absent {
                 let former = former_plan.as_ref().and_then(|plan| plan.node(&node.node));
-                self.rewrite_config(node, former, &options.request.settings)?;
+                self.rewrite_config(node, former, &options.settings)?;
             }
         }
         self.save(&spec)?;
@@ -159,7 +151,6 @@ impl Clusters {
     }
 
     /// The name of the local cluster that has a running node at `address`.
-    #[doc(hidden)]
     pub fn running_at(&self, address: &str) -> Option<String> {
         let runs_at_address =
             |node: &NodeView| node.address == address && node.state != NodeState::Down;
@@ -216,7 +207,6 @@ impl Clusters {
     }
 
     /// Stops a node as [`Clusters::down`] does. Does nothing if the node does not run.
-    #[doc(hidden)]
     pub async fn stop(&self, place: &Place, node: &str) -> Result<NodeView, ClusterError> {
         let _lock = self.lock_cluster(|| Ok(self.find(place)?.dir)).await?;
         let plan = Plan::new(&self.find(place)?)?;
@@ -228,11 +218,10 @@ impl Clusters {
     }
 
     /// Stops and starts a node. A name server has its routes again when this returns.
-    #[doc(hidden)]
     pub async fn restart(&self, place: &Place, node: &str) -> Result<NodeView, ClusterError> {
         self.stop(place, node).await?;
         let view = self.start(place, node).await?;
-        if view.kind() == NodeKind::Namesrv {
+        if view.kind == NodeKind::Namesrv {
             self.wait_for_routes(&Plan::new(&self.find(place)?)?, &view).await?;
         }
         Ok(view)
@@ -295,7 +284,7 @@ impl Clusters {
         launched: &mut Vec<(&'p PlannedNode, Launched)>,
     ) -> Result<(), ClusterError> {
         let client = plan.client(Arc::new(NoRequests))?;
-        let wave_of = |node: &PlannedNode| match (node.kind(), node.broker_id) {
+        let wave_of = |node: &PlannedNode| match (node.kind, node.broker_id) {
             (NodeKind::Namesrv | NodeKind::Controller, _) => 0,
             (NodeKind::Broker, None | Some(MASTER_ID)) => 1,
             (NodeKind::Broker, Some(_)) | (NodeKind::Proxy, _) => 2,
@@ -370,7 +359,6 @@ impl ClusterView {
     }
 
     /// Whether no node runs. A node in another container is not visible, but its store is locked.
-    #[doc(hidden)]
     pub fn is_stopped(&self) -> bool {
         let is_locked = |store: &PathBuf| holder::lock_on(&store.join("lock")).is_some();
         self.nodes.iter().all(|node| node.state == NodeState::Down)
@@ -391,7 +379,7 @@ fn dropped_brokers(known: &Spec, plan: &Plan) -> BTreeSet<String> {
 async fn forget_brokers(client: &Client, plan: &Plan, names: &BTreeSet<String>) {
     for name in names {
         let header = BrokerNameHeader { broker_name: name.as_str().into() };
-        let request = Request::with_header(RequestKind::ForgetBroker, &header);
+        let request = Request::with_header(RequestCode::ForgetBroker, &header);
         for namesrv in plan.of_kind(NodeKind::Namesrv) {
             if let Err(error) = client.call(&namesrv.address, &request, FORGET_TIMEOUT).await {
                 tracing::warn!(%error, broker = name, "a name server still expects a removed broker");

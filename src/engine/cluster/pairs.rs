@@ -10,8 +10,8 @@ use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::five::controller::SyncStates;
 use rmq_protocol::frame::Request;
 use rmq_protocol::names::BrokerName;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::controller::GET_SYNC_STATES;
-use rmq_protocol::request::kinds::RequestKind;
 use rmq_remoting::client::Client;
 
 /// The setting of the cluster that `--failover` stands for.
@@ -28,7 +28,6 @@ impl Spec {
     }
 
     /// Whether brokers elect their master.
-    #[doc(hidden)]
     pub fn has_failover(&self) -> bool {
         self.topology == Topology::Group
             || self.has_controllers()
@@ -82,7 +81,7 @@ pub(super) async fn sync_gap(
     timeout: Duration,
 ) -> Option<String> {
     let names = vec![BrokerName::from(name)];
-    let request = Request::of(RequestKind::Other(GET_SYNC_STATES)).with_body(names.encode());
+    let request = Request::of(RequestCode::Other(GET_SYNC_STATES)).with_body(names.encode());
     let states = match client.call(controller, &request, timeout).await {
         Ok(response) => SyncStates::decode(response.body()),
         Err(error) => return Some(error.to_string()),

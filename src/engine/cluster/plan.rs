@@ -14,7 +14,7 @@ use super::ClusterError;
 use super::slots::NodeSlot;
 use super::spec::{DEFAULT_BASE_PORT, PORT_STEP, PlanError, Spec, Topology};
 use rmq_node::settings::{is_broker_key, is_namesrv_key};
-use rmq_node::{CONSOLE_PORT, NodeKind, NodeRecord, Role, run_dir};
+use rmq_node::{CONSOLE_PORT, NodeKind, NodeRecord, run_dir};
 use rmq_protocol::bodies::topic_config::PERM_WRITE;
 use rmq_remoting::client::Client;
 use rmq_remoting::connection::Router;
@@ -64,7 +64,7 @@ pub struct PlannedNode {
     /// Name of the node in the cluster.
     pub node: String,
     /// Whether the node is a name server or a broker.
-    pub role: Role,
+    pub kind: NodeKind,
     /// `brokerName`.
     pub broker_name: Option<String>,
     /// `brokerId`; `None` for a name server, and in a failover group, which assigns the ids.
@@ -146,7 +146,6 @@ impl Plan {
     }
 
     /// Whether the nodes accept only TLS connections.
-    #[doc(hidden)]
     pub fn insists_on_tls(&self) -> bool {
         self.tls.mode() == Mode::Enforcing
     }
@@ -158,7 +157,7 @@ impl Plan {
             return Ok(Client::new(router));
         }
         let dialling = Dialling { trust: ServerTrust::Everyone, own: self.tls.client_files() };
-        let tls = ClientTls::new(&dialling).map_err(|error| ClusterError::System {
+        let tls = ClientTls::new(dialling).map_err(|error| ClusterError::System {
             what: "cannot create a TLS client".to_owned(),
             source: std::io::Error::other(error),
         })?;
@@ -181,10 +180,6 @@ impl Plan {
 }
 
 impl PlannedNode {
-    pub(super) fn kind(&self) -> NodeKind {
-        self.role.kind_of(&self.node)
-    }
-
     /// The address that the node listens on for one of its ports.
     pub(super) fn listen_address(&self, port: u16) -> SocketAddr {
         SocketAddr::new(self.bind, port)
@@ -197,7 +192,7 @@ impl PlannedNode {
 
     /// The address of the controller in this node, if it is a name server with one.
     pub(super) fn controller(&self) -> Option<String> {
-        if self.kind() != NodeKind::Namesrv {
+        if self.kind != NodeKind::Namesrv {
             return None;
         }
         let planned = self.ports.get(1)?;
@@ -248,7 +243,7 @@ fn namesrv_node(spec: &Spec, index: usize) -> Result<PlannedNode, PlanError> {
 
     let bind = lines.bind()?;
     Ok(PlannedNode {
-        role: NodeKind::Namesrv.role(),
+        kind: NodeKind::Namesrv,
         broker_name: None,
         broker_id: None,
         address: run_dir::reachable(SocketAddr::new(bind, port)).to_string(),
@@ -285,7 +280,7 @@ fn broker_node(
     let address = format!("{}:{port}", lines.get("brokerIP1").unwrap_or(LOOPBACK));
     Ok(PlannedNode {
         node: slot.node.clone(),
-        role: NodeKind::Broker.role(),
+        kind: NodeKind::Broker,
         broker_name: Some(slot.broker_name.clone()),
         broker_id: slot.broker_id,
         address,

@@ -66,7 +66,6 @@ impl Spec {
     }
 
     /// Returns `None` unless the cluster was made secure.
-    #[doc(hidden)]
     pub fn access(&self) -> Option<Access> {
         if self.tls_file(CERTIFICATE).as_os_str() != self.setting(CERTIFICATE_PATH)? {
             return None;

@@ -173,7 +173,6 @@ impl Spec {
     }
 
     /// The options of `rmq up` that give a cluster this layout.
-    #[doc(hidden)]
     pub fn layout_options(&self) -> String {
         let topology = format!("--topology {}", self.topology.name());
         match (self.topology, self.custom_shape()) {

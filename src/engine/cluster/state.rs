@@ -34,8 +34,8 @@ pub struct Place {
 }
 
 /// Options of `rmq up`. Without an option, an existing cluster keeps its setting.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct UpRequest {
+#[derive(Clone, Debug, Default)]
+pub struct UpOptions {
     /// The selected cluster.
     pub place: Place,
     /// `--topology`.
@@ -52,11 +52,16 @@ pub struct UpRequest {
     pub nodes: Option<u16>,
     /// `--set key=value`.
     pub settings: Vec<(String, String)>,
+    /// `--masters`, `--copies` and `--replication`.
+    pub shape: ShapeChange,
+    /// `--secure`.
+    pub is_secure: bool,
 }
 
-impl UpRequest {
-    /// Returns `spec` with the requested changes.
-    pub fn applied_to(&self, mut spec: Spec) -> Spec {
+impl UpOptions {
+    /// Returns `known` with the requested changes.
+    pub(super) fn applied_to(&self, known: &Spec) -> Result<Spec, PlanError> {
+        let mut spec = known.clone();
         if let Some(conf) = &self.conf {
             spec.topology = Topology::Folder;
             spec.conf = conf.clone();
@@ -67,35 +72,20 @@ impl UpRequest {
         spec.base_port = self.base_port.unwrap_or(spec.base_port);
         spec.namesrv_port = self.namesrv_port.unwrap_or(spec.namesrv_port);
         spec.namesrvs = self.namesrvs.unwrap_or(spec.namesrvs);
-        spec.nodes = self.nodes.unwrap_or(spec.nodes);
         for (key, value) in &self.settings {
             spec.set(key, value);
         }
-        spec
-    }
-}
-
-/// All options of `rmq up`. [`UpRequest`] is frozen, so new options are added here.
-#[derive(Clone, Debug, Default)]
-pub struct UpOptions {
-    pub request: UpRequest,
-    pub shape: ShapeChange,
-    pub is_secure: bool,
-}
-
-impl UpOptions {
-    /// Returns `known` with the requested changes.
-    pub(super) fn applied_to(&self, known: &Spec) -> Result<Spec, PlanError> {
-        let mut spec = self.request.applied_to(known.clone());
 
         let mut shape = self.shape;
-        match spec.topology {
-            Topology::Group => shape.copies = shape.copies.or(self.request.nodes),
-            _ => spec.nodes = self.request.nodes.unwrap_or(DEFAULT_NODES),
+        if spec.topology == Topology::Group {
+            spec.nodes = self.nodes.unwrap_or(spec.nodes);
+            shape.copies = shape.copies.or(self.nodes);
+        } else {
+            spec.nodes = self.nodes.unwrap_or(DEFAULT_NODES);
         }
         spec.reshape(shape, known)?;
         if self.is_secure {
-            spec.secure(&self.request.settings)?;
+            spec.secure(&self.settings)?;
         }
         Ok(spec)
     }

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use serde::Serialize;
 
-use rmq_node::{NodeKind, Role};
+use rmq_node::NodeKind;
 
 /// State of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, schemars::JsonSchema)]
@@ -25,7 +25,8 @@ pub struct NodeView {
     /// Name of the node: `namesrv`, `broker-a`, `broker-a-s`.
     pub node: String,
     /// Whether the node is a name server or a broker.
-    pub role: Role,
+    #[serde(rename = "role")]
+    pub kind: NodeKind,
     /// `brokerName`; null for a name server.
     pub broker_name: Option<String>,
     /// `brokerId`; 0 is the master, null for a name server.
@@ -44,12 +45,7 @@ pub struct NodeView {
     pub log: PathBuf,
 }
 
-impl NodeView {
-    #[doc(hidden)]
-    pub fn kind(&self) -> NodeKind {
-        self.role.kind_of(&self.node)
-    }
-}
+impl NodeView {}
 
 /// A local cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, schemars::JsonSchema)]

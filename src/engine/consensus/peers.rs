@@ -53,7 +53,6 @@ pub enum Request {
 
 impl Request {
     /// Number of bytes of its pieces and settings.
-    #[doc(hidden)]
     pub fn bytes(&self) -> usize {
         match self {
             Self::Append(rpc) => rpc.entries.iter().map(bytes_of).sum(),

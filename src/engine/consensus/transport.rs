@@ -16,8 +16,8 @@ use super::network::dead_leader::until_refused;
 use super::peers::{Dial, Peer, Request, Response};
 use super::types::{Change, MemberId, Piece};
 use rmq_protocol::frame::{self, Frame, Reply};
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::ext::FieldList;
-use rmq_protocol::request::kinds::RequestKind;
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_remoting::client::Client;
 use rmq_remoting::connection::{CallError, Connection, Router};
@@ -34,7 +34,7 @@ pub const CLIENT_ADDRESS: &str = "clientAddress";
 pub fn for_broker(request: &frame::Request) -> frame::Request {
     // The body is a frame without its length.
     let inner = request.encode(0, false).split_off(4);
-    frame::Request::of(RequestKind::Other(CLIENT_REQUEST)).with_body(inner)
+    frame::Request::of(RequestCode::Other(CLIENT_REQUEST)).with_body(inner)
 }
 
 /// Sends requests to other members.
@@ -78,7 +78,7 @@ pub async fn call(
     timeout: Duration,
 ) -> io::Result<Response> {
     let (head, pieces) = encode(request)?;
-    let mut request = frame::Request::of(RequestKind::Other(GROUP_REQUEST)).with_body(head);
+    let mut request = frame::Request::of(RequestCode::Other(GROUP_REQUEST)).with_body(head);
     request.fields = fields;
 
     let response = client.call_with_slices(address, &request, pieces, timeout).await;

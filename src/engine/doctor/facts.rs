@@ -15,7 +15,7 @@ use rmq_protocol::bodies::health::HealthReport;
 use rmq_protocol::bodies::pair::WaitingBroker;
 use rmq_protocol::bodies::policy::PoliciesOnBroker;
 use rmq_protocol::bodies::snapshots::{AbsentBroker, SharedName};
-use rmq_protocol::bodies::stats::{ConsumeStats, OffsetWrapper};
+use rmq_protocol::bodies::stats::{ConsumeStats, QueueProgress};
 use rmq_protocol::bodies::topic_config::TopicConfig;
 use rmq_protocol::names::{BrokerName, ClientId, GroupName, MessageQueue, TopicName};
 use rmq_util::clock::TimestampMs;
@@ -139,7 +139,7 @@ pub struct Group {
     /// Running information of the members (request code 307). Empty if the data of the brokers is enough.
     pub members: BTreeMap<ClientId, Result<ConsumerRunningInfo, Failure>>,
     /// Offsets in each queue, over all brokers.
-    pub queues: BTreeMap<MessageQueue, OffsetWrapper>,
+    pub queues: BTreeMap<MessageQueue, QueueProgress>,
 }
 
 impl Figures {

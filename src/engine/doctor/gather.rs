@@ -22,7 +22,7 @@ use rmq_protocol::bodies::snapshots::AbsentBroker;
 use rmq_protocol::bodies::topic_config::PERM_WRITE;
 use rmq_protocol::name_rules::CHECK_MAX_TIME_TOPIC;
 use rmq_protocol::names::{BrokerName, DEAD_LETTER_TOPIC_PREFIX, GroupName, TopicName};
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_util::clock::TimestampMs;
 
 /// Number of further checks of servers that differ, and the pause before each check.
@@ -212,7 +212,7 @@ pub(super) fn gaps_to_report(facts: &ClusterFacts, gaps: Vec<Gap>) -> BTreeSet<S
 
     for (broker, report) in facts.reports() {
         if let Err(error) = HealthReport::from_runtime_info(&report.figures.0) {
-            let code = RequestKind::GetBrokerRuntimeInfo;
+            let code = RequestCode::GetBrokerRuntimeInfo;
             causes.insert(
                 ClientError::bad_response(code, &broker.at.address, error.reason).to_string(),
             );

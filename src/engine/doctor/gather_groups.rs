@@ -11,7 +11,7 @@ use rmq_admin::servers::BrokerAt;
 use rmq_admin::topics::tables::is_user_group;
 use rmq_admin::{Admin, for_all};
 use rmq_protocol::bodies::snapshots::StallCause;
-use rmq_protocol::bodies::stats::OffsetWrapper;
+use rmq_protocol::bodies::stats::QueueProgress;
 use rmq_protocol::names::GroupName;
 use rmq_remoting::budget::RequestBudget;
 
@@ -90,11 +90,11 @@ async fn with_member_reports(
 
 fn group(name: &GroupName, state: &GroupState) -> Group {
     let queues = state.queues().map(|(queue, progress)| {
-        let offsets = OffsetWrapper {
+        let offsets = QueueProgress {
             broker_offset: progress.end,
             // The rules take the difference of the two offsets as the lag.
             consumer_offset: progress.end.plus(-progress.lag()),
-            ..OffsetWrapper::default()
+            ..QueueProgress::default()
         };
         (queue, offsets)
     });

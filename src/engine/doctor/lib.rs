@@ -10,7 +10,6 @@ pub mod catalog;
 mod checks;
 pub mod facts;
 pub mod finding;
-pub mod frozen;
 mod gather;
 mod gather_groups;
 pub mod route;
@@ -31,7 +30,6 @@ use rmq_protocol::names::BrokerName;
 use rmq_client::error::Result;
 use rmq_client::session::config::ClientConfig;
 use rmq_protocol::bodies::snapshots::AbsentBroker;
-use rmq_remoting::dial::Dialer;
 
 /// Result of an examination.
 pub struct Examination {
@@ -55,7 +53,6 @@ pub struct Checkup {
 /// `seen` is [`Checkup::seen`] of an earlier call, or the reason why that list cannot be read.
 pub async fn check_up(
     config: ClientConfig,
-    dialer: Dialer,
     expected_masters: Option<usize>,
     wanted: impl Fn(&ClusterRule) -> bool,
     seen: std::result::Result<Vec<AbsentBroker>, String>,
@@ -66,7 +63,7 @@ pub async fn check_up(
         Err(cause) => (&[][..], Some(cause)),
     };
 
-    let admin = Admin::for_examination(config, dialer);
+    let admin = Admin::for_examination(config);
     if let Examiner::Background { budget, .. } = examiner {
         admin.session().client.limit_to(budget.clone());
     }

@@ -202,7 +202,7 @@ fn routed<'a>(
         // registered the topic, or the topic does not exist. `side` collects the absent masters
         // apart from the gaps that the command reports.
         let side = admin.for_auxiliary_query();
-        if side.route(topic).await.is_err()
+        if side.topic_route(topic).await.is_err()
             && let Some(master) = side.take_gaps().absent.pop()
         {
             let found = format!("{master}, and may have the topic");

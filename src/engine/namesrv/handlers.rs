@@ -314,7 +314,8 @@ pub(super) fn members(
 ) -> Result<Reply, Reply> {
     let BrokerIdentityHeader { broker_name, cluster_name, .. } = request.header()?;
     let broker_addrs = server.routes.read().members_of(&broker_name);
-    let broker_member_group = BrokerData { broker_addrs, broker_name, cluster: cluster_name };
+    let broker_member_group =
+        BrokerData { broker_addrs, broker_name, cluster: cluster_name, ..BrokerData::default() };
     Ok(Reply::with_body(Members { broker_member_group }.encode()))
 }
 

@@ -125,8 +125,7 @@ pub struct Running {
 
 impl NameServer {
     /// Creates a name server that does not listen yet.
-    #[doc(hidden)]
-    pub fn of(config: NamesrvConfig) -> io::Result<Arc<Self>> {
+    pub fn new(config: NamesrvConfig) -> io::Result<Arc<Self>> {
         Ok(Arc::new(Self {
             routes: RwLock::default(),
             sorted_routes: RouteCache::default(),
@@ -154,14 +153,13 @@ impl NameServer {
     }
 
     /// Starts a name server that listens on the addresses in `config`. Call it on a runtime.
-    #[doc(hidden)]
-    pub fn listen(config: NamesrvConfig) -> Result<Running, StartError> {
+    pub fn start(config: NamesrvConfig) -> Result<Running, StartError> {
         let addresses = config.addresses()?;
         let idle_limit = idle_limit(config.server_channel_max_idle_time_seconds);
         let tls = ServerTls::open(config.tls.clone().with_file()?)?;
         let balancers = config.trusted_balancers.clone().map(Arc::new);
 
-        let state = Self::of(config).map_err(StartError::KvConfig)?;
+        let state = Self::new(config).map_err(StartError::KvConfig)?;
         drop(state.certificate.0.set(tls.clone()));
 
         let router = state.router();

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::routes::ConnectionId;
 use super::{NameServer, config, handlers, kv};
 use rmq_protocol::frame::{Frame, Reply};
-use rmq_protocol::request::kinds::{Execution, RequestKind, for_each_kind};
+use rmq_protocol::request::codes::{Execution, RequestCode, for_each_request};
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_remoting::connection::{Connection, Router};
 use rmq_remoting::http::HttpService;
@@ -18,9 +18,9 @@ macro_rules! dispatch {
     ([$server:ident $connection:ident $request:ident]
         $($code:literal $name:ident $apache:literal $execution:ident
         namesrv [$($n:tt)*] broker [$($b:tt)*] client [$($c:tt)*];)*) => {
-        match $request.request_kind() {
-            $( RequestKind::$name => dispatch!(@call [$($n)*] $server $connection $request), )*
-            RequestKind::Other(code) => Reply::not_supported(code),
+        match $request.request_code() {
+            $( RequestCode::$name => dispatch!(@call [$($n)*] $server $connection $request), )*
+            RequestCode::Other(code) => Reply::not_supported(code),
         }
     };
     (@call [-] $server:ident $connection:ident $request:ident) => {
@@ -33,22 +33,22 @@ macro_rules! dispatch {
 
 /// Whether a request changes routes or settings, or extends the time for which a broker counts as
 /// alive.
-fn is_write(code: RequestKind) -> bool {
+fn is_write(code: RequestCode) -> bool {
     matches!(
         code,
-        RequestKind::RegisterBroker
-            | RequestKind::RegisterTopicInNamesrv
-            | RequestKind::BrokerHeartbeat
-            | RequestKind::UnregisterBroker
-            | RequestKind::ForgetBroker
-            | RequestKind::NoteWaitingBroker
-            | RequestKind::QueryDataVersion
-            | RequestKind::WipeWritePermOfBroker
-            | RequestKind::AddWritePermOfBroker
-            | RequestKind::DeleteTopicInNamesrv
-            | RequestKind::PutKvConfig
-            | RequestKind::DeleteKvConfig
-            | RequestKind::UpdateNamesrvConfig
+        RequestCode::RegisterBroker
+            | RequestCode::RegisterTopicInNamesrv
+            | RequestCode::BrokerHeartbeat
+            | RequestCode::UnregisterBroker
+            | RequestCode::ForgetBroker
+            | RequestCode::NoteWaitingBroker
+            | RequestCode::QueryDataVersion
+            | RequestCode::WipeWritePermOfBroker
+            | RequestCode::AddWritePermOfBroker
+            | RequestCode::DeleteTopicInNamesrv
+            | RequestCode::PutKvConfig
+            | RequestCode::DeleteKvConfig
+            | RequestCode::UpdateNamesrvConfig
     )
 }
 
@@ -57,12 +57,12 @@ fn respond(server: &NameServer, connection: &Arc<Connection>, request: &Frame) -
     let peer = connection.peer().ip().to_canonical();
     let may_write =
         || server.config.current().write_allow_list.as_ref().is_none_or(|list| list.contains(peer));
-    if is_write(request.request_kind()) && !may_write() {
+    if is_write(request.request_code()) && !may_write() {
         tracing::warn!(code = request.code, %peer, "request rejected: not in writeAllowList");
         let remark = format!("{peer} is not in writeAllowList of this name server");
         return Reply::refuse(ResponseCode::NoPermission, remark);
     }
-    for_each_kind!(dispatch server connection request)
+    for_each_request!(dispatch server connection request)
 }
 
 /// Handles the requests that a name server receives.
@@ -76,7 +76,7 @@ impl Router for NamesrvRouter {
     fn handle(&self, connection: &Arc<Connection>, frames: &mut Vec<Frame>) {
         let may_be_long = |_: &Frame| true;
         connection.hand_over(frames, may_be_long, |request| {
-            match request.request_kind().execution() {
+            match request.request_code().execution() {
                 Execution::Admin => self.handle_blocking(connection, request),
                 _ => connection.reply(&request, &respond(&self.server, connection, &request)),
             }

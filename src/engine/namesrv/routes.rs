@@ -289,6 +289,7 @@ impl Routes {
             broker_addrs: BTreeMap::new(),
             broker_name: who.broker.clone(),
             cluster: who.cluster.clone(),
+            ..BrokerData::default()
         });
         // A slave that became a master registers the same address with a new id.
         let before = data.broker_addrs.len();
@@ -462,6 +463,7 @@ impl Routes {
             // The caller adds this field from the key-value configuration.
             order_topic_conf: None,
             queue_datas: on_brokers.0.clone(),
+            ..TopicRouteData::default()
         })
     }
 

@@ -36,18 +36,17 @@ impl BrokerNode {
 
     /// Like [`BrokerNode::start`]. If the broker has to wait for its group, `on_wait` gets the banner:
     /// a script may start the second broker of a pair only after this line.
-    #[doc(hidden)]
     pub async fn start_reporting(
         options: &BrokerOptions,
         on_wait: impl FnOnce(&str),
     ) -> Result<Self, StartError> {
-        let (config, settings, mut warnings) = options.checked()?;
+        let (config, settings, mut warnings) = options.load()?;
         let mut signals = StopSignals::new().map_err(|error| StartError::Role(error.into()))?;
         refuse_used_store(config.root())?;
 
         let may_wait_for_group = config.enable_controller_mode;
         let (wait_begins, wait_has_begun) = oneshot::channel();
-        let launch = Broker::launch(
+        let launch = Broker::start(
             Arc::new(OsDisk),
             config.clone(),
             options.config.clone(),
@@ -80,7 +79,7 @@ impl BrokerNode {
         // background.
         joining::begin(&broker);
 
-        let config = broker.settings();
+        let config = broker.config();
         let record = register(&config, options);
         let banner = vec![banner(&config)];
         let introduction = introduction::lines(&config, &settings);
@@ -118,7 +117,6 @@ impl BrokerNode {
 
     /// Like [`BrokerNode::run`], but also stops if the broker has dropped out of its group, so that a
     /// supervisor restarts it. The error is the reason.
-    #[doc(hidden)]
     pub async fn run_unless_failed(mut self) -> Result<&'static str, String> {
         let Some(member) = self.broker.group_member() else { return Ok(self.run().await) };
         let end = tokio::select! {

@@ -10,7 +10,7 @@ use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::route::{ClusterInfo, MASTER_ID, TopicRouteData};
 use rmq_protocol::bodies::topic_config::PERM_WRITE;
 use rmq_protocol::frame::Request;
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_remoting::address_server::get;
 use rmq_remoting::client::Client;
@@ -62,7 +62,7 @@ pub async fn registration_gap(
     who: &Seat<'_>,
     max_wait: Duration,
 ) -> Option<String> {
-    let request = Request::of(RequestKind::GetBrokerClusterInfo);
+    let request = Request::of(RequestCode::GetBrokerClusterInfo);
     let info: ClusterInfo = match call_namesrv(client, namesrv, &request, max_wait).await {
         Ok(info) => info,
         Err(problem) => return Some(problem),
@@ -123,7 +123,7 @@ async fn call_namesrv<B: Body>(
         return Err(format!(
             "{namesrv} answers {} to {}: {remark}",
             response.code,
-            request.kind().name()
+            request.code.name()
         ));
     }
     B::decode(response.body()).map_err(|error| format!("{namesrv} answers {error}"))

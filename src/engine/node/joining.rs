@@ -55,7 +55,7 @@ impl From<Failure> for JoinError {
 
 /// Starts a task that runs until `broker` has joined or has stopped.
 pub(super) fn begin(broker: &Arc<Broker>) {
-    if broker.topics.is_joining() {
+    if broker.topics().is_joining() {
         spawn(run(Arc::downgrade(broker)));
     }
 }
@@ -66,7 +66,7 @@ async fn run(broker: Weak<Broker>) {
     let began = Instant::now();
     let mut logged = None;
     while let Some(broker) = broker.upgrade().filter(|broker| broker.is_joining()) {
-        if !broker.settings().is_slave() {
+        if !broker.config().is_slave() {
             match attempt(&broker, began.elapsed()).await {
                 Ok(()) => broker.end_join().await,
                 Err(JoinError::Permanent(cause)) => {
@@ -95,22 +95,22 @@ async fn run(broker: Weak<Broker>) {
 /// Makes one attempt to join. Succeeds at once if the broker has no name servers, or
 /// `autoJoinCluster` is off. `waited` is the time since the first attempt.
 async fn attempt(broker: &Broker, waited: Duration) -> Result<(), JoinError> {
-    let config = broker.settings();
+    let config = broker.config();
     let has_name_servers = config.fetch_namesrv_addr_by_address_server
         || config.namesrv_addr.as_ref().is_some_and(|list| !list.trim().is_empty());
-    if !has_name_servers || !broker.settings().auto_join_cluster {
+    if !has_name_servers || !broker.config().auto_join_cluster {
         return Ok(());
     }
 
-    let mut name_servers = broker.registration.status();
+    let mut name_servers = broker.registration().status();
     name_servers.retain(|_, is_registered| *is_registered);
     if name_servers.is_empty() {
         return Err(JoinError::Temporary("no name server has answered".to_owned()));
     }
 
     let admin = Admin::with_config(ClientConfig {
-        credentials: broker.acl.as_ref().and_then(|acl| acl.own_credentials()),
-        tls: broker.registration.tls(),
+        credentials: broker.acl().and_then(|acl| acl.own_credentials()),
+        tls: broker.registration().tls(),
         ..ClientConfig::new(NamesrvAddrs::Listed(name_servers.into_keys().collect()))
     });
     let this_broker = BrokerAt {
@@ -165,7 +165,7 @@ async fn join(
         // The first master of a cluster has nothing to fetch.
         return Ok(());
     }
-    if !broker.settings().enable_dleger_commit_log {
+    if !broker.config().enable_dleger_commit_log {
         refuse_beside_longer_slave(admin, broker, &this_broker, &nodes).await?;
     }
 
@@ -219,7 +219,7 @@ async fn refuse_beside_longer_slave(
 ) -> Result<(), JoinError> {
     for slave in nodes.iter().filter(|node| node.name == this_broker.name) {
         let end = cluster::log_end(&admin.broker_runtime(&slave.address, None).await?);
-        if end > Some(broker.store.max_physical_offset().0) {
+        if end > Some(broker.store().max_physical_offset().0) {
             let cause = format!("its slave at {} has messages that it lacks", slave.address);
             return Err(JoinError::Permanent(cause));
         }

@@ -6,7 +6,6 @@
 
 pub mod broker;
 pub mod controller;
-pub mod frozen;
 pub mod health;
 pub mod host;
 mod introduction;
@@ -31,24 +30,30 @@ use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
+use serde::{Deserialize, Serialize};
+
 use rmq_util::holder::{self, Holder, held_by};
 
 pub use self::settings::broker_options::BrokerOptions;
 pub use broker::BrokerNode;
-pub use frozen::Role;
 pub use namesrv::{CONSOLE_PORT, NamesrvNode, NamesrvOptions};
 pub use run_dir::{NodeRecord, RunDir};
 pub use standalone::{StandaloneNode, StandaloneOptions};
 pub use throwaway::ThrowawayBroker;
 
 /// What a process serves.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
+#[serde(rename_all = "lowercase")]
 pub enum NodeKind {
     /// A name server, with or without a controller beside it.
     Namesrv,
-    /// A controller without a name server.
+    /// A controller without a name server. In JSON, it is a name server whose name is `controller`.
+    #[serde(rename(serialize = "namesrv"), skip_deserializing)]
+    #[schemars(skip)]
     Controller,
+    /// A broker, master or slave.
     Broker,
+    /// A proxy.
     Proxy,
 }
 
@@ -102,6 +107,7 @@ pub enum StartError {
         /// The port.
         port: u16,
         /// The process that listens on the port, if known.
+        #[doc(hidden)]
         holder: Option<Holder>,
     },
     /// Listening failed for another reason.
@@ -118,6 +124,7 @@ pub enum StartError {
         /// The store directory.
         path: PathBuf,
         /// The process that uses the store, if known.
+        #[doc(hidden)]
         holder: Option<Holder>,
     },
     /// Files of the store do not match each other or the configuration.
@@ -144,6 +151,7 @@ pub enum StartError {
 impl StartError {
     /// Creates the error for a failed attempt to listen on `address`. If the port is taken, the
     /// error names the process that uses it.
+    #[doc(hidden)]
     pub fn listen(purpose: &'static str, address: SocketAddr, source: io::Error) -> Self {
         if source.kind() == io::ErrorKind::AddrInUse {
             let port = address.port();

@@ -45,10 +45,9 @@ pub struct NamesrvOptions {
     pub strict: bool,
 }
 
-#[doc(hidden)]
 impl NamesrvOptions {
     /// Returns the configuration, which `-p` prints with `to_text`, and its warnings.
-    pub fn checked(&self) -> Result<(NamesrvConfig, Vec<Warning>), StartError> {
+    pub fn load(&self) -> Result<(NamesrvConfig, Vec<Warning>), StartError> {
         let mut config = NamesrvConfig::default();
         if let Some(path) = &self.config {
             config.config_store_path.clone_from(path);
@@ -92,7 +91,7 @@ impl NamesrvOptions {
     /// The configuration of a controller that runs without a name server. `port` is then the port
     /// of the controller.
     pub fn load_controller(&self) -> Result<ControllerConfig, StartError> {
-        let (config, mut warnings) = self.checked()?;
+        let (config, mut warnings) = self.load()?;
         let controller =
             controller::settings(&config, self.port).map_err(StartError::UnknownKeys)?;
         let port = controller.listen.port();
@@ -122,7 +121,7 @@ pub struct NamesrvNode {
 impl NamesrvNode {
     /// Starts the name server and registers it in the run directory.
     pub async fn start(options: &NamesrvOptions) -> Result<Self, StartError> {
-        let (config, warnings) = options.checked()?;
+        let (config, warnings) = options.load()?;
         let signals = StopSignals::new().map_err(|error| StartError::Role(error.into()))?;
         let kv_path = config.kv_config_path.clone();
         let insists_on_tls = config.tls.mode() == Mode::Enforcing;
@@ -141,7 +140,7 @@ impl NamesrvNode {
             None
         };
 
-        let running = NameServer::listen(config).map_err(|error| explain(error, kv_path))?;
+        let running = NameServer::start(config).map_err(|error| explain(error, kv_path))?;
         let mut listens = vec![running.local_addr().to_string()];
         listens.extend(controller.as_ref().map(|controller| controller.local_addr().to_string()));
 

@@ -81,7 +81,6 @@ impl StoreOptions {
     }
 
     /// Opens the store like [`StoreOptions::open`], with the settings for new queues and a new index.
-    #[doc(hidden)]
     pub fn open_to_rebuild(&self) -> Result<Inspector, OfflineError> {
         Ok(Inspector::open(self.rebuild_config()?)?)
     }
@@ -107,7 +106,6 @@ impl StoreOptions {
     }
 
     /// Prepares the light queues for Apache. `begin` is as for [`StoreOptions::convert`].
-    #[doc(hidden)]
     pub fn hand_over<P: FnMut(u64)>(
         &self,
         begin: impl FnOnce(u64) -> P,
@@ -122,7 +120,7 @@ impl StoreOptions {
         settings.push(("storePathRootDir".to_owned(), self.dir.display().to_string()));
         let options =
             BrokerOptions { config: self.config.clone(), settings, ..BrokerOptions::default() };
-        let (broker_config, ..) = options.checked()?;
+        let (broker_config, ..) = options.load()?;
         let mut config = broker_config.store_config();
         if self.config.is_none() {
             self.take_sizes(&mut config)?;

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use super::NodeKind;
 use crate::host::process::ProcessId;
-use crate::{Role, state_dir};
+use crate::state_dir;
 use rmq_util::clock::TimestampMs;
 use rmq_util::file_lock::FileLock;
 use rmq_util::text::INPUT_LOG;
@@ -26,7 +26,8 @@ use rmq_util::text_file;
 #[serde(rename_all = "camelCase")]
 pub struct NodeRecord {
     /// Whether the node is a name server or a broker.
-    pub role: Role,
+    #[serde(rename = "role")]
+    pub kind: NodeKind,
     /// Process of the node.
     #[serde(flatten)]
     pub process: ProcessId,
@@ -50,9 +51,12 @@ pub struct NodeRecord {
 }
 
 impl NodeRecord {
-    #[doc(hidden)]
-    pub fn kind(&self) -> NodeKind {
-        self.role.kind_of(&self.name)
+    fn parse(text: &str) -> io::Result<Self> {
+        let mut record: Self = versioned::from_text(text)?;
+        if record.kind == NodeKind::Namesrv && record.name == NodeKind::Controller.name() {
+            record.kind = NodeKind::Controller;
+        }
+        Ok(record)
     }
 }
 
@@ -114,7 +118,7 @@ pub fn register(node: StartedNode<'_>) -> Option<Registration> {
     let run = RunDir::default();
     let absolute = |path: &Path| std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
     let record = NodeRecord {
-        role: node.kind.role(),
+        kind: node.kind,
         process: ProcessId::own()?,
         name: node.name,
         broker_id: node.broker_id,
@@ -144,7 +148,6 @@ pub fn reachable(local: SocketAddr) -> SocketAddr {
 
 impl RunDir {
     /// The run directory for the cluster of `rmq run` in the directory `cluster`.
-    #[doc(hidden)]
     pub fn of_throwaway(cluster: &Path) -> Self {
         Self::at(cluster.join(".nodes"))
     }
@@ -165,7 +168,8 @@ impl RunDir {
         let port = record.address.rsplit(':').next().unwrap_or_default();
         // Nodes in different containers may have the same pid.
         let ProcessId { pid, start_ticks } = record.process;
-        let file = self.path.join(format!("{}-{pid}-{start_ticks}-{port}.json", record.role));
+        let file =
+            self.path.join(format!("{}-{pid}-{start_ticks}-{port}.json", record.kind.name()));
         let lock = text_file::publish(&file, &format!("{:#}", versioned::to_value(record)?))?;
         Ok(Registration { file, _lock: lock })
     }
@@ -186,7 +190,7 @@ impl RunDir {
             }
             // The file is gone if its node has stopped in the meantime.
             let Ok(text) = fs::read_to_string(&file) else { continue };
-            match versioned::from_text::<NodeRecord>(&text) {
+            match NodeRecord::parse(&text) {
                 Ok(record) if record.process.is_alive() => running.push(record),
                 Err(error) if versioned::is_newer(&error) => {
                     let file = file.display();
@@ -197,14 +201,6 @@ impl RunDir {
         }
         running.sort_by_key(|record| (record.started_at, record.process.pid));
         Ok(running)
-    }
-
-    /// Returns the running node that uses `store`.
-    pub fn holder_of(&self, store: &Path) -> io::Result<Option<NodeRecord>> {
-        let wanted = fs::canonicalize(store).unwrap_or_else(|_| store.to_owned());
-        let same = |path: &Path| fs::canonicalize(path).is_ok_and(|path| path == wanted);
-        let running = self.running()?;
-        Ok(running.into_iter().find(|record| record.store.as_deref().is_some_and(same)))
     }
 }
 
@@ -221,12 +217,12 @@ fn remove_unlocked(file: &Path) {
 
 #[cfg(test)]
 mod tests {
-    use super::{NodeRecord, ProcessId, Role, RunDir};
+    use super::{NodeKind, NodeRecord, ProcessId, RunDir};
     use rmq_util::clock::TimestampMs;
 
     fn record(process: ProcessId, name: &str) -> NodeRecord {
         NodeRecord {
-            role: Role::Broker,
+            kind: NodeKind::Broker,
             process,
             name: name.to_owned(),
             broker_id: Some(0),

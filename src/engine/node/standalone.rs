@@ -100,7 +100,7 @@ impl StandaloneOptions {
             strict: self.strict,
         };
 
-        let (mut broker, _, warnings) = broker.checked()?;
+        let (mut broker, _, warnings) = broker.load()?;
         let address = listen_address(&broker, broker.listen_port).map_err(explain)?;
         let address = run_dir::reachable(address);
         broker.namesrv_addr = Some(address.to_string());
@@ -114,7 +114,7 @@ impl StandaloneOptions {
             strict: self.strict,
             ..NamesrvOptions::default()
         };
-        let (mut namesrv, _) = namesrv.checked()?;
+        let (mut namesrv, _) = namesrv.load()?;
         namesrv.config_store_path = changes;
         namesrv.kv_config_path = directory.join("kvConfig.json");
         Ok(Prepared { broker, namesrv, file: self.config.clone(), warnings, address })
@@ -169,7 +169,7 @@ impl Prepared {
             tracing::warn!("the broker has not reached its own name server yet");
         }
 
-        let config = broker.settings();
+        let config = broker.config();
         let record = run_dir::register(StartedNode {
             kind: NodeKind::Broker,
             name: config.broker_name.clone(),
@@ -191,7 +191,7 @@ impl Prepared {
         Box::pin(async move {
             refuse_used_store(self.broker.root())?;
             let kv_path = self.namesrv.kv_config_path.clone();
-            let name_server = NameServer::of(self.namesrv.clone())
+            let name_server = NameServer::new(self.namesrv.clone())
                 .map_err(|source| StartError::File { path: kv_path, source })?;
 
             let share = |broker: Arc<dyn Router>| -> Arc<dyn Router> {
@@ -200,7 +200,7 @@ impl Prepared {
                 });
                 Arc::new(SharedPort { name_server: name_server.router(), broker, http })
             };
-            let broker = Broker::launch(
+            let broker = Broker::start(
                 Arc::new(OsDisk),
                 self.broker.clone(),
                 self.file.clone(),
@@ -210,7 +210,7 @@ impl Prepared {
 
             let broker = broker.await.map_err(explain)?;
             if let Some(console) = &console {
-                broker.console.get_or_init(|| console.clone());
+                broker.add_console(console.clone());
             }
 
             let proxy = process::beside(&broker).await?;
@@ -239,7 +239,7 @@ impl Companions {
 /// Waits until a name server knows `broker`, so that clients find its topics.
 pub(super) async fn is_registered_within(broker: &Broker, timeout: Duration) -> bool {
     let registered = async {
-        while !broker.registration.status().values().any(|is_known| *is_known) {
+        while !broker.registration().status().values().any(|is_known| *is_known) {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
     };
@@ -263,7 +263,7 @@ impl StandaloneNode {
 
     /// Directory of all files.
     pub fn directory(&self) -> PathBuf {
-        self.broker.settings().root().to_owned()
+        self.broker.config().root().to_owned()
     }
 
     /// Serves until SIGTERM or SIGINT, then stops cleanly. Returns the name of the signal.
@@ -284,7 +284,7 @@ struct SharedPort {
 
 impl Router for SharedPort {
     fn handle(&self, connection: &Arc<Connection>, frames: &mut Vec<Frame>) {
-        let is_for_name_server = |frame: &mut Frame| frame.request_kind().is_for_name_servers();
+        let is_for_name_server = |frame: &mut Frame| frame.request_code().is_for_name_servers();
         let mut others: Vec<Frame> = frames.extract_if(.., is_for_name_server).collect();
         if !others.is_empty() {
             self.name_server.handle(connection, &mut others);

@@ -18,11 +18,10 @@ use crate::bodies::BodyError;
 use crate::bodies::json::text::{Escapes, push_string};
 use crate::names::NameTooLong;
 use crate::request::absent;
+use crate::request::codes::RequestCode;
 use crate::request::ext::{FieldError, FieldList, FieldSink, Fields, Header, Spelling};
 use crate::request::json_pairs::for_each_pair;
-use crate::request::kinds::RequestKind;
 use crate::request::responses::ResponseCode;
-use crate::request::table::RequestCode;
 use crate::version::{CURRENT_VERSION, Language};
 use rmq_util::cursor::{Cursor, OutOfBytes};
 
@@ -89,7 +88,6 @@ pub struct Frame {
     /// Number of bytes before the body.
     body_at: usize,
     /// When a server has begun to handle the request, if it measures that.
-    #[doc(hidden)]
     pub arrived: Option<Instant>,
     /// Encoding of the header.
     pub form: HeaderForm,
@@ -269,9 +267,8 @@ impl Frame {
     }
 
     /// The code of a request.
-    #[doc(hidden)]
-    pub fn request_kind(&self) -> RequestKind {
-        RequestKind::from(self.code)
+    pub fn request_code(&self) -> RequestCode {
+        RequestCode::from(self.code)
     }
 
     /// The code of a response.
@@ -509,33 +506,20 @@ pub struct Request {
 
 impl Request {
     /// A request with a typed header and no body.
-    #[doc(hidden)]
-    pub fn with_header<'a>(kind: RequestKind, header: &impl Header<'a>) -> Self {
-        Self { fields: header.to_list(), ..Self::of(kind) }
+    pub fn with_header<'a>(code: RequestCode, header: &impl Header<'a>) -> Self {
+        Self { fields: header.to_list(), ..Self::of(code) }
     }
 
     /// A request whose header fields have short names (310, 320).
-    #[doc(hidden)]
-    pub fn with_short_header<'a>(kind: RequestKind, header: &impl Header<'a>) -> Self {
+    pub fn with_short_header<'a>(code: RequestCode, header: &impl Header<'a>) -> Self {
         let mut fields = FieldList::default();
         header.write(Spelling::Short, &mut fields);
-        Self { fields, ..Self::of(kind) }
+        Self { fields, ..Self::of(code) }
     }
 
     /// A request without header fields.
-    #[doc(hidden)]
-    pub fn of(kind: RequestKind) -> Self {
-        Self {
-            code: kind.to_code(),
-            fields: FieldList::default(),
-            body: Bytes::new(),
-            language: Language::Java,
-        }
-    }
-
-    #[doc(hidden)]
-    pub fn kind(&self) -> RequestKind {
-        self.code.into()
+    pub fn of(code: RequestCode) -> Self {
+        Self { code, fields: FieldList::default(), body: Bytes::new(), language: Language::Java }
     }
 
     /// This request with a body.

@@ -15,7 +15,6 @@ pub mod headers;
 
 pub mod bodies;
 
-#[cfg_attr(not(rmq_internals), doc(hidden))]
 pub mod frame;
 pub mod grpc;
 

@@ -106,13 +106,8 @@ impl AddressServer {
     }
 
     /// Fetches the list, which is the first line of the page.
-    pub async fn fetch(&self) -> Result<String, FetchError> {
-        self.fetch_with(&Dialer::default()).await
-    }
-
-    /// Like [`AddressServer::fetch`], with a connection of `dialer`.
     #[doc(hidden)]
-    pub async fn fetch_with(&self, dialer: &Dialer) -> Result<String, FetchError> {
+    pub async fn fetch(&self, dialer: &Dialer) -> Result<String, FetchError> {
         let url = self.to_string();
         let response = get_with(dialer, &self.authority, &self.path);
         let (status, page) = match timeout(FETCH_TIMEOUT, response).await {
@@ -197,7 +192,7 @@ mod tests {
             String::from_utf8_lossy(&asked[..len]).into_owned()
         });
         let server = AddressServer::parse(&format!("http://{address}/rocketmq/nsaddr"));
-        let fetched = server.expect("an address").fetch().await;
+        let fetched = server.expect("an address").fetch(&super::Dialer::default()).await;
         (fetched, serving.await.expect("served"))
     }
 

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use rmq_protocol::frame::Frame;
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::version::VERSION_5;
 
 /// Cost of a request: 25 requests a second.
@@ -39,15 +39,15 @@ impl RequestBudget {
     pub(super) fn record_response(
         &self,
         address: &str,
-        request: RequestKind,
+        request: RequestCode,
         response: &Frame,
         took: Duration,
     ) {
         let highest_cost = match request {
             // The broker compares each group with each offset.
-            RequestKind::GetBrokerConsumeStats => MAX_COST_OF_GROUP_STATS,
+            RequestCode::GetBrokerConsumeStats => MAX_COST_OF_GROUP_STATS,
             // Apache 5 visits every slot of its timer wheel.
-            RequestKind::GetBrokerRuntimeInfo if response.version >= VERSION_5 => {
+            RequestCode::GetBrokerRuntimeInfo if response.version >= VERSION_5 => {
                 MAX_COST_OF_BROKER_STATS
             }
             _ => return,
@@ -90,7 +90,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn one_slow_response_with_broker_statistics_delays_no_diagnosis() {
-        let request = RequestKind::GetBrokerRuntimeInfo;
+        let request = RequestCode::GetBrokerRuntimeInfo;
         let mut bytes = BytesMut::from(&Request::of(request).encode(1, false)[..]);
         let mut answer = Frame::take(&mut bytes).unwrap().unwrap();
         answer.version = VERSION_5;

@@ -25,8 +25,8 @@ use super::dial::Dialer;
 use super::tls::ClientTls;
 use rmq_protocol::frame::{Frame, Request};
 use rmq_protocol::frame::{Head, HeaderForm};
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::ext::{Header, Spelling};
-use rmq_protocol::request::kinds::RequestKind;
 use rmq_protocol::request::signature::{ACCESS_KEY, BROWSER, Credentials, SIGNATURE};
 use rmq_protocol::version::Language;
 use rmq_util::tasks::spawn;
@@ -157,11 +157,11 @@ impl ServerStatuses {
         }
     }
 
-    fn record(&self, address: &str, request: RequestKind, result: &Result<Frame, CallError>) {
+    fn record(&self, address: &str, request: RequestCode, result: &Result<Frame, CallError>) {
         let status = match result {
             Ok(_) => ServerStatus::Responsive,
             // The broker waits for a consumer, so a timeout says nothing about the broker.
-            Err(_) if request == RequestKind::GetConsumerRunningInfo => return,
+            Err(_) if request == RequestCode::GetConsumerRunningInfo => return,
             Err(CallError::Timeout { after, .. }) => ServerStatus::TimedOut(*after),
             Err(CallError::Connect { source, .. }) if source.kind() == io::ErrorKind::TimedOut => {
                 ServerStatus::TimedOut(self.first_timeout.min(self.connect_timeout))
@@ -215,7 +215,6 @@ impl Client {
 
     /// Like [`Client::secured`], with the connections of `dialer`. If `call_timeout` is long, so is
     /// the time limit for connecting.
-    #[doc(hidden)]
     pub fn with_dialer(
         router: Arc<dyn Router>,
         credentials: Option<Credentials>,
@@ -252,7 +251,6 @@ impl Client {
     /// A client that drops a connection on which calls only time out. The next request resolves the name
     /// again, and does not wait for the growing retransmission pauses of TCP. Consumers do not use such a
     /// client, because their group membership depends on the connection.
-    #[doc(hidden)]
     pub fn between_nodes(
         credentials: Option<Credentials>,
         tls: Option<Arc<ClientTls>>,
@@ -262,7 +260,6 @@ impl Client {
         Arc::new(client)
     }
 
-    #[doc(hidden)]
     pub fn dialer(&self) -> &Dialer {
         &self.dialer
     }
@@ -274,7 +271,6 @@ impl Client {
 
     /// `request` with account and signature, if this client signs its requests. The signature covers the
     /// whole body, so `slices` are then moved into it.
-    #[doc(hidden)]
     pub fn signed<'r>(&self, request: &'r Request, slices: &mut Vec<Bytes>) -> Cow<'r, Request> {
         let Some(credentials) = &self.credentials else { return Cow::Borrowed(request) };
         let mut request = request.clone();
@@ -312,30 +308,27 @@ impl Client {
         let began = Instant::now();
         let result = self.call_with_slices(address, request, Vec::new(), timeout).await;
         if let Some(statuses) = self.statuses.get() {
-            statuses.record(address, request.kind(), &result);
+            statuses.record(address, request.code, &result);
         }
         if let (Some(budget), Ok(response)) = (self.budget.get(), &result) {
-            budget.record_response(address, request.kind(), response, began.elapsed());
+            budget.record_response(address, request.code, response, began.elapsed());
         }
         result
     }
 
     /// From now on, each [`Client::call`] waits until `budget` allows it.
-    #[doc(hidden)]
     pub fn limit_to(&self, budget: Arc<RequestBudget>) {
         drop(self.budget.set(budget));
     }
 
     /// On the connections that are opened from now on, a call does not time out while much data arrives. On a
     /// slow link, long responses then succeed, and so do the responses behind them.
-    #[doc(hidden)]
     pub fn wait_while_receiving(&self) {
         self.waits_while_receiving.store(true, Ordering::Relaxed);
     }
 
     /// From now on, calls to a server fail at once after one call to it has timed out. The first call to a
     /// server waits no longer than `first_timeout`.
-    #[doc(hidden)]
     pub fn skip_unresponsive_servers(&self, first_timeout: Duration) {
         drop(self.statuses.set(ServerStatuses::new(first_timeout, self.connect_timeout)));
     }
@@ -353,7 +346,6 @@ impl Client {
 
     /// Sends `request` after those of earlier calls of this method, in whichever order their futures run.
     /// Returns the response, unless the request `is_oneway`.
-    #[doc(hidden)]
     pub fn in_order(
         self: Arc<Self>,
         address: String,
@@ -409,11 +401,10 @@ impl Client {
 
     /// Like [`Client::call`] with [`Request::with_short_header`]. Unless the request is signed, its header is encoded in place, in
     /// the binary form.
-    #[doc(hidden)]
     pub async fn call_short<'h>(
         &self,
         address: &str,
-        code: RequestKind,
+        code: RequestCode,
         header: &(impl Header<'h> + Sync),
         body: &Bytes,
         timeout: Duration,
@@ -611,7 +602,7 @@ mod tests {
     use tokio::net::TcpListener;
 
     use super::{Client, Duration, Request, SILENCE};
-    use rmq_protocol::request::kinds::RequestKind;
+    use rmq_protocol::request::codes::RequestCode;
 
     #[tokio::test]
     async fn a_node_replaces_a_connection_whose_calls_keep_timing_out() {
@@ -621,7 +612,7 @@ mod tests {
         let connection =
             async || client.connection(&address, Duration::from_secs(90)).await.unwrap().id();
         let first = connection().await;
-        let request = Request::of(RequestKind::HeartBeat);
+        let request = Request::of(RequestCode::HeartBeat);
         tokio::time::pause();
         for _ in 0..3 {
             assert_eq!(connection().await, first);
@@ -641,7 +632,7 @@ mod tests {
         client.skip_unresponsive_servers(usual);
         for _ in 0..3 {
             let result =
-                client.call(&address, &Request::of(RequestKind::HeartBeat), usual * 1000).await;
+                client.call(&address, &Request::of(RequestCode::HeartBeat), usual * 1000).await;
             assert!(
                 matches!(result, Err(super::CallError::Timeout { after, .. }) if after == usual)
             );

@@ -111,7 +111,6 @@ impl Server {
     }
 
     /// Like [`Server::bind_with`], with the given `ending`. Call it on a runtime.
-    #[doc(hidden)]
     pub fn bind_ending(
         address: SocketAddr,
         router: Arc<dyn Router>,
@@ -163,7 +162,6 @@ impl Server {
     }
 
     /// Like [`Server::stop`], and awaits `leaving` before it closes the open connections.
-    #[doc(hidden)]
     pub async fn stop_after(self, leaving: BoxFuture<'_, ()>) {
         self.stop.send_replace(true);
         // The accept task stops by itself. If it panicked, this was already reported.

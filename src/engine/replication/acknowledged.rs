@@ -25,10 +25,8 @@ pub type Told = Box<dyn FnOnce(bool) + Send>;
 #[derive(Default)]
 pub struct Acknowledged {
     connected: AtomicUsize,
-    #[doc(hidden)]
     pub slaves: SlaveList,
     /// On a slave: the connection on which it acknowledges.
-    #[doc(hidden)]
     pub master: Mutex<Link>,
     /// The highest offset that any slave has acknowledged (`push2SlaveMaxOffset`).
     furthest: AtomicI64,

@@ -38,6 +38,13 @@ pub enum StoreError {
         /// The error of the operating system.
         source: io::Error,
     },
+    /// The store is in a state in which it cannot serve a read.
+    #[error("cannot read {}: {state}", path.display())]
+    Unavailable {
+        /// The file or folder that was to be read.
+        path: PathBuf,
+        state: Unavailable,
+    },
     /// The size of a file does not match the configuration.
     #[error("{} has {found} bytes, expected {expected}: {hint}", path.display())]
     FileSize {
@@ -101,24 +108,6 @@ pub enum StoreError {
     },
 }
 
-/// The category of a [`StoreError`]. Callers match on it to tell errors apart.
-#[derive(Clone, Copy, Debug)]
-pub enum StoreErrorKind<'e> {
-    /// The operating system has reported an error for the operation `what`.
-    Io {
-        what: &'static str,
-        source: &'e io::Error,
-    },
-    Unavailable(Unavailable),
-    /// The files are locked, incomplete or of another size, or a flush has failed.
-    UnusableFiles,
-    /// The store is closed, or one of its threads has panicked.
-    Stopped,
-    InvalidSetting,
-    /// No record begins at the offset.
-    NoRecord,
-}
-
 /// A state of the store in which it cannot serve a read.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 pub enum Unavailable {
@@ -139,65 +128,48 @@ pub enum Unavailable {
 }
 
 impl Unavailable {
-    /// The error of a read in `path`. The variants of [`StoreError`] are frozen, so the state is
-    /// wrapped as the source of an I/O error, and [`StoreError::kind`] unwraps it.
+    /// The error of a read in `path`.
     pub fn reading(self, path: &Path) -> StoreError {
-        StoreError::Io { what: "read", path: path.to_owned(), source: io::Error::other(self) }
+        StoreError::Unavailable { path: path.to_owned(), state: self }
     }
 }
 
 impl StoreError {
-    #[doc(hidden)]
-    pub fn kind(&self) -> StoreErrorKind<'_> {
+    /// Whether a file is missing, short or unreadable. False if the process only lacks a resource.
+    pub(super) fn is_damaged_file(&self) -> bool {
+        let Self::Io { source, .. } = self else { return false };
+        matches!(source.kind(), io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof)
+            || platform::is_device_error(source)
+    }
+
+    pub(super) fn is_light_unit(&self) -> bool {
+        matches!(self, Self::Unavailable { state: Unavailable::LightUnit, .. })
+    }
+
+    /// Whether a flush to disk failed. If a folder could not even be opened for it, nothing is lost.
+    pub(super) fn is_failed_flush(&self) -> bool {
+        let Self::Io { what: FLUSH, source, .. } = self else { return false };
+        !platform::is_out_of_descriptors(source)
+    }
+
+    /// The error text for clients: contains no paths of this machine.
+    pub fn without_paths(&self) -> String {
         match self {
             Self::Io { what, source, .. } => {
-                match source.get_ref().and_then(|inner| inner.downcast_ref()) {
-                    Some(state) => StoreErrorKind::Unavailable(*state),
-                    None => StoreErrorKind::Io { what, source },
-                }
+                format!("cannot {what} a file of the store: {source}")
+            }
+            Self::Unavailable { state, .. } => {
+                format!("cannot read a file of the store: {state}")
+            }
+            Self::Panicked { .. } | Self::Closed | Self::Setting { .. } | Self::Record { .. } => {
+                self.to_string()
             }
             Self::InUse { .. }
             | Self::NoStore { .. }
             | Self::FileSize { .. }
             | Self::Stray { .. }
             | Self::Gap { .. }
-            | Self::Poisoned { .. } => StoreErrorKind::UnusableFiles,
-            Self::Panicked { .. } | Self::Closed => StoreErrorKind::Stopped,
-            Self::Setting { .. } => StoreErrorKind::InvalidSetting,
-            Self::Record { .. } => StoreErrorKind::NoRecord,
-        }
-    }
-
-    /// Whether a file is missing, short or unreadable. False if the process only lacks a resource.
-    pub(super) fn is_damaged_file(&self) -> bool {
-        let StoreErrorKind::Io { source, .. } = self.kind() else { return false };
-        matches!(source.kind(), io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof)
-            || platform::is_device_error(source)
-    }
-
-    pub(super) fn is_light_unit(&self) -> bool {
-        matches!(self.kind(), StoreErrorKind::Unavailable(Unavailable::LightUnit))
-    }
-
-    /// Whether a flush to disk failed. If a folder could not even be opened for it, nothing is lost.
-    pub(super) fn is_failed_flush(&self) -> bool {
-        let StoreErrorKind::Io { what: FLUSH, source } = self.kind() else { return false };
-        !platform::is_out_of_descriptors(source)
-    }
-
-    /// The error text for clients: contains no paths of this machine.
-    pub fn without_paths(&self) -> String {
-        match self.kind() {
-            StoreErrorKind::Io { what, source } => {
-                format!("cannot {what} a file of the store: {source}")
-            }
-            StoreErrorKind::Unavailable(state) => {
-                format!("cannot read a file of the store: {state}")
-            }
-            StoreErrorKind::Stopped | StoreErrorKind::InvalidSetting | StoreErrorKind::NoRecord => {
-                self.to_string()
-            }
-            StoreErrorKind::UnusableFiles => {
+            | Self::Poisoned { .. } => {
                 "the files of the store are not usable; the log of the broker names them".to_owned()
             }
         }
@@ -205,7 +177,7 @@ impl StoreError {
 
     /// Whether a write failed because the disk or a quota is full.
     pub fn is_no_space(&self) -> bool {
-        matches!(self.kind(), StoreErrorKind::Io { source, .. } if is_no_space(source))
+        matches!(self, Self::Io { source, .. } if is_no_space(source))
     }
 }
 

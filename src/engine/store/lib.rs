@@ -86,7 +86,7 @@ pub use self::repairs::overwrite::History;
 pub use cleaning::Cleaned;
 pub use config::{FlushMode, StoreConfig, share_of_memory};
 pub use disk::{DirEntry, Disk, DiskFile, DiskLock, DiskSpace, LockOutcome, OsDisk};
-pub use error::{StoreError, StoreErrorKind};
+pub use error::{StoreError, Unavailable};
 pub use layout::{
     ABORT_FILE, CHECKPOINT_FILE, CONSUME_QUEUE_DIR, ExtUnit, INDEX_DIR, KeyHashes, Kind, UNIT_LEN,
     Unit, UnitTag, key_hash, key_hashes, tags_hash,
@@ -189,7 +189,6 @@ impl Store {
     }
 
     /// Like [`Store::open_on`]. `enough_bytes` is `diskSpaceEnoughBytes`.
-    #[doc(hidden)]
     pub fn open_with(
         disk: Arc<dyn Disk>,
         config: StoreConfig,
@@ -444,7 +443,6 @@ impl Store {
 
     /// Lets `executor` report results while the append thread is busy. Only the first call has an
     /// effect.
-    #[doc(hidden)]
     pub fn report_through(&self, executor: append::reports::Executor) {
         drop(self.appender.submissions.executor.set(executor));
     }
@@ -535,13 +533,7 @@ impl Store {
         self.find_queue(topic, id).map(|queue| queue.max()).unwrap_or_default()
     }
 
-    /// Deletes the queues of a topic. Its records stay in the log until their files expire.
-    pub fn delete_topic(&self, topic: &str) -> Result<(), StoreError> {
-        self.delete_topics(&[topic])
-    }
-
-    /// Like [`Store::delete_topic`], with one write of the list of deleted topics.
-    #[doc(hidden)]
+    /// Deletes the queues of topics. Their records stay in the log until their files expire.
     pub fn delete_topics(&self, topics: &[&str]) -> Result<(), StoreError> {
         // In a group, other records may still replace those that are not committed.
         self.queues.delete_topics(topics, self.oldest_kept()..self.log.readable_end())
@@ -560,7 +552,6 @@ impl Store {
     }
 
     /// Like [`Store::delete_messages`], with one write of the list of deleted topics.
-    #[doc(hidden)]
     pub fn repeat_deletions(&self, deletions: &[(&str, PhysicalOffset)]) -> Result<(), StoreError> {
         let mut new = Vec::new();
         let mut unfinished = Vec::new();
@@ -659,13 +650,11 @@ impl Store {
     }
 
     /// Whether the disks have so many free bytes that their used shares do not count.
-    #[doc(hidden)]
     pub fn has_ample_space(&self) -> bool {
         self.space.is_ample()
     }
 
     /// Bytes that can be written to the log until its disk counts as `ratio` full.
-    #[doc(hidden)]
     pub fn log_space_below(&self, ratio: f64) -> Result<u64, StoreError> {
         Ok(self.space.left_below(&self.space.of_log()?, ratio))
     }

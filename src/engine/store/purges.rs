@@ -85,7 +85,6 @@ pub fn topics_behind<'r>(record: &Record<'r>) -> [Option<&'r str>; 2] {
     [real, if is_retry { retried } else { None }]
 }
 
-#[doc(hidden)]
 impl Store {
     pub fn is_purged(&self, record: &Record<'_>) -> bool {
         let at = record.physical_offset;

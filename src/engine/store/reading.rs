@@ -45,7 +45,6 @@ impl Store {
     }
 
     /// Like [`Store::read`], with the cause of a failure.
-    #[doc(hidden)]
     pub fn try_read(
         &self,
         (topic, id, offset): (&str, QueueId, QueueOffset),
@@ -65,7 +64,6 @@ impl Store {
     }
 
     /// Like [`Store::read`] for a thread that must not block. `None` if the read needs the disk.
-    #[doc(hidden)]
     pub fn read_in_memory(
         &self,
         (topic, id, offset): (&str, QueueId, QueueOffset),
@@ -165,7 +163,6 @@ impl Store {
     }
 
     /// Like [`Store::record_at`] for a thread that must not block. `None` unless an intact record is in memory.
-    #[doc(hidden)]
     pub fn record_in_memory(&self, offset: PhysicalOffset) -> Option<Bytes> {
         if self.is_maybe_cold(offset) {
             return None;
@@ -185,6 +182,7 @@ impl Store {
     }
 
     /// Finds at most `max` intact records of `topic` with `key`, stored between `begin` and `end`.
+    /// Also returns why the result is incomplete, if it is.
     pub fn query_index(
         &self,
         topic: &str,
@@ -192,17 +190,6 @@ impl Store {
         max: usize,
         begin: TimestampMs,
         end: TimestampMs,
-    ) -> IndexQuery {
-        self.search_index((topic, key), max, (begin, end)).0
-    }
-
-    /// Like [`Store::query_index`]. Also returns why the result is incomplete, if it is.
-    #[doc(hidden)]
-    pub fn search_index(
-        &self,
-        key: (&str, &str),
-        max: usize,
-        (begin, end): (TimestampMs, TimestampMs),
     ) -> (IndexQuery, Option<StoreError>) {
         let Some(index) = &self.index else { return Default::default() };
         let failure = Cell::new(None);
@@ -216,7 +203,6 @@ impl Store {
                 None
             })
         };
-        let (topic, key) = key;
         match query::by_key(record_at, index, topic, key, max, begin, end) {
             Ok(found) if max > 0 && found.records.is_empty() && index.is_behind() => {
                 (found, Some(Unavailable::IndexBehind.reading(&self.config().root_dir)))
@@ -226,15 +212,8 @@ impl Store {
         }
     }
 
-    /// The offset of the message stored closest to `time`; 0 if the queue does not exist, and its first
-    /// offset if it cannot be searched.
-    pub fn offset_by_time(&self, topic: &str, id: QueueId, time: TimestampMs) -> QueueOffset {
-        self.search_time(topic, id, time).unwrap_or_else(|_| self.min_offset(topic, id))
-    }
-
-    /// Like [`Store::offset_by_time`], but fails if the queue cannot be searched.
-    #[doc(hidden)]
-    pub fn search_time(
+    /// The offset of the message stored closest to `time`; 0 if the queue does not exist.
+    pub fn offset_by_time(
         &self,
         topic: &str,
         id: QueueId,
@@ -248,19 +227,17 @@ impl Store {
     }
 
     /// The offset of the first message that was stored at `time` or later, or the end of the queue. Blocks.
-    #[doc(hidden)]
     pub fn first_stored_since(
         &self,
         (topic, id): (&str, QueueId),
         time: TimestampMs,
     ) -> Result<QueueOffset, StoreError> {
-        let closest = self.search_time(topic, id, time)?;
+        let closest = self.offset_by_time(topic, id, time)?;
         let is_earlier = self.time_at(topic, id, closest)?.is_some_and(|stored| stored < time);
         Ok(closest.plus(is_earlier.into()))
     }
 
     /// Store time of the message at an offset of a queue; `None` if there is no such message.
-    #[doc(hidden)]
     pub fn time_at(
         &self,
         topic: &str,

@@ -13,7 +13,6 @@ const LARGEST_END: i64 = 1 << 56;
 /// A queue, and the offset of its next message.
 type QueueEnd = (TopicName, QueueId, QueueOffset);
 
-#[doc(hidden)]
 impl Store {
     /// Finds and repairs damage.
     pub fn repairer(&self) -> &Repairer {

@@ -38,6 +38,7 @@ impl TimestampMs {
     }
 
     /// The hour of the local day, 0 to 23; 0 for a time outside the calendar.
+    #[doc(hidden)]
     pub fn local_hour(self) -> u8 {
         let time = jiff::Timestamp::from_millisecond(self.0).unwrap_or_default();
         u8::try_from(time.to_zoned(time_zone::local()).hour()).unwrap_or_default()

@@ -4,34 +4,21 @@
 //! This is an internal crate of rmq, and any release can change its items. Programs use the crate
 //! `rmq`. It uses no other crate of rmq.
 
-#[cfg_attr(not(rmq_internals), doc(hidden))]
 pub mod addresses;
 pub mod clock;
 
-#[cfg_attr(not(rmq_internals), doc(hidden))]
 pub mod config_keys;
-#[cfg_attr(not(rmq_internals), doc(hidden))]
 pub mod cursor;
-#[cfg_attr(not(rmq_internals), doc(hidden))]
 pub mod file_lock;
-pub mod frozen;
-#[cfg_attr(not(rmq_internals), doc(hidden))]
 pub mod holder;
-#[cfg_attr(not(rmq_internals), doc(hidden))]
 pub mod java_hash;
-#[cfg_attr(not(rmq_internals), doc(hidden))]
 pub mod monitor;
-#[cfg_attr(not(rmq_internals), doc(hidden))]
 pub mod platform;
-#[cfg_attr(not(rmq_internals), doc(hidden))]
 pub mod properties;
 pub mod tasks;
 pub mod text;
-#[cfg_attr(not(rmq_internals), doc(hidden))]
 pub mod text_file;
-#[cfg_attr(not(rmq_internals), doc(hidden))]
 pub mod time_zone;
-#[cfg_attr(not(rmq_internals), doc(hidden))]
 pub mod yaml;
 
 #[cfg(test)]

@@ -98,7 +98,6 @@ impl Replacement {
     }
 
     /// Like [`Replacement::begin`], with the temporary file at `temporary`. The directory must exist.
-    #[doc(hidden)]
     pub fn begin_with(path: &Path, temporary: PathBuf) -> io::Result<Self> {
         let lock = FileLock::lock(&temporary)?;
         let replacement = Self { path: path.to_owned(), temporary, lock, is_done: false };
@@ -123,14 +122,12 @@ impl Replacement {
     }
 
     /// Like [`Replacement::finish`], for text in any encoding.
-    #[doc(hidden)]
     pub fn finish_encoded(self, text: &[u8]) -> io::Result<()> {
         let has_old = self.path.try_exists()?;
         self.write(text, has_old)
     }
 
     /// Like [`Replacement::finish_encoded`], but leaves the backup as it is.
-    #[doc(hidden)]
     pub fn finish_without_backup(self, text: &[u8]) -> io::Result<()> {
         self.write(text, false)
     }

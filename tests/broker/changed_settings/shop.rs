@@ -9,8 +9,8 @@ use rmq_protocol::frame::{Frame, Request};
 use rmq_protocol::headers::messages::pop::PopMessageReply;
 use rmq_protocol::message::received::{ReceivedMessage, decode_records};
 use rmq_protocol::names::QueueId;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 use rmq_util::clock::TimestampMs;
 use tempfile::TempDir;
 
@@ -139,7 +139,7 @@ impl Shop {
 
     /// Appends messages until the commit log begins its next file.
     pub fn fill_log_file(&self) {
-        let store = &self.broker.broker.store;
+        let store = &self.broker.broker.store();
         let file = || store.max_physical_offset().0.unsigned_abs() / store.log_file_size();
         let first = file();
         while file() == first {
@@ -149,7 +149,7 @@ impl Shop {
 
     /// Needs `fileReservedTime=0`.
     pub async fn delete_first_log_file(&self) {
-        let store = &self.broker.broker.store;
+        let store = &self.broker.broker.store();
         until("the first log file is deleted", || {
             store.clean_by_hand();
             store.min_physical_offset().0 > 0
@@ -222,7 +222,7 @@ impl Shop {
     pub async fn finish_round(&self) {
         // The second message is delivered in a later round than the first one.
         for _ in 0..2 {
-            let end = || self.broker.broker.store.max_offset("Rounds", QueueId(0));
+            let end = || self.broker.broker.store().max_offset("Rounds", QueueId(0));
             let before = end();
             self.ok(message(("Rounds", 0), "round", "DELAY=1")).await;
             until("a message without a delay is delivered", || end() > before).await;

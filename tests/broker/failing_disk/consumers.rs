@@ -1,10 +1,10 @@
 //! Retries, dead letters, acknowledgements, moves and purges meet a failing disk.
 
 use rmq_protocol::grpc::calls::{ForwardMessageToDeadLetterQueueRequest, StatusResponse};
-use rmq_protocol::grpc::frozen::Code;
+use rmq_protocol::grpc::shared::Code;
 use rmq_protocol::headers::messages::pop::PopMessageReply;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 
 use super::{APPEND_FAULTS, GatedShop, HOUR, ORDER, Popped, message, send_back};
 use crate::broker::grpc_client::{Client, code, resource};

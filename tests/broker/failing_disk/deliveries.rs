@@ -8,8 +8,8 @@ use rmq_protocol::frame::Request;
 use rmq_protocol::headers::messages::recall::RecallMessageHeader;
 use rmq_protocol::message::recall_handle::RecallHandle;
 use rmq_protocol::names::QueueOffset;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 use rmq_util::clock::TimestampMs;
 
 use super::{APPEND_FAULTS, GatedShop, HOUR, LEVEL, ORDER, TIMER, message};
@@ -87,7 +87,7 @@ async fn a_recall_that_is_not_stored_is_refused() {
         RecallMessageHeader { producer_group: "P".into(), topic: "T".into(), recall_handle };
     shop.set_fault(Some(Fault::WritesOf("rmq_sys_wheel_timer")));
     assert_ne!(
-        shop.code_of(Request::new(RequestCode::RecallMessage, &header)).await,
+        shop.code_of(Request::with_header(RequestCode::RecallMessage, &header)).await,
         ResponseCode::Success
     );
     assert_eq!(shop.failed_appends(), 1);
@@ -130,7 +130,7 @@ async fn an_unreadable_delayed_message_waits_for_its_repair() {
 async fn a_level_whose_progress_is_ahead_of_the_log_begins_again() {
     let shop = GatedShop::open("").await;
     shop.ok(message(ORDER, LEVEL)).await;
-    shop.broker().delay.delivered_to(1, QueueOffset(5));
+    shop.broker().delay().delivered_to(1, QueueOffset(5));
     let shop = shop.restart().await;
     assert_eq!(shop.delivered(LEVEL).await, [ORDER]);
     shop.stop().await;

@@ -14,7 +14,7 @@ const SYNC: &str = "flushDiskType=SYNC_FLUSH\n";
 impl GatedShop {
     /// Whether a consumer or a slave can get the first message of the log.
     fn shows_first_message(&self) -> bool {
-        let store = &self.broker().store;
+        let store = &self.broker().store();
         store.max_offset("T", QueueId(0)).0 > 0 || store.log_bytes(PhysicalOffset(0), 1).is_some()
     }
 }
@@ -61,12 +61,12 @@ async fn offsets_are_saved_after_the_retries_that_they_pass_are_flushed() {
     let shop = GatedShop::open("").await;
     shop.fill(FIRST, 2).await;
     shop.ok(send_back(&shop.running.stored("T", 0)[0], 1)).await;
-    let end = shop.broker().store.max_physical_offset();
+    let end = shop.broker().store().max_physical_offset();
     // The broker saves the offsets before it confirms a move back.
     for offset in [2, 1] {
         shop.ok(commit("g", FIRST, offset)).await;
     }
-    assert!(shop.broker().store.flushed_to() >= end);
+    assert!(shop.broker().store().flushed_to() >= end);
     shop.stop().await;
 }
 

@@ -15,8 +15,8 @@ use rmq_protocol::frame::Request;
 use rmq_protocol::headers::messages::transaction::EndTransactionHeader;
 use rmq_protocol::message::received::{ReceivedMessage, decode_records};
 use rmq_protocol::names::QueueId;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 use rmq_store::Moment;
 use rmq_util::clock::TimestampMs;
 use tempfile::TempDir;
@@ -111,7 +111,7 @@ impl GatedShop {
     /// Runs a round of cleaning at this hour of the day, and returns the number of deleted log files.
     fn clean(&self, hour: u8) -> usize {
         let moment = Moment { time: TimestampMs::now(), hour };
-        tokio::task::block_in_place(|| self.broker().store.clean(moment)).unwrap().log_files
+        tokio::task::block_in_place(|| self.broker().store().clean(moment)).unwrap().log_files
     }
 
     /// Appends messages until the log has two more files.
@@ -123,7 +123,7 @@ impl GatedShop {
 
     /// Lets the oldest log file expire, and returns whether the broker deletes it.
     pub fn expire_oldest_file(&self) -> bool {
-        let start = self.broker().store.min_physical_offset().0;
+        let start = self.broker().store().min_physical_offset().0;
         let file = std::fs::File::open(self.root.path().join(format!("commitlog/{start:020}")));
         file.unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
         self.clean(4) == 1
@@ -136,7 +136,7 @@ impl GatedShop {
     }
 
     fn failed_appends(&self) -> u64 {
-        self.broker().stats.totals().put_failures
+        self.broker().stats().totals().put_failures
     }
 
     async fn until_an_append_fails(&self) {
@@ -146,7 +146,7 @@ impl GatedShop {
     /// Lets time pass, and wakes the delivery of due messages.
     pub fn skip(&self, ms: i64) {
         self.gate.skip(ms);
-        self.broker().delay.news.notify_one();
+        self.broker().delay().news.notify_one();
     }
 
     fn bodies(&self, (topic, id): (&str, i32)) -> Vec<String> {
@@ -154,7 +154,7 @@ impl GatedShop {
     }
 
     fn committed(&self, group: &str, topic: &str) -> i64 {
-        self.broker().offsets.get(group, topic, QueueId(0)).unwrap_or_default().0
+        self.broker().offsets().get(group, topic, QueueId(0)).unwrap_or_default().0
     }
 
     /// Returns the bodies in the first queue after all waiting messages with these `properties` are
@@ -217,7 +217,7 @@ fn end_transaction(half: &ReceivedMessage, decision: i32) -> Request {
         commit_or_rollback: decision,
         ..EndTransactionHeader::default()
     };
-    Request::new(RequestCode::EndTransaction, &header)
+    Request::with_header(RequestCode::EndTransaction, &header)
 }
 
 fn body_of(message: &ReceivedMessage) -> String {

@@ -3,8 +3,8 @@
 use rmq_protocol::frame::Request;
 use rmq_protocol::headers::messages::recall::RecallMessageHeader;
 use rmq_protocol::message::recall_handle::RecallHandle;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 use rmq_util::clock::TimestampMs;
 
 use super::{COMMIT, GatedShop, HOUR, LEVEL, ORDER, TIMER, end_transaction, message};
@@ -62,7 +62,7 @@ async fn send_and_recall(shop: &GatedShop) -> String {
     let recall_handle = RecallHandle::new("T", "broker-a", due, "id").to_string();
     let header =
         RecallMessageHeader { producer_group: "P".into(), topic: "T".into(), recall_handle };
-    shop.ok(Request::new(RequestCode::RecallMessage, &header)).await;
+    shop.ok(Request::with_header(RequestCode::RecallMessage, &header)).await;
     timer
 }
 
@@ -70,7 +70,7 @@ async fn send_and_recall(shop: &GatedShop) -> String {
 async fn a_recall_outlives_its_log_file_until_the_progress_is_saved() {
     let shop = GatedShop::open("").await;
     send_and_recall(&shop).await;
-    let store = &shop.broker().store;
+    let store = &shop.broker().store();
     let end_of_recall = store.max_physical_offset();
     shop.add_log_files();
     // The message gets a copy after its recall.
@@ -81,7 +81,7 @@ async fn a_recall_outlives_its_log_file_until_the_progress_is_saved() {
 
     shop.set_fault(Some(Fault::WritesOf(TIMER_PROGRESS_TOPIC)));
     shop.skip(HOUR);
-    until("the copy is dropped", || shop.broker().timers.waiting() == 0).await;
+    until("the copy is dropped", || shop.broker().timers().waiting() == 0).await;
     while store.min_physical_offset() < end_of_recall {
         assert!(shop.expire_oldest_file());
     }

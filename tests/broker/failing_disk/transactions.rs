@@ -2,8 +2,8 @@
 
 use rmq_protocol::bodies::groups::heartbeat::{HeartbeatData, ProducerData};
 use rmq_protocol::frame::Request;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 use rmq_util::clock::TimestampMs;
 
 use super::{
@@ -72,7 +72,7 @@ async fn a_repeated_commit_gets_the_result_of_the_first_that_is_still_being_writ
         until("the write has begun", || shop.gate.waiting() == 1).await;
         raw.send(&commit, 2).await;
         // Fails if a commit is answered first.
-        raw.ask(&Request::bare(RequestCode::GetAllDelayOffset), 3).await;
+        raw.ask(&Request::of(RequestCode::GetAllDelayOffset), 3).await;
         drop(shut);
         for _ in 0..2 {
             assert_eq!(raw.frame().await.response_code() == ResponseCode::Success, fault.is_none());
@@ -88,7 +88,7 @@ async fn a_repeated_commit_gets_the_result_of_the_first_that_is_still_being_writ
 async fn fail_a_check(shop: &GatedShop) {
     shop.set_fault(Some(Fault::WritesOf(ORDER)));
     let settings = "transactionCheckInterval=10\ntransactionTimeOut=0";
-    shop.ok(Request::bare(RequestCode::UpdateBrokerConfig).with_body(settings)).await;
+    shop.ok(Request::of(RequestCode::UpdateBrokerConfig).with_body(settings)).await;
     let progress = || shop.committed("CID_RMQ_SYS_TRANS", HALF_TOPIC);
     until("the first round has ended", || shop.failed_appends() > 1 || progress() > 0).await;
     assert_eq!(progress(), 0);

@@ -1,8 +1,8 @@
 //! Tests whose word about the address of a client counts for access control.
 
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_protocol::request::signature::Credentials;
-use rmq_protocol::request::table::RequestCode;
 use tokio::io::{AsyncWriteExt, copy_bidirectional};
 use tokio::net::{TcpListener, TcpStream};
 

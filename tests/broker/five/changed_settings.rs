@@ -31,13 +31,14 @@ async fn the_offsets_that_apache_has_saved_with_light_queues_count_without_them(
     store.write(root.path(), &[("T@in-both", 1)]);
     let offsets = r#"{"offsetTable":{"T@in-both":{0:3},"T@G":{0:2}}}"#;
     write(root.path(), "config/lmqConsumerOffset.json", offsets);
-    let committed = |broker: &TestBroker, group| broker.broker.offsets.get(group, "T", QueueId(0));
+    let committed =
+        |broker: &TestBroker, group| broker.broker.offsets().get(group, "T", QueueId(0));
 
     let broker = TestBroker::start(root.path(), "").await;
     assert_eq!(committed(&broker, "G"), Some(QueueOffset(2)));
     // Nothing shows which file Apache has written last.
     assert_eq!(committed(&broker, "in-both"), Some(QueueOffset(1)));
-    broker.broker.offsets.commit("later", "T", QueueId(0), QueueOffset(1));
+    broker.broker.offsets().commit("later", "T", QueueId(0), QueueOffset(1));
 
     // Apache's file is outdated by now.
     let broker = broker.restart(root.path(), "enableLmq=true").await;

@@ -3,9 +3,8 @@
 use rmq_protocol::frame::Request;
 use rmq_protocol::headers::messages::pop::PopMessageReply;
 use rmq_protocol::message::received::decode_records;
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 use serde_json::json;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::net::TcpListener;
@@ -21,7 +20,7 @@ const SEND: &str = "topic=T producerGroup=P defaultTopic=TBW102 queueId=0";
 async fn start() -> (tempfile::TempDir, TestBroker, TestClient) {
     let root = tempfile::tempdir().unwrap();
     let broker = TestBroker::start(root.path(), "").await;
-    broker.broker.topics.create_if_absent("T", 3, 6, 0);
+    broker.broker.topics().create_if_absent("T", 3, 6, 0);
     let peer = TestClient::new(&broker.address);
     (root, broker, peer)
 }
@@ -55,7 +54,7 @@ async fn pop_in_order(peer: &TestClient, attempt: &str) -> (Vec<(i64, i32)>, Vec
 async fn an_ordered_group_repeats_everything_from_the_first_unacknowledged_message() {
     let root = tempfile::tempdir().unwrap();
     let (broker, clock) = TestBroker::start_gated(root.path(), "").await;
-    broker.broker.topics.create_if_absent("T", 1, 6, 0);
+    broker.broker.topics().create_if_absent("T", 1, 6, 0);
     for _ in 0..4 {
         broker.store("T", 0, b"x", &properties("__SHARDINGKEY=account"));
     }
@@ -167,14 +166,14 @@ async fn a_list_of_topics_is_deleted_whole_or_not_at_all() {
     for (other, is_deleted) in [("TBW102", false), ("Absent", true)] {
         let answer = peer
             .call(
-                request(RequestKind::DeleteTopicList, "")
+                request(RequestCode::DeleteTopicList, "")
                     .with_body(json!({"topicList": ["T", other]}).to_string()),
             )
             .await;
         assert_eq!(
             (
                 answer.response_code() == ResponseCode::Success,
-                broker.broker.topics.get("T").is_none()
+                broker.broker.topics().get("T").is_none()
             ),
             (is_deleted, is_deleted)
         );

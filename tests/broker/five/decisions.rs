@@ -11,11 +11,10 @@ use rmq_protocol::grpc::calls::{
     QueryRouteRequest, RecallMessageRequest, ReceiveMessageRequest, SendMessageRequest,
     StatusResponse,
 };
-use rmq_protocol::grpc::frozen::Code;
-use rmq_protocol::grpc::shared::MessageQueue;
+use rmq_protocol::grpc::shared::{Code, MessageQueue};
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_protocol::request::signature::Credentials;
-use rmq_protocol::request::table::RequestCode;
 use serde_json::{Value, json};
 use tokio::net::TcpStream;
 

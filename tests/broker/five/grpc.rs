@@ -4,17 +4,17 @@ use std::io::Write;
 
 use flate2::write::GzEncoder;
 use futures_util::{StreamExt, stream};
-use rmq::engine::protocol::grpc::definition::{Role, Settings, Subscription};
-use rmq::engine::protocol::grpc::service::{Command, TelemetryCommand};
 use rmq_protocol::bodies::topic_config::TopicConfig;
-use rmq_protocol::grpc::calls::{ReceiveMessageRequest, ReceiveMessageResponse, Received};
-use rmq_protocol::grpc::frozen::{ClientType, Code};
+use rmq_protocol::grpc::calls::{
+    Command, ReceiveMessageRequest, ReceiveMessageResponse, Received, TelemetryCommand,
+};
 use rmq_protocol::grpc::shared::{
-    Backoff, Encoding, Message, MessageQueue, Resource, SubscriptionEntry, SystemProperties,
+    Backoff, ClientType, Code, Encoding, Message, MessageQueue, Resource, Role, Settings,
+    Subscription, SubscriptionEntry, SystemProperties,
 };
 use rmq_protocol::message::compression::deflate;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 use serde_json::json;
 use tonic_prost::ProstCodec;
 
@@ -25,7 +25,7 @@ use crate::support::waiting::PATIENCE;
 
 async fn start(root: &std::path::Path, settings: &str) -> (TestBroker, Client) {
     let broker = TestBroker::start(root, settings).await;
-    broker.broker.topics.create_if_absent("T", 1, 6, 0);
+    broker.broker.topics().create_if_absent("T", 1, 6, 0);
     let client = Client::connect(&broker, Some("c")).await;
     (broker, client)
 }
@@ -141,7 +141,7 @@ async fn priorities_need_their_type_of_topic() {
     let root = tempfile::tempdir().unwrap();
     let (broker, client) = start(root.path(), "").await;
     let attributes = [("message.type".to_owned(), "PRIORITY".to_owned())].into();
-    broker.broker.topics.put(TopicConfig { attributes, ..TopicConfig::new("P", 4) });
+    broker.broker.topics().put(TopicConfig { attributes, ..TopicConfig::new("P", 4) });
     let urgent = |topic, priority| message_with(topic, |system| system.priority = Some(priority));
     for (message, expected) in [
         (urgent("T", 1), Code::MessagePropertyConflictWithType),
@@ -171,17 +171,17 @@ async fn a_namespace_without_its_own_topic_uses_the_plain_topic_and_group() {
     let root = tempfile::tempdir().unwrap();
     let (broker, client) = start(root.path(), "").await;
     for topic in ["Own", "prod%Own"] {
-        broker.broker.topics.create_if_absent(topic, 1, 6, 0);
+        broker.broker.topics().create_if_absent(topic, 1, 6, 0);
     }
     for (name, topic, group) in [("T", "T", "G"), ("Own", "prod%Own", "prod%G")] {
         let sent = Message { topic: in_namespace(name), ..message(name) };
         assert_eq!(client.send(vec![sent]).await, Code::Ok);
         assert_eq!(broker.stored(topic, 0).len(), 1);
         pauses(&client, in_namespace(name), in_namespace("G")).await;
-        assert!(broker.broker.groups.get(group).is_some());
+        assert!(broker.broker.groups().get(group).is_some());
         let received = receive(&client, in_namespace(name), in_namespace("G")).await;
         assert_eq!(received[0].topic, in_namespace(name));
-        assert_eq!(broker.broker.offsets.groups_of(topic), [group.into()]);
+        assert_eq!(broker.broker.offsets().groups_of(topic), [group.into()]);
     }
     assert!(broker.stored("Own", 0).is_empty());
     broker.broker.stop().await;

@@ -16,7 +16,7 @@ pub mod users;
 
 use rmq_protocol::bodies::json::fastjson;
 use rmq_protocol::frame::{Frame, Request};
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
 use serde_json::Value;
 
@@ -25,7 +25,7 @@ use crate::broker::support::TestBroker;
 const HOUR: i64 = 3_600_000;
 
 /// A request with these header fields, written as `name=value name=value`.
-pub fn request(code: impl Into<RequestKind>, fields: &str) -> Request {
+pub fn request(code: impl Into<RequestCode>, fields: &str) -> Request {
     let mut request = Request::of(code.into());
     for (name, value) in fields.split(' ').filter_map(|field| field.split_once('=')) {
         request.fields.set(name.to_owned(), value.to_owned());

@@ -4,8 +4,8 @@
 use rmq_protocol::headers::messages::pop::PopMessageReply;
 use rmq_protocol::message::received::decode_records;
 use rmq_protocol::names::{QueueId, QueueOffset};
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 use rmq_util::clock::TimestampMs;
 use serde_json::json;
 
@@ -47,7 +47,7 @@ pub(super) async fn pop_all(
 }
 
 fn committed(broker: &TestBroker, group: &str, topic: &str) -> Option<QueueOffset> {
-    broker.broker.offsets.get(group, topic, QueueId(0))
+    broker.broker.offsets().get(group, topic, QueueId(0))
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -4,21 +4,19 @@ use std::collections::BTreeSet;
 use std::process::Stdio;
 
 use futures_util::{StreamExt, stream};
-use rmq::engine::protocol::grpc::definition::{Role, Settings};
-use rmq::engine::protocol::grpc::service::{Command, TelemetryCommand};
 use rmq_node::ThrowawayBroker;
 use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::route::{ClusterInfo, TopicRouteData};
 use rmq_protocol::frame::{Frame, Reply, Request};
 use rmq_protocol::grpc::calls::{
-    AckMessageEntry, AckMessageRequest, AckMessageResponse, QueryAssignmentRequest,
+    AckMessageEntry, AckMessageRequest, AckMessageResponse, Command, QueryAssignmentRequest,
     QueryAssignmentResponse, ReceiveMessageRequest, ReceiveMessageResponse, Received,
+    TelemetryCommand,
 };
-use rmq_protocol::grpc::frozen::{ClientType, Code};
-use rmq_protocol::grpc::shared::{Publishing, SystemProperties};
+use rmq_protocol::grpc::shared::{ClientType, Code, Publishing, Role, Settings, SystemProperties};
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_protocol::request::signature::Credentials;
-use rmq_protocol::request::table::RequestCode;
 use tonic_prost::ProstCodec;
 
 use super::decisions::grpc_client;

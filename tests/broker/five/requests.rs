@@ -4,9 +4,8 @@ use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::groups::offsets::ResetOffsetBody;
 use rmq_protocol::frame::{Frame, Request};
 use rmq_protocol::message::received::decode_records;
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 use serde_json::{Value, json};
 
 use super::{field, json, properties, request};
@@ -18,7 +17,7 @@ use crate::support::waiting::Wait;
 /// A broker with five messages in each of the two queues of `T`, and the group `G` at their ends.
 async fn broker_with_messages(root: &std::path::Path) -> (TestBroker, TestClient) {
     let broker = TestBroker::start(root, "").await;
-    broker.broker.topics.create_if_absent("T", 2, 6, 0);
+    broker.broker.topics().create_if_absent("T", 2, 6, 0);
     let peer = TestClient::new(&broker.address);
     assert_eq!(
         peer.call(with_json(
@@ -39,7 +38,7 @@ async fn broker_with_messages(root: &std::path::Path) -> (TestBroker, TestClient
     (broker, peer)
 }
 
-fn with_json(code: impl Into<RequestKind>, body: &Value) -> Request {
+fn with_json(code: impl Into<RequestCode>, body: &Value) -> Request {
     request(code, "").with_body(body.to_string())
 }
 
@@ -50,7 +49,7 @@ fn commit(queue: i32, offset: i64) -> Request {
     )
 }
 
-fn pull(code: impl Into<RequestKind>, queue: i32, offset: i64) -> Request {
+fn pull(code: impl Into<RequestCode>, queue: i32, offset: i64) -> Request {
     let place = format!("consumerGroup=G topic=T queueId={queue} queueOffset={offset}");
     request(code, &format!("{place} maxMsgNums=32 sysFlag=20 subscription=*"))
 }
@@ -61,7 +60,7 @@ fn bodies(answer: &Frame) -> Vec<String> {
 }
 
 /// Sends a request as a client of version 5.5.0.
-async fn ask_as_5(broker: &TestBroker, code: impl Into<RequestKind>, fields: Value) -> Frame {
+async fn ask_as_5(broker: &TestBroker, code: impl Into<RequestCode>, fields: Value) -> Frame {
     let head = json!({"code": code.into().code(), "version": 513, "language": "JAVA", "extFields": fields});
     let head = head.to_string().into_bytes();
     let len = head.len() as u32;
@@ -75,7 +74,7 @@ async fn ask_as_5(broker: &TestBroker, code: impl Into<RequestKind>, fields: Val
 async fn only_the_messages_of_producers_of_version_5_get_the_region() {
     let root = tempfile::tempdir().unwrap();
     let broker = TestBroker::start(root.path(), "").await;
-    broker.broker.topics.create_if_absent("T", 1, 6, 0);
+    broker.broker.topics().create_if_absent("T", 1, 6, 0);
     let short = "a=P b=T c=TBW102 d=1 e=0 f=0 g=1 h=0";
     let fields = short.split(' ').filter_map(|field| field.split_once('='));
     assert_eq!(
@@ -118,7 +117,8 @@ async fn the_broker_resets_one_queue_whether_or_not_the_group_is_online() {
             .then(|| ResetOffsetBody::decode(answer.body()).unwrap());
         moved.map(|moved| moved.offset_table.values().map(|at| at.0).collect::<Vec<_>>())
     };
-    let offsets = || Vec::from_iter(broker.broker.offsets.of_group("G", "T").values().map(|o| o.0));
+    let offsets =
+        || Vec::from_iter(broker.broker.offsets().of_group("G", "T").values().map(|o| o.0));
     assert_eq!(reset("queueId=1 offset=4 timestamp=0").await, Some(vec![4]));
     for wrong in ["queueId=0 offset=7", "queueId=0 offset=-2", "queueId=2 offset=0"] {
         assert_eq!(reset(wrong).await, None);
@@ -193,7 +193,7 @@ async fn all_settings_of_a_group_are_kept() {
             ResponseCode::SystemError
         );
     }
-    assert!(broker.broker.groups.get("New").is_none());
+    assert!(broker.broker.groups().get("New").is_none());
 
     let broker = broker.restart(root.path(), "").await;
     let peer = TestClient::new(&broker.address);
@@ -233,10 +233,10 @@ async fn a_list_of_topics_is_created_whole_or_not_at_all() {
         )
     };
     assert_eq!(peer.call(list("HEAVY")).await.response_code(), ResponseCode::SystemError);
-    assert!(broker.broker.topics.get("A").is_none());
+    assert!(broker.broker.topics().get("A").is_none());
     assert_eq!(peer.call(list("MIXED")).await.response_code(), ResponseCode::Success);
-    assert_eq!(broker.broker.topics.get("A").unwrap().read_queue_nums, 3);
-    assert_eq!(broker.broker.topics.get("B").unwrap().attributes["message.type"], "MIXED");
+    assert_eq!(broker.broker.topics().get("A").unwrap().read_queue_nums, 3);
+    assert_eq!(broker.broker.topics().get("B").unwrap().attributes["message.type"], "MIXED");
     broker.broker.stop().await;
 }
 
@@ -331,7 +331,7 @@ async fn a_master_lists_its_slaves() {
             wait.sleep(status).await;
         }
     };
-    let end = master.broker.store.max_physical_offset().0;
+    let end = master.broker.store().max_physical_offset().0;
     until_listed(json!([1, end])).await;
     let status = json(
         &TestClient::new(&slave.address).call(request(RequestCode::GetReplicationStatus, "")).await,

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use rmq_node::BrokerOptions;
 use rmq_node::settings::config_lint::lint;
 use rmq_protocol::names::{QueueId, QueueOffset};
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 use rmq_store::inspect::{Inspector, Severity};
 use rmq_store::{UnitTag, key_hash, tags_hash};
 
@@ -102,7 +102,7 @@ async fn one_note_finishes_several_transactions() {
     store.write(root.path(), &[]);
     let settings = "transactionCheckInterval=10\ntransactionTimeOut=1\n";
     let broker = TestBroker::start(root.path(), settings).await;
-    let progress = |topic| broker.broker.offsets.get("CID_RMQ_SYS_TRANS", topic, QueueId(0));
+    let progress = |topic| broker.broker.offsets().get("CID_RMQ_SYS_TRANS", topic, QueueId(0));
     until("the checks have passed all", || {
         progress(HALF) >= Some(QueueOffset(5)) && progress(OP) >= Some(QueueOffset(1))
     })

@@ -5,8 +5,8 @@ use std::path::Path;
 use bytes::Buf;
 use rmq_protocol::message::recall_handle::RecallHandle;
 use rmq_protocol::names::QueueId;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 use rmq_util::clock::TimestampMs;
 
 use super::apache_store::{ApacheStore, TIMER, write, write_timer_checkpoint};
@@ -174,7 +174,7 @@ async fn the_answer_to_a_timer_message_has_the_handle_that_recalls_it() {
     assert_eq!(field(&answer, "msgId").as_deref(), Some("gone"));
     // The timers of Apache need a queue in every record.
     assert!(broker.stored(TIMER, 0).iter().all(|record| record.property("REAL_QID").is_some()));
-    assert_eq!(broker.broker.store.max_offset(TIMER, QueueId(0)).0, 3);
+    assert_eq!(broker.broker.store().max_offset(TIMER, QueueId(0)).0, 3);
     clock.skip(2 * HOUR);
     assert_eq!(delivered(&broker).await, ["soon", "last"]);
     broker.broker.stop().await;

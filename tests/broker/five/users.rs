@@ -4,12 +4,10 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-use rmq_broker::Broker;
-use rmq_protocol::grpc::frozen::Code;
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::grpc::shared::Code;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_protocol::request::signature::Credentials;
-use rmq_protocol::request::table::RequestCode;
 use serde_json::{Value, json};
 
 use super::decisions::grpc_client;
@@ -17,7 +15,7 @@ use super::{json, request};
 use crate::broker::acl::Place;
 use crate::broker::grpc_client::message;
 use crate::broker::replication::{caught_up, start_namesrv};
-use crate::broker::support::{TestBroker, TestClient, config};
+use crate::broker::support::{TestBroker, TestClient, config, start_error};
 use crate::support::waiting::Wait;
 
 pub const ON: &str = r#"authenticationEnabled=true
@@ -77,7 +75,7 @@ async fn may_get(user: &TestClient, topic: &str) -> bool {
 
 async fn refusal(root: &Path, settings: &str) -> String {
     let settings = format!("storePathRootDir={}\n{settings}", root.display());
-    Broker::start(config(&settings), None).await.err().unwrap().to_string()
+    start_error(config(&settings)).await.to_string()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -88,27 +86,27 @@ async fn users_are_changed_field_by_field_and_outlive_a_restart() {
     let admin = root(&broker.address);
     for (code, fields, body, expected) in [
         (
-            RequestKind::CreateUser,
+            RequestCode::CreateUser,
             "username=app",
             r#"{"password":"secret"}"#,
             ResponseCode::NoPermission,
         ),
-        (RequestKind::CreateUser, "username=new", "{}", ResponseCode::NoPermission),
+        (RequestCode::CreateUser, "username=new", "{}", ResponseCode::NoPermission),
         (
-            RequestKind::CreateUser,
+            RequestCode::CreateUser,
             "username=new",
             r#"{"password":"p","userType":"Boss"}"#,
             ResponseCode::NoPermission,
         ),
-        (RequestKind::UpdateUser, "username=new", "{}", ResponseCode::NoPermission),
+        (RequestCode::UpdateUser, "username=new", "{}", ResponseCode::NoPermission),
         (
-            RequestKind::UpdateUser,
+            RequestCode::UpdateUser,
             "username=app",
             r#"{"userType":"normal"}"#,
             ResponseCode::Success,
         ),
         (
-            RequestKind::UpdateUser,
+            RequestCode::UpdateUser,
             "username=root",
             r#"{"password":"changed"}"#,
             ResponseCode::Success,
@@ -166,12 +164,12 @@ async fn only_super_users_see_and_change_super_users() {
     let users = json(&manager.call(request(RequestCode::ListUsers, "")).await);
     assert_eq!((&users[0]["password"], &users[1]["password"]), (&json!("secret"), &Value::Null));
     for (code, name, body) in [
-        (RequestKind::CreateUser, "boss", r#"{"password":"p","userType":"Super"}"#),
-        (RequestKind::UpdateUser, "manager", r#"{"userType":"Super"}"#),
-        (RequestKind::UpdateUser, "root", r#"{"userType":"Normal"}"#),
-        (RequestKind::DeleteUser, "root", ""),
+        (RequestCode::CreateUser, "boss", r#"{"password":"p","userType":"Super"}"#),
+        (RequestCode::UpdateUser, "manager", r#"{"userType":"Super"}"#),
+        (RequestCode::UpdateUser, "root", r#"{"userType":"Normal"}"#),
+        (RequestCode::DeleteUser, "root", ""),
         (
-            RequestKind::UpdateBrokerConfig,
+            RequestCode::UpdateBrokerConfig,
             "",
             r#"initAuthenticationUser={"username":"boss","password":"p"}"#,
         ),
@@ -192,7 +190,7 @@ async fn only_super_users_see_and_change_super_users() {
 async fn each_switch_has_its_own_effect_and_its_own_white_list() {
     let dir = tempfile::tempdir().unwrap();
     let mut broker = TestBroker::start(dir.path(), ON).await;
-    broker.broker.topics.create_if_absent("T", 1, 6, 0);
+    broker.broker.topics().create_if_absent("T", 1, 6, 0);
     add_user(&broker.address, "none", "").await;
     add_user(&broker.address, "all", "+*=All").await;
     let send = "apache.rocketmq.v2.SendMessageRequest";
@@ -229,7 +227,7 @@ async fn each_switch_has_its_own_effect_and_its_own_white_list() {
 async fn a_caller_that_hides_its_address_meets_every_denial() {
     let dir = tempfile::tempdir().unwrap();
     let broker = TestBroker::start(dir.path(), ON).await;
-    broker.broker.topics.create_if_absent("T", 1, 6, 0);
+    broker.broker.topics().create_if_absent("T", 1, 6, 0);
     add_user(&broker.address, "app", "+*=All -Topic:T=All@127.0.0.1").await;
     let mut client = grpc_client(&broker.address, Some(("app", "secret"))).await;
     client.headers.push(("x-rmq-origin", "10.0.0.1:1 10.0.0.2:1 1 false"));

@@ -3,16 +3,16 @@
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
-use rmq::engine::protocol::grpc::definition::{Role, Settings, Subscription};
-use rmq::engine::protocol::grpc::service::{Command, TelemetryCommand};
 use rmq_protocol::frame::Request;
 use rmq_protocol::grpc::calls::{
     AckMessageEntry, AckMessageRequest, AckMessageResponse, ChangeInvisibleDurationResponse,
-    ReceiveMessageRequest, ReceiveMessageResponse, Received, SendMessageRequest,
-    SendMessageResponse, StatusResponse,
+    Command, ReceiveMessageRequest, ReceiveMessageResponse, Received, SendMessageRequest,
+    SendMessageResponse, StatusResponse, TelemetryCommand,
 };
-use rmq_protocol::grpc::shared::{Message, MessageQueue, Resource, Status, SubscriptionEntry};
-use rmq_protocol::request::table::RequestCode;
+use rmq_protocol::grpc::shared::{
+    Message, MessageQueue, Resource, Role, Settings, Status, Subscription, SubscriptionEntry,
+};
+use rmq_protocol::request::codes::RequestCode;
 use serde_json::json;
 use tonic::Streaming;
 use tonic_prost::ProstCodec;

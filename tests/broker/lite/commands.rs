@@ -1,8 +1,7 @@
 //! The everyday commands show lite topics, find a stuck one, and free it.
 
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 
 use super::client::{GROUP, PARENT, bodies, group, parent};
 use super::{Scene, TestBroker, TestClient, request};
@@ -86,7 +85,7 @@ async fn a_stuck_name_is_found_and_freed_and_no_other_name_moves() {
     let (_, findings) = scene.rmq("doctor -o json");
     assert!(findings.contains("offset 1 of Sessions broker-a:0 (a)"), "{findings}");
     let second =
-        request(RequestKind::UnblockQueue, "group=agents topic=Sessions queueId=0 offset=2");
+        request(RequestCode::UnblockQueue, "group=agents topic=Sessions queueId=0 offset=2");
     assert_ne!(scene.peer.call(second).await.response_code(), ResponseCode::Success);
     scene.assert_prints("group unblock agents --yes", "(lite topic a)");
     client.subscribe(&["u"]).await;

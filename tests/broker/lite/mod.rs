@@ -13,8 +13,8 @@ use rmq_namesrv::Running;
 use rmq_protocol::frame::{Frame, Request};
 use rmq_protocol::grpc::shared::Message;
 use rmq_protocol::names::QueueId;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 use rmq_store::Store;
 use tempfile::TempDir;
 
@@ -141,7 +141,7 @@ async fn a_record_has_the_properties_from_which_apache_builds_its_light_queues()
 #[tokio::test(flavor = "multi_thread")]
 async fn a_retention_spares_a_delivered_message_until_it_is_abandoned() {
     let scene = Scene::new("", &[]).await;
-    let store = &*scene.broker.broker.store;
+    let store = &*scene.broker.broker.store();
     let retain_for = async |ms: i64| {
         pass_gradually(ms, &[store], |step| scene.clock.skip(step));
         scene.ok(set_policy(&format!("topic {PARENT}"), "+rmq.retention=10s")).await;
@@ -218,7 +218,7 @@ async fn a_start_moves_the_group_in_one_name() {
     let client = &scene.first;
     client.send("a0 a1 b0").await;
     scene.clock.skip(60_000);
-    let later = scene.broker.broker.store.now().0 - 30_000;
+    let later = scene.broker.broker.store().now().0 - 30_000;
     client.send("a2 a3").await;
     for (start, expected) in [
         (Start::Policy(2), ""),
@@ -296,7 +296,7 @@ async fn what_exceeds_a_limit_gets_its_code_and_stores_nothing() {
     )
     .await;
     let Scene { first, second, .. } = &scene;
-    scene.broker.broker.topics.create_if_absent("Plain", 1, 6, 0);
+    scene.broker.broker.topics().create_if_absent("Plain", 1, 6, 0);
     first.send("a0 b0").await;
     first.subscribe(&["a", "b"]).await;
     assert_eq!(first.take(2).await, "a0 b0");
@@ -343,7 +343,7 @@ async fn lite_consumers_and_lite_groups_belong_together() {
             .contains("rmq group create --lite")
     );
     assert_eq!(scene.second.synchronize(Action::Add, &["a"], None).await, 40_002);
-    assert!(scene.broker.broker.groups.get("ordinary").is_none());
+    assert!(scene.broker.broker.groups().get("ordinary").is_none());
     scene.ok(group("ordinary", 2, &[("lite.bind.topic", "Other")])).await;
     assert_eq!(scene.second.synchronize(Action::Add, &["a"], None).await, 40_002);
     scene.end().await;

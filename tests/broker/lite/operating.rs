@@ -1,9 +1,8 @@
 //! What operators see of lite topics, and what their commands do to them.
 
 use rmq_protocol::grpc::shared::Message;
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 use serde_json::{Value, json};
 
 use super::client::{GROUP, LiteClient, OK, PARENT, bodies, group, lite_message, parent};
@@ -49,7 +48,7 @@ impl Scene {
         }
     }
 
-    async fn report(&self, code: RequestKind, fields: &str) -> Value {
+    async fn report(&self, code: RequestCode, fields: &str) -> Value {
         serde_json::from_slice(self.ok(request(code, fields)).await.body()).unwrap()
     }
 
@@ -59,7 +58,7 @@ impl Scene {
 
     async fn until_names_in(&self, parent: &str, count: i64) {
         let mut wait = Wait::begin();
-        while self.report(RequestKind::GetParentTopicInfo, &format!("topic={parent}")).await["liteTopicCount"]
+        while self.report(RequestCode::GetParentTopicInfo, &format!("topic={parent}")).await["liteTopicCount"]
             != count
         {
             wait.sleep(format!("{count} names")).await;
@@ -85,7 +84,7 @@ async fn an_idle_name_expires_into_the_ledger_unless_a_marked_group_needs_it() {
     scene.second.group = "archive";
     scene.second.subscribe(&["a"]).await;
     assert_eq!(scene.second.take(3).await, "a0 a1 a2");
-    pass_gradually(11 * MINUTE, &[&scene.broker.broker.store], |ms| scene.clock.skip(ms));
+    pass_gradually(11 * MINUTE, &[&scene.broker.broker.store()], |ms| scene.clock.skip(ms));
     scene.until_names(1).await;
     scene.until_standing(GROUP, json!({"lag": 2})).await;
     scene.second.subscribe(&["b"]).await;
@@ -98,7 +97,7 @@ async fn an_idle_name_expires_into_the_ledger_unless_a_marked_group_needs_it() {
     scene.first.send("b2").await;
     assert_eq!(scene.first.take(1).await, "b2");
     let name = scene
-        .report(RequestKind::GetLiteTopicInfo, &format!("parentTopic={PARENT} liteTopic=b"))
+        .report(RequestCode::GetLiteTopicInfo, &format!("parentTopic={PARENT} liteTopic=b"))
         .await;
     assert_eq!(name["topicOffset"]["maxOffset"], 1);
     scene.end().await;
@@ -121,12 +120,12 @@ async fn no_name_expires_before_a_marked_group_has_begun_to_read() {
         let message = Message { topic: resource(UNMARKED), ..lite_message("u", "u0") };
         assert_eq!(scene.first.try_send(message).await, OK);
         scene.until_names_in(UNMARKED, 1).await;
-        pass_gradually(11 * MINUTE, &[&scene.broker.broker.store], |ms| scene.clock.skip(ms));
+        pass_gradually(11 * MINUTE, &[&scene.broker.broker.store()], |ms| scene.clock.skip(ms));
         scene.until_names_in(UNMARKED, 0).await;
     }
 
     assert_eq!(
-        scene.report(RequestKind::GetParentTopicInfo, &format!("topic={PARENT}")).await["liteTopicCount"],
+        scene.report(RequestCode::GetParentTopicInfo, &format!("topic={PARENT}")).await["liteTopicCount"],
         1
     );
     scene.second.group = "archive";
@@ -223,25 +222,25 @@ async fn a_restart_keeps_the_progress_in_each_name_and_the_open_messages() {
 async fn the_reports_name_subscribers_and_lags() {
     let scene = Scene::new("", &[]).await;
     scene.leave_one_name_unread().await;
-    let broker = scene.report(RequestKind::GetBrokerLiteInfo, "").await;
+    let broker = scene.report(RequestCode::GetBrokerLiteInfo, "").await;
     assert_eq!([&broker["currentLmqNum"], &broker["liteSubscriptionCount"]], [2, 1]);
     assert_eq!(broker["groupMeta"], json!({PARENT: [GROUP]}));
     let name = scene
-        .report(RequestKind::GetLiteTopicInfo, &format!("parentTopic={PARENT} liteTopic=a"))
+        .report(RequestCode::GetLiteTopicInfo, &format!("parentTopic={PARENT} liteTopic=a"))
         .await;
     assert_eq!(name["subscriber"], json!([{"clientId": "first", "group": GROUP}]));
     let client = scene
         .report(
-            RequestKind::GetLiteClientInfo,
+            RequestCode::GetLiteClientInfo,
             &format!("parentTopic={PARENT} group={GROUP} clientId=first"),
         )
         .await;
     assert_eq!(client["liteTopicSet"], json!(["%LMQ%$Sessions$a"]));
-    let lags = scene.report(RequestKind::GetLiteGroupInfo, &format!("group={GROUP} topK=5")).await;
+    let lags = scene.report(RequestCode::GetLiteGroupInfo, &format!("group={GROUP} topK=5")).await;
     assert_eq!([&lags["totalLagCount"], &lags["lagCountTopK"][0]["lagCount"]], [2, 2]);
     assert_eq!(lags["lagTimestampTopK"][0]["liteTopic"], "b");
     let position = scene
-        .report(RequestKind::GetLiteGroupInfo, &format!("group={GROUP} liteTopic=a topK=0"))
+        .report(RequestCode::GetLiteGroupInfo, &format!("group={GROUP} liteTopic=a topK=0"))
         .await;
     assert_eq!(position["liteTopicOffsetWrapper"]["consumerOffset"], 3);
     scene.end().await;
@@ -262,7 +261,7 @@ async fn the_committed_offsets_stay_before_an_unread_name() {
     scene.ok(parent(1, "")).await;
     scene.leave_one_name_unread().await;
     scene.broker.broker.stop().await;
-    let offsets = scene.broker.broker.offsets.of_group(GROUP, PARENT);
+    let offsets = scene.broker.broker.offsets().of_group(GROUP, PARENT);
     assert_eq!(offsets.values().map(|offset| offset.0).max(), Some(0));
 }
 
@@ -302,7 +301,7 @@ async fn a_message_stays_until_its_dead_letter_is_stored() {
     scene.clock.set_fault(Some(Fault::WritesOf("%DLQ%")));
     scene.let_handles_expire();
     let recovery = async {
-        until("the append fails", || scene.broker.broker.stats.totals().put_failures > 0).await;
+        until("the append fails", || scene.broker.broker.stats().totals().put_failures > 0).await;
         scene.clock.set_fault(None);
         scene.let_handles_expire();
     };

@@ -3,9 +3,8 @@
 use std::path::Path;
 
 use rmq_protocol::frame::{Frame, Request};
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -127,7 +126,7 @@ async fn a_message_is_in_each_queue_that_it_lists() {
         ],
         [0, 3]
     );
-    assert!(gateway.broker.broker.groups.get(DEVICE).is_none());
+    assert!(gateway.broker.broker.groups().get(DEVICE).is_none());
 
     gateway.ok(purge(&format!("topic={TOPIC}"))).await;
     gateway.send(&[A], "after").await;
@@ -205,8 +204,8 @@ async fn offsets_survive_a_restart_and_reach_a_slave_but_no_list() {
     let gateway = gateway.restart(KEYS, |_| ()).await;
     assert_eq!(gateway.committed(DEVICE, A).await, Some(1));
     assert_eq!(gateway.committed("Ahead", A).await, Some(2));
-    assert!(gateway.broker.broker.offsets.groups_of(A).is_empty());
-    let info = gateway.ok(request(RequestKind::GetBrokerLiteInfo, "")).await;
+    assert!(gateway.broker.broker.offsets().groups_of(A).is_empty());
+    let info = gateway.ok(request(RequestCode::GetBrokerLiteInfo, "")).await;
     let info: Value = serde_json::from_slice(info.body()).unwrap();
     assert_eq!(info["plainQueues"], json!({"count": 1, "readersBehind": 1}));
 
@@ -253,7 +252,7 @@ async fn a_queue_without_messages_keeps_its_end_until_an_operator_cleans() {
     let gateway = Gateway::new(&format!("{KEYS}fileReservedTime=0\n")).await;
     gateway.send(&[A, ALL], "x y").await;
     gateway.ok(commit(DEVICE, (ALL, 0), 2)).await;
-    let store = &gateway.broker.broker.store;
+    let store = &gateway.broker.broker.store();
     while store.max_physical_offset().0 as u64 <= store.log_file_size() {
         gateway.broker.store("Other", 0, &[0; 30_000], "");
     }
@@ -267,7 +266,7 @@ async fn a_queue_without_messages_keeps_its_end_until_an_operator_cleans() {
     assert_eq!(gateway.read(A, 2).await, "0: z -> 3");
     assert_eq!(gateway.offset(RequestCode::GetMaxOffset, ALL).await, 2);
 
-    gateway.ok(Request::bare(RequestCode::CleanExpiredConsumeQueue)).await;
+    gateway.ok(Request::of(RequestCode::CleanExpiredConsumeQueue)).await;
     gateway.send(&[A, ALL], "new").await;
     assert_eq!(gateway.committed(DEVICE, ALL).await, Some(0));
     assert_eq!(gateway.read(ALL, 0).await, "0: new -> 1");

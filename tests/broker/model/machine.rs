@@ -168,7 +168,7 @@ impl Machine {
     /// Fills or frees the disk, and lets the broker clean.
     pub async fn fill(&self, is_full: bool) {
         self.conditions.is_full.store(is_full, Ordering::SeqCst);
-        let store = self.running.broker.store.clone();
+        let store = self.running.broker.store().clone();
         let now = self.conditions.now();
         // In the hour of `deleteWhen`, purged files would go too.
         let noon = Moment { time: now, hour: 12 };
@@ -179,7 +179,7 @@ impl Machine {
     pub async fn set_full(&self, is_full: bool) {
         self.fill(is_full).await;
         let broker = &self.running.broker;
-        assert_eq!(broker.store.refusal().is_some(), is_full || broker.config().is_slave());
+        assert_eq!(broker.store().refusal().is_some(), is_full || broker.config().is_slave());
     }
 
     pub async fn restart(&mut self, stop: Stop) {
@@ -219,7 +219,7 @@ impl Machine {
         // The real files come first, so that the journal names nothing that log or tables lack.
         let files = Files::of(self.root.path());
         // The same history loses the same unflushed bytes.
-        let seed = self.running.broker.store.max_physical_offset().0.unsigned_abs();
+        let seed = self.running.broker.store().max_physical_offset().0.unsigned_abs();
         Backup { files, image: self.disk.image(crash, &mut StdRng::seed_from_u64(seed)) }
     }
 

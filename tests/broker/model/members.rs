@@ -14,8 +14,8 @@ use rmq_consensus::member::Member;
 use rmq_consensus::pair::{Contact, Redundancy};
 use rmq_protocol::frame::Request;
 use rmq_protocol::headers::members::TransferLeaderHeader;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 use tempfile::TempDir;
 
 use super::machine::{Clock, Machine};
@@ -159,7 +159,8 @@ impl Members {
         let term = term_of(leader);
         let next = member(&self.followers[self.follower(to)]).storage.member;
         let header = TransferLeaderHeader { transferee_id: Some(format!("n{next}")) };
-        let answer = leader.peer.call(Request::new(RequestCode::TransferLeader, &header)).await;
+        let answer =
+            leader.peer.call(Request::with_header(RequestCode::TransferLeader, &header)).await;
         let remark = answer.remark.clone().unwrap_or_default();
         // The leader would have stopped serving for the time of an election.
         assert!(!remark.contains("has not taken over"), "{remark}");

@@ -19,7 +19,7 @@ use rmq_protocol::headers::messages::send::SendMessageHeader;
 use rmq_protocol::message::received::decode_records;
 use rmq_protocol::message::sys_flag::PULL_SUBSCRIPTION;
 use rmq_protocol::names::{ClientId, GroupName, QueueId, QueueOffset, TopicName};
-use rmq_protocol::request::table::RequestCode;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_util::clock::TimestampMs;
 
 use crate::broker::support::{TestBroker, TestClient};
@@ -45,15 +45,15 @@ fn number(frame: &Frame, name: &str) -> i64 {
 
 /// Creates the topic with four queues, unless it exists.
 fn topic(broker: &TestBroker, name: &str) {
-    if broker.broker.topics.get(name).is_none() {
-        broker.broker.topics.create_if_absent(name, 4, 6, 0).unwrap();
+    if broker.broker.topics().get(name).is_none() {
+        broker.broker.topics().create_if_absent(name, 4, 6, 0).unwrap();
     }
 }
 
 /// Appends messages until the queue ends at `end`.
 fn fill(broker: &TestBroker, name: &str, queue: QueueId, end: i64) {
     topic(broker, name);
-    while broker.broker.store.max_offset(name, queue) < QueueOffset(end) {
+    while broker.broker.store().max_offset(name, queue) < QueueOffset(end) {
         broker.store(name, queue.0, b"x", "TAGS\u{1}other");
     }
 }
@@ -154,18 +154,18 @@ async fn clients(broker: &TestBroker, request: &Frame, theirs: &Frame) -> Option
 
 /// Fills the tables that the response contains.
 fn tables(broker: &TestBroker, request: &Frame, theirs: &Frame) {
-    let offsets = &broker.broker.offsets;
+    let offsets = &broker.broker.offsets();
     match request.request_code() {
         RequestCode::GetAllTopicConfig => {
             let table = TopicConfigTable::decode(theirs.body()).unwrap();
             for topic in table.topic_config_table.into_values() {
-                broker.broker.topics.put(topic);
+                broker.broker.topics().put(topic);
             }
         }
         RequestCode::GetAllSubscriptionGroupConfig => {
             let table = SubscriptionGroupTable::decode(theirs.body()).unwrap();
             let groups = table.subscription_group_table.into_values();
-            groups.for_each(|group| broker.broker.groups.put(group));
+            groups.for_each(|group| broker.broker.groups().put(group));
         }
         RequestCode::GetAllConsumerOffset => {
             let table = ConsumerOffsetTable::decode(theirs.body()).unwrap();
@@ -181,7 +181,7 @@ fn tables(broker: &TestBroker, request: &Frame, theirs: &Frame) {
             let table = TopicStatsTable::decode(theirs.body()).unwrap();
             let name = field(request, "topic");
             let queues = table.offset_table.len() as i32;
-            broker.broker.topics.create_if_absent(&name, queues, 6, 0).unwrap();
+            broker.broker.topics().create_if_absent(&name, queues, 6, 0).unwrap();
             for (queue, ends) in table.offset_table.iter() {
                 fill(broker, &name, queue.queue_id, ends.max_offset.0);
             }
@@ -192,7 +192,7 @@ fn tables(broker: &TestBroker, request: &Frame, theirs: &Frame) {
             for (queue, _) in stats.offset_table.iter() {
                 let queues = stats.offset_table.iter();
                 let of_topic = queues.filter(|(other, _)| other.topic == queue.topic).count();
-                let topics = &broker.broker.topics;
+                let topics = &broker.broker.topics();
                 topics.create_if_absent(&queue.topic, of_topic as i32, 6, 0).unwrap();
             }
             for (queue, progress) in stats.offset_table.iter() {
@@ -211,7 +211,7 @@ fn tables(broker: &TestBroker, request: &Frame, theirs: &Frame) {
             let name = field(request, "topic");
             let group = field(request, "group");
             let queues = body.consume_time_span_set.len() as i32;
-            broker.broker.topics.create_if_absent(&name, queues, 6, 0).unwrap();
+            broker.broker.topics().create_if_absent(&name, queues, 6, 0).unwrap();
             for queue in (0..queues).map(QueueId) {
                 fill(broker, &name, queue, 2);
                 offsets.commit(&group, &name, queue, QueueOffset(1));
@@ -220,7 +220,8 @@ fn tables(broker: &TestBroker, request: &Frame, theirs: &Frame) {
         RequestCode::GetBrokerConsumeStats => {
             let list = ConsumeStatsList::decode(theirs.body()).unwrap();
             let groups = list.consume_stats_list.into_iter().flatten().map(|(group, _)| group);
-            groups.for_each(|group| broker.broker.groups.put(SubscriptionGroupConfig::new(group)));
+            groups
+                .for_each(|group| broker.broker.groups().put(SubscriptionGroupConfig::new(group)));
         }
         RequestCode::QueryConsumeQueue => {
             let body = ConsumeQueueBody::decode(theirs.body()).unwrap();
@@ -252,11 +253,11 @@ async fn counted(broker: &TestBroker, name: &str) {
         properties: Some("".into()),
         ..SendMessageHeader::default()
     };
-    let request = Request::short(RequestCode::SendMessageV2, &header).with_body("x");
+    let request = Request::with_short_header(RequestCode::SendMessageV2, &header).with_body("x");
     let answer = TestClient::new(&broker.address).call(request).await;
     assert_eq!(answer.code, 0, "{:?}", answer.remark);
     // The broker counts the message after its response.
-    until("the message is counted", || broker.broker.stats.totals().puts == 1).await;
+    until("the message is counted", || broker.broker.stats().totals().puts == 1).await;
 }
 
 /// Prepares the broker so that `theirs` is the correct response to `request`.
@@ -293,7 +294,7 @@ pub async fn arrange(broker: &TestBroker, request: &Frame, theirs: Option<&Frame
         QueryConsumerOffset if theirs.code == 0 => {
             topic(broker, &name);
             let offset = QueueOffset(number(theirs, "offset"));
-            broker.broker.offsets.commit(&field(request, "consumerGroup"), &name, queue, offset);
+            broker.broker.offsets().commit(&field(request, "consumerGroup"), &name, queue, offset);
         }
         GetMaxOffset => fill(broker, &name, queue, number(theirs, "offset")),
         ViewBrokerStatsData if theirs.code == 0 => {

@@ -6,7 +6,7 @@ use rmq_protocol::bodies::json::fastjson::to_standard;
 use rmq_protocol::frame::Frame;
 use rmq_protocol::message::received::{ReceivedMessage, decode_records};
 use rmq_protocol::names::{QueueId, QueueOffset};
-use rmq_protocol::request::table::RequestCode;
+use rmq_protocol::request::codes::RequestCode;
 use serde_json::Value;
 
 use super::arrange::field;
@@ -124,7 +124,7 @@ fn assert_same_shape(place: &str, ours: &Value, theirs: &Value) {
 pub fn assert_committed(broker: &TestBroker, place: &str, request: &Frame) {
     let [group, topic, queue, offset] =
         ["consumerGroup", "topic", "queueId", "commitOffset"].map(|name| field(request, name));
-    let kept = broker.broker.offsets.get(&group, &topic, QueueId(queue.parse().unwrap()));
+    let kept = broker.broker.offsets().get(&group, &topic, QueueId(queue.parse().unwrap()));
     assert_eq!(kept, Some(QueueOffset(offset.parse().unwrap())), "{place}");
 }
 

@@ -9,8 +9,8 @@ use rand::rngs::StdRng;
 use rmq_protocol::frame::{Reply, Request};
 use rmq_protocol::headers::members::TransferLeaderHeader;
 use rmq_protocol::headers::messages::send::SendMessageReply;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 use serde_json::Value;
 use tokio::net::TcpListener;
 
@@ -54,7 +54,8 @@ async fn let_lead(nodes: &[Node], id: usize) {
     let header = TransferLeaderHeader { transferee_id: Some(format!("n{id}")) };
     let mut wait = Wait::begin();
     while !leads(&nodes[id]) {
-        let answer = nodes[id].call(Request::new(RequestCode::TransferLeader, &header)).await;
+        let answer =
+            nodes[id].call(Request::with_header(RequestCode::TransferLeader, &header)).await;
 
         wait.sleep(format!("n{id} leads: {:?}", answer.remark)).await;
     }
@@ -75,7 +76,7 @@ async fn stop(nodes: &mut [Node]) {
 }
 
 fn accounts(node: &Node) -> String {
-    node.broker().acl.as_ref().unwrap().files().remove(0).1
+    node.broker().acl().as_ref().unwrap().files().remove(0).1
 }
 
 async fn until_accounts_are(nodes: &[Node], text: &str) {
@@ -128,10 +129,10 @@ async fn a_reset_that_no_member_has_followed_survives_the_leader() {
 #[tokio::test(flavor = "multi_thread")]
 async fn only_the_leader_gives_its_offsets_to_a_follower() {
     let mut nodes = start("").await;
-    let report = || Request::bare(RequestCode::GetAllConsumerOffset).with_body(r#"{"member":2}"#);
+    let report = || Request::of(RequestCode::GetAllConsumerOffset).with_body(r#"{"member":2}"#);
     assert_eq!(nodes[0].call(report()).await.response_code(), ResponseCode::Success);
     assert_eq!(nodes[1].call(report()).await.response_code(), ResponseCode::ServiceNotAvailable);
-    let of_operator = Request::bare(RequestCode::GetAllConsumerOffset);
+    let of_operator = Request::of(RequestCode::GetAllConsumerOffset);
     assert_eq!(nodes[1].call(of_operator).await.response_code(), ResponseCode::Success);
     stop(&mut nodes).await;
 }
@@ -165,7 +166,7 @@ async fn an_older_copy_does_not_replace_the_progress_that_a_leader_hands_over() 
     let copies = Arc::new(AtomicU64::new(0));
     tokio::spawn(serve_old_progress(listener, copies.clone()));
     let copies = || copies.load(Ordering::SeqCst);
-    let has_progress = |node: &Node| !node.broker().delay.to_table().offset_table.is_empty();
+    let has_progress = |node: &Node| !node.broker().delay().to_table().offset_table.is_empty();
     let mut nodes = start(&settings).await;
     nodes[0].confirm(topic("T", 1)).await;
     until("the followers have copies", || copies() >= 2).await;

@@ -15,9 +15,8 @@ use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::lists::KvTable;
 use rmq_protocol::frame::{Frame, Request};
 use rmq_protocol::names::QueueId;
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 use serde_json::Value;
 
 use super::five::request;
@@ -95,21 +94,21 @@ impl Node {
     }
 
     fn is_filled(&self) -> bool {
-        let retries = self.broker().groups.get("G").map(|group| group.retry_max_times);
+        let retries = self.broker().groups().get("G").map(|group| group.retry_max_times);
         (self.queues("T"), retries, self.offset("G")) == (Some(3), Some(7), Some(4))
     }
 
     fn queues(&self, topic: &str) -> Option<i32> {
-        self.broker().topics.get(topic).map(|topic| topic.read_queue_nums)
+        self.broker().topics().get(topic).map(|topic| topic.read_queue_nums)
     }
 
     fn offset(&self, group: &str) -> Option<i64> {
-        self.broker().offsets.get(group, "T", QueueId(0)).map(|offset| offset.0)
+        self.broker().offsets().get(group, "T", QueueId(0)).map(|offset| offset.0)
     }
 
     /// When the broker has started for the first time, and since when it has the topic T.
     async fn ages(&self) -> [Value; 2] {
-        let answer = self.call(request(RequestKind::SurveyTopics, "")).await;
+        let answer = self.call(request(RequestCode::SurveyTopics, "")).await;
         let page: Value = serde_json::from_slice(answer.body()).unwrap();
         let entries = page["entries"].as_array().unwrap();
         ["SELF_TEST_TOPIC", "T"].map(|topic| {

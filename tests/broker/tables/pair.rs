@@ -15,7 +15,7 @@ async fn master() -> (Node, Running) {
 
 async fn slave_of(master: &Node, names: &Running) -> Node {
     let slave = Node::started(&format!("{SLAVE}namesrvAddr={}\n", names.local_addr())).await;
-    let end = |node: &Node| node.broker().store.max_physical_offset();
+    let end = |node: &Node| node.broker().store().max_physical_offset();
     until("the slave has everything", || slave.is_filled() && end(&slave) == end(master)).await;
     slave
 }
@@ -85,7 +85,7 @@ async fn a_returned_topic_hides_no_message_that_was_sent_while_it_was_lost() {
     to_new_queue.fields.set("queueId", "3");
     master.confirm(to_new_queue).await;
     slave.start().await;
-    let written = || master.broker().topics.get("T").unwrap().write_queue_nums;
+    let written = || master.broker().topics().get("T").unwrap().write_queue_nums;
     until("the master has its topic", || written() == 3).await;
     assert_eq!(master.queues("T"), Some(4));
     slave.stop().await;

@@ -6,12 +6,13 @@ use rand::SeedableRng;
 use rand::rngs::StdRng;
 use rmq_broker::state::catalog::Topics;
 use rmq_protocol::bodies::topic_config::TopicConfig;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 use rmq_util::text_file;
 
 use super::{Node, commit, files_in, replace_in, request, restore, send, super_user, topic};
 use crate::broker::five::users::{ON, as_user};
+use crate::broker::support::tables_of;
 use crate::support::damage::Damage;
 use crate::support::runs::sized;
 
@@ -120,7 +121,7 @@ async fn a_changed_line_of_recent_topics_is_left_out_and_reported() {
         "storePathRootDir={}\n",
         node.dir.path().display()
     ));
-    let topics = Topics::open(&config, Default::default()).unwrap();
+    let topics = Topics::open(&tables_of(&config), &config, Default::default()).unwrap();
     topics.create_all((0..1001).map(|n| TopicConfig::new(format!("old{n}"), 1)).collect());
     for (name, queues) in [("A", 3), ("B", 5)] {
         topics.create_all(vec![TopicConfig::new(name, queues)]);

@@ -3,8 +3,8 @@
 use std::ops::Range;
 
 use rmq_protocol::frame::Request;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 use rmq_util::clock::TimestampMs;
 
 use crate::common::clusters::two_masters_with_orders;

@@ -1,8 +1,8 @@
 //! Checks that `rmq compare` finds each kind of difference in copies that the tests make
 //! themselves.
 
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 use rmq_util::clock::TimestampMs;
 use serde_json::Value;
 

@@ -9,8 +9,8 @@ use std::time::Duration;
 use rmq_protocol::frame::Request;
 use rmq_protocol::headers::messages::send::SendMessageHeader;
 use rmq_protocol::message::sys_flag;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 use rmq_remoting::client::Client;
 use rmq_remoting::connection::NoRequests;
 
@@ -203,7 +203,8 @@ fn send_damaged(world: &World, topic: &str) {
         sys_flag: sys_flag::COMPRESSED,
         ..SendMessageHeader::default()
     };
-    let request = Request::new(RequestCode::SendMessage, &header).with_body("no zlib stream");
+    let request =
+        Request::with_header(RequestCode::SendMessage, &header).with_body("no zlib stream");
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.expect("a runtime").block_on(async {
         let client = Client::new(Arc::new(NoRequests));

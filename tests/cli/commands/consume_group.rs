@@ -8,7 +8,7 @@ use crate::common::terminal::{on_terminal, stderr_of};
 use crate::support::node_process::NodeProcess;
 use crate::support::waiting::until;
 use crate::world::{World, assert_ends};
-use rmq_protocol::request::table::RequestCode;
+use rmq_protocol::request::codes::RequestCode;
 
 const QUESTION: &str = "Continue?";
 

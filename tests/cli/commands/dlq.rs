@@ -10,7 +10,7 @@ use crate::support::requests::{commit, pull, request, send};
 use crate::support::waiting::until;
 use crate::world::{World, assert_ends};
 use rmq_protocol::frame::{Reply, Request};
-use rmq_protocol::request::table::RequestCode;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_util::clock::TimestampMs;
 
 #[test]
@@ -216,7 +216,7 @@ fn letters_stay_pending_while_the_members_read_no_retries() {
     });
     let heartbeat = json!({"clientID": "member", "consumerDataSet": [lite_pull]}).to_string();
     let mut member = Peer::local(world.base_port());
-    member.ask(&Request::bare(RequestCode::HeartBeat).with_body(heartbeat));
+    member.ask(&Request::of(RequestCode::HeartBeat).with_body(heartbeat));
     until("the member is online", || world.tried("group clients billing").is_ok());
 
     let resend = "dlq resend billing --all --yes";

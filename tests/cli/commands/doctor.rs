@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::process::Output;
 
-use rmq_protocol::request::table::RequestCode;
+use rmq_protocol::request::codes::RequestCode;
 use serde_json::{Value, json};
 
 use crate::common::output::{assert_code, code_and_text, rows};

@@ -4,8 +4,8 @@
 use std::net::SocketAddr;
 
 use rmq_protocol::frame::{Frame, HeaderForm, Request};
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 use rmq_protocol::version::version_number;
 use serde_json::{Value, json};
 
@@ -27,7 +27,7 @@ impl Member {
         let subscriptions = [json!({"topic": "Orders", "subString": tags})];
         let groups = [json!({"groupName": "g", "subscriptionDataSet": subscriptions})];
         let body = json!({"clientID": client, "consumerDataSet": groups}).to_string();
-        let heartbeat = Request::bare(RequestCode::HeartBeat).with_body(body);
+        let heartbeat = Request::of(RequestCode::HeartBeat).with_body(body);
         member.ask(&heartbeat);
         member
     }
@@ -74,6 +74,6 @@ fn members_are_compared_without_a_request_and_sound_messages_are_not_unblocked()
     world.ok(&format!("{unblock} --force"));
     assert_eq!(rows(&world, "group losses")[0]["messages"], 1);
     for member in &mut members {
-        member.ask(&Request::bare(RequestCode::GetSystemTopicListFromBroker));
+        member.ask(&Request::of(RequestCode::GetSystemTopicListFromBroker));
     }
 }

@@ -1,8 +1,8 @@
 //! Checks the steps that `rmq message timeline` shows for consumed, filtered, skipped and retried
 //! messages.
 
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 use serde_json::Value;
 
 use crate::common::output::{code_and_text, rows};

@@ -7,8 +7,8 @@ use std::io::{BufRead, BufReader, Write};
 use std::process::Output;
 use std::time::Duration;
 
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 
 use crate::common::clusters::{billing_lag, commit_billing, source_and_target};
 use crate::common::messages::{

@@ -8,8 +8,8 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::ext::FieldList;
-use rmq_protocol::request::table::RequestCode;
 
 use crate::support::connection::read_frame;
 use crate::world::World;

@@ -1,6 +1,6 @@
 //! Checks what `rmq offset clone` creates, and the command that it prints to undo this.
 
-use rmq_protocol::request::table::RequestCode;
+use rmq_protocol::request::codes::RequestCode;
 
 use crate::common::clusters::{group_names, with_billing};
 use crate::common::disguise::{Disguise, denied};

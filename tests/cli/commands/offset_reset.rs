@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 
 use nix::sys::signal::Signal;
 use rmq_protocol::frame::Request;
-use rmq_protocol::request::table::RequestCode;
+use rmq_protocol::request::codes::RequestCode;
 use serde_json::json;
 
 use crate::common::apache_broker::{ApacheBroker, SKIPPED_TO_END, run_on_apache};
@@ -247,7 +247,7 @@ fn online_members_are_told_although_the_stored_offset_is_the_goal() {
     let consumer = json!({"groupName": "billing", "subscriptionDataSet": [{"topic": "Orders"}]});
     let heartbeat = json!({"clientID": "member", "consumerDataSet": [consumer]}).to_string();
     let mut member = Peer::local(world.base_port());
-    member.ask(&Request::bare(RequestCode::HeartBeat).with_body(heartbeat));
+    member.ask(&Request::of(RequestCode::HeartBeat).with_body(heartbeat));
     member.ask(&pull("billing", ("Orders", 0), 0));
 
     let apache = Disguise::start(&world, "4.9.7", |_| None);

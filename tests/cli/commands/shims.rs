@@ -7,8 +7,8 @@ use std::process::{Child, Command, Output, Stdio};
 
 use nix::sys::signal::Signal;
 use rmq_protocol::frame::Request;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 
 use crate::common::output::text;
 use crate::common::processes::send_signal;
@@ -277,7 +277,7 @@ fn the_start_commands_of_rocketmq_5_open_the_ports_of_a_proxy() {
     // The gRPC ports serve no other requests.
     for port in [ports[0], ports[2]] {
         assert_eq!(
-            Peer::local(port).ask(&Request::bare(RequestCode::GetBrokerConfig)).response_code(),
+            Peer::local(port).ask(&Request::of(RequestCode::GetBrokerConfig)).response_code(),
             ResponseCode::RequestCodeNotSupported
         );
     }

@@ -9,8 +9,8 @@ use std::thread;
 
 use parking_lot::Mutex;
 use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 use rmq_protocol::version::version_number;
 use serde_json::Value;
 

@@ -8,7 +8,7 @@ use std::sync::mpsc::Sender;
 use std::thread;
 
 use rmq_protocol::frame::Frame;
-use rmq_protocol::request::table::RequestCode;
+use rmq_protocol::request::codes::RequestCode;
 
 const KNOWN_TO_APACHE: [RequestCode; 20] = [
     RequestCode::PutKvConfig,

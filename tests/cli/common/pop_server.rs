@@ -8,8 +8,8 @@ use std::sync::Arc;
 use rmq_protocol::frame::{Frame, Reply};
 use rmq_protocol::message::record::{Record, body_crc};
 use rmq_protocol::names::{PhysicalOffset, QueueId, QueueOffset};
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 use rmq_util::clock::TimestampMs;
 
 use crate::common::disguise::{Disguise, header_field};

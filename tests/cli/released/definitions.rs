@@ -3,14 +3,13 @@
 use std::collections::{HashMap, HashSet};
 
 use clap::{Arg, Command};
-use rmq::engine::namesrv::config::AddedKeys as NamesrvKeys;
-use rmq::engine::node::proxy::config::{AddedKeys as ProxyKeys, ProxyConfig};
-use rmq_broker::config::added::BrokerSettings;
+use rmq_broker::config::keys::BrokerConfig;
 use rmq_cli::error::Kind;
 use rmq_cli::parser::{Help, Row};
 use rmq_commands::shell::json_keys;
 use rmq_commands::table::COMMANDS;
-use rmq_namesrv::config::NamesrvConfig;
+use rmq_namesrv::config::keys::NamesrvConfig;
+use rmq_node::proxy::keys::ProxyConfig;
 use rmq_util::config_keys::SetError;
 use serde_json::Value;
 
@@ -130,11 +129,11 @@ impl CommandLine {
 fn setting(line: &str) -> Verdict {
     let (table, key) = line.strip_prefix("setting ")?.split_once(' ')?;
     let knows = |result| result != Err(SetError::Unknown);
-    let of_broker = knows(BrokerSettings::default().set(key, ""));
-    let of_namesrv =
-        knows(NamesrvConfig::default().set(key, "")) || knows(NamesrvKeys::default().set(key, ""));
+    let of_broker = knows(BrokerConfig::default().set(key, ""));
+    let of_namesrv = knows(NamesrvConfig::default().set(key, ""))
+        || knows(NamesrvConfig::default().set(key, ""));
     let of_proxy =
-        knows(ProxyConfig::default().set(key, "")) || knows(ProxyKeys::default().set(key, ""));
+        knows(ProxyConfig::default().set(key, "")) || knows(ProxyConfig::default().set(key, ""));
     match table {
         "broker" => Some(of_broker),
         "namesrv" => Some(of_namesrv),

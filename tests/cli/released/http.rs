@@ -5,7 +5,7 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 
 use rmq_protocol::frame::Request;
-use rmq_protocol::request::table::RequestCode;
+use rmq_protocol::request::codes::RequestCode;
 use serde_json::{Value, json};
 
 use super::{Verdict, assert_reported, check, list, run};
@@ -110,7 +110,7 @@ fn connect_clients(port: u16) -> Peer {
         "consumerDataSet": [consumer],
         "producerDataSet": [{"groupName": "P"}],
     });
-    let request = Request::bare(RequestCode::HeartBeat).with_body(heartbeat.to_string());
+    let request = Request::of(RequestCode::HeartBeat).with_body(heartbeat.to_string());
     let mut peer = Peer::local(port);
     peer.write(&request.encode(1, true)).unwrap();
     peer

@@ -12,7 +12,7 @@ fn a_joining_master_gets_no_topic_whose_groups_it_refuses() {
 
 #[test]
 fn a_join_fails_if_the_master_has_not_kept_a_topic() {
-    let ending = with_empty_master().run_scripted("broker join broker-c", pretending(ADD_TOPICS));
+    let ending = with_empty_master().run_scripted("broker join broker-c", pretending(AddTopics));
     assert_fails(&ending, "has not kept");
 }
 
@@ -20,7 +20,7 @@ fn a_join_fails_if_the_master_has_not_kept_a_topic() {
 fn on_apache_a_new_topic_takes_messages_only_after_its_groups_have_offsets() {
     let mut cluster = with_empty_master();
     let ending = cluster.run_scripted("broker join broker-c", |call, _| match call.code {
-        ADD_TOPICS => Handling::Answer(Reply::not_supported(call.code.code())),
+        AddTopics => Handling::Answer(Reply::not_supported(call.code.code())),
         UpdateConsumerOffset => refusal(),
         _ => Handling::Forward,
     });
@@ -73,7 +73,7 @@ fn an_ordered_topic_keeps_its_queues_while_it_gets_messages_or_if_the_join_fails
         _ => Handling::Forward,
     });
     assert_fails(&ending, "producers are sending");
-    assert_fails(&cluster.run_scripted(JOIN, refusing(&[ADD_TOPICS])), "the relay refuses");
+    assert_fails(&cluster.run_scripted(JOIN, refusing(&[AddTopics])), "the relay refuses");
     assert_eq!(cluster.dump().value("namesrv kv ORDER_TOPIC_CONFIG Solo"), "broker-a:1");
 }
 

@@ -7,7 +7,6 @@ use crate::outcomes::contents::topic;
 use crate::support::requests::send;
 
 const TOPICS: usize = 40;
-const DELETE_TOPIC_LIST: RequestCode = Unknown(5002);
 
 fn with_many_topics() -> RelayedCluster {
     let mut cluster = shop();
@@ -39,7 +38,7 @@ fn one_request_changes_or_deletes_all_topics_and_keeps_their_other_settings() {
 
     let deletion = cluster.run("topic delete Many*");
     assert!(deletion.is_success(), "{deletion}");
-    assert_eq!(changes_of_broker(&deletion), [DELETE_TOPIC_LIST]);
+    assert_eq!(changes_of_broker(&deletion), [DeleteTopicList]);
     assert_eq!(cluster.dump().matching("broker-a * Many* perm").count(), 0);
 }
 
@@ -47,7 +46,7 @@ fn one_request_changes_or_deletes_all_topics_and_keeps_their_other_settings() {
 fn a_list_may_take_longer_than_a_single_request() {
     let line = "topic delete Many* --timeout 3s";
     let ending = with_many_topics().run_scripted(line, |call, _| match call.code {
-        DELETE_TOPIC_LIST => Handling::Delay(Duration::from_secs(4)),
+        DeleteTopicList => Handling::Delay(Duration::from_secs(4)),
         _ => Handling::Forward,
     });
     assert!(ending.is_success(), "{ending}");
@@ -69,7 +68,7 @@ fn an_error_counts_the_failed_changes_and_names_their_common_cause_once() {
 fn a_refused_list_is_sent_topic_by_topic() {
     let mut cluster = with_many_topics();
     let ending = cluster.run_scripted("topic delete Many*", |call, request| {
-        let is_refused = call.code == DELETE_TOPIC_LIST || topic_of(request) == "Many7";
+        let is_refused = call.code == DeleteTopicList || topic_of(request) == "Many7";
         if call.is_change() && is_refused { refusal() } else { Handling::Forward }
     });
     assert_eq!(ending.code, Some(4), "{ending}");

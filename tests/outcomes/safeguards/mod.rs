@@ -9,8 +9,9 @@ mod reading;
 mod retiring;
 
 use rmq_protocol::frame::{Frame, Reply, Request};
+use rmq_protocol::request::codes::RequestCode;
+use rmq_protocol::request::codes::RequestCode::*;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode::{self, *};
 use serde_json::json;
 
 use crate::outcomes::cluster::{Extra, Outage, RelayedCluster, Setup};
@@ -21,7 +22,6 @@ use crate::outcomes::running::Ending;
 use crate::support::requests::{commit, field, purge, request};
 
 const RETIRE: &str = "broker retire broker-b --idle 100ms --patience 60s --move billing";
-const ADD_TOPICS: RequestCode = Unknown(51_134);
 
 fn shop() -> RelayedCluster {
     RelayedCluster::start(&Setup::default())
@@ -37,7 +37,7 @@ fn refusal() -> Handling {
 
 fn answer(code: ResponseCode, fields: &str) -> Handling {
     Handling::Answer(
-        Reply { code, ..Reply::success() }.and_fields(request(Unknown(0), fields).fields),
+        Reply { code, ..Reply::success() }.and_fields(request(Other(0), fields).fields),
     )
 }
 
@@ -60,7 +60,7 @@ fn topic_of(request: &Frame) -> String {
 }
 
 fn copy_of(frame: &Frame) -> Request {
-    Request { fields: frame.fields().to_list().unwrap(), ..Request::bare(frame.request_code()) }
+    Request { fields: frame.fields().to_list().unwrap(), ..Request::of(frame.request_code()) }
         .with_body(frame.body_bytes())
 }
 

@@ -4,7 +4,6 @@ use rmq_protocol::message::received::decode_records;
 use rmq_util::clock::TimestampMs;
 
 use super::*;
-use crate::outcomes::dump::READ_LOG;
 
 #[test]
 fn a_retirement_that_fails_within_a_queue_releases_only_the_moved_messages() {
@@ -40,7 +39,7 @@ fn delayed_messages_move_with_their_times_after_a_change_of_the_delay_levels() {
     cluster.restart_with("broker-b", "messageDelayLevel=9h");
 
     assert_fails(&cluster.run_scripted(RETIRE, one_round), "the relay refuses");
-    let log = cluster.peer("broker-a").ask(&request(READ_LOG, "offset=0,length=1000000"));
+    let log = cluster.peer("broker-a").ask(&request(ReadLog, "offset=0,length=1000000"));
     let records = decode_records(log.body_bytes()).0;
     let hours_until = |body: &str| {
         let copy = records.iter().find(|record| record.body == body.as_bytes())?;

@@ -1,7 +1,6 @@
 //! The safeguards of `broker retire` and `broker drain`.
 
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 
 use super::*;
 
@@ -37,7 +36,7 @@ fn a_copy_with_another_body_does_not_count() {
 fn unread_messages_stay_if_no_heir_has_a_retry_queue_for_their_group() {
     let mut cluster = shop();
     let settings = json!({"groupName": "billing", "retryQueueNums": 0}).to_string();
-    cluster.ask("broker-a", [Request::bare(UpdateAndCreateSubscriptionGroup).with_body(settings)]);
+    cluster.ask("broker-a", [Request::of(UpdateAndCreateSubscriptionGroup).with_body(settings)]);
     assert_fails(&cluster.run_scripted(RETIRE, one_round), "the relay refuses");
     assert_orders_stay(&mut cluster);
 }
@@ -227,7 +226,7 @@ fn a_broker_that_has_become_writable_again_is_not_removable() {
     let mut broker = cluster.peer("broker-c");
     let ending = cluster.run_scripted("broker drain broker-c --wait --idle 1ms", move |call, _| {
         if call.code == GetAllDelayOffset {
-            broker.ask(&Request::bare(UpdateBrokerConfig).with_body("brokerPermission=6"));
+            broker.ask(&Request::of(UpdateBrokerConfig).with_body("brokerPermission=6"));
         }
         Handling::Forward
     });
@@ -236,17 +235,16 @@ fn a_broker_that_has_become_writable_again_is_not_removable() {
 
 #[test]
 fn a_broker_with_unread_light_queues_is_not_called_empty() {
-    const GET_LITE_INFO: RequestCode = Unknown(200_074);
     let mut cluster = with_empty_master();
     let mut enabled = editing(&cluster, "broker-c", GetBrokerConfig, |real| {
         real.replace("enableLmq=false", "enableLmq=true")
             .replace("MultiDispatch=false", "MultiDispatch=true")
     });
-    let mut report = json(&mut cluster.peer("broker-c"), GET_LITE_INFO);
+    let mut report = json(&mut cluster.peer("broker-c"), GetBrokerLiteInfo);
     report["plainQueues"] = json!({ "count": 1, "readersBehind": 1 });
     let ending =
         cluster.run_scripted("broker drain broker-c", move |call, request| match call.code {
-            GET_LITE_INFO => Handling::Answer(Reply::with_body(report.to_string())),
+            GetBrokerLiteInfo => Handling::Answer(Reply::with_body(report.to_string())),
             _ => enabled(call, request),
         });
     assert_fails(&ending, "unread messages in light queues");

@@ -3,7 +3,7 @@
 use std::fs;
 
 use rmq_protocol::frame::Request;
-use rmq_protocol::request::table::RequestCode::{GetBrokerConfig, PullMessage};
+use rmq_protocol::request::codes::RequestCode::{GetBrokerConfig, PullMessage};
 
 use super::questions::sum;
 use super::truth::{QUEUES, Truth};
@@ -95,7 +95,7 @@ fn a_slave_with_another_value_is_named(cluster: &mut RelayedCluster, _: &Truth) 
     }
 
     succeed(cluster, "broker config set fileReservedTime=90 --slaves")?;
-    let settings = cluster.peer("slave-b").ask(&Request::bare(GetBrokerConfig));
+    let settings = cluster.peer("slave-b").ask(&Request::of(GetBrokerConfig));
     if !str::from_utf8(settings.body()).unwrap().contains("fileReservedTime=90") {
         return Err("the slave has the old value".to_owned());
     }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use rmq_protocol::frame::Request;
-use rmq_protocol::request::table::RequestCode::*;
+use rmq_protocol::request::codes::RequestCode::*;
 use serde_json::{Value, json};
 
 use crate::outcomes::cluster::RelayedCluster;
@@ -256,7 +256,7 @@ impl Truth {
 
 fn group_settings(name: &str, may_consume: bool) -> Request {
     let settings = json!({"groupName": name, "consumeEnable": may_consume});
-    Request::bare(UpdateAndCreateSubscriptionGroup).with_body(settings.to_string())
+    Request::of(UpdateAndCreateSubscriptionGroup).with_body(settings.to_string())
 }
 
 /// Deletes the settings of a group, and keeps its offsets.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use nix::sys::signal::Signal;
 use rmq_cluster::{
-    ClusterError, Clusters, NodeState, NodeView, Place, TailFrom, Topology, UpRequest, conf_dir,
+    ClusterError, Clusters, NodeState, NodeView, Place, TailFrom, Topology, UpOptions, conf_dir,
 };
 use rmq_node::RunDir;
 use rmq_node::host::process::ProcessId;
@@ -19,7 +19,7 @@ use crate::support::ports::cluster_ports;
 /// The clusters of one test, with their own files, ports and run directory.
 struct Bench {
     clusters: Clusters,
-    request: UpRequest,
+    options: UpOptions,
     directory: TempDir,
 }
 
@@ -34,20 +34,20 @@ impl Bench {
             patience: Duration::from_secs(20),
         };
         let (base_port, namesrv_port) = cluster_ports();
-        let request = UpRequest {
+        let options = UpOptions {
             base_port: Some(base_port),
             namesrv_port: Some(namesrv_port),
             // By default, the console takes port 8080.
             settings: vec![("consolePort".to_owned(), "0".to_owned())],
-            ..UpRequest::default()
+            ..UpOptions::default()
         };
-        Self { clusters, request, directory }
+        Self { clusters, options, directory }
     }
 
-    fn with(&self, key: &str, value: &str) -> UpRequest {
-        let mut request = self.request.clone();
-        request.settings.push((key.to_owned(), value.to_owned()));
-        request
+    fn with(&self, key: &str, value: &str) -> UpOptions {
+        let mut options = self.options.clone();
+        options.settings.push((key.to_owned(), value.to_owned()));
+        options
     }
 }
 
@@ -78,20 +78,20 @@ fn here() -> Place {
 #[tokio::test]
 async fn up_again_and_down() {
     let bench = Bench::new();
-    let request = UpRequest { topology: Some(Topology::TwoMasters), ..bench.request.clone() };
-    let up = bench.clusters.up(&request).await.unwrap();
+    let options = UpOptions { topology: Some(Topology::TwoMasters), ..bench.options.clone() };
+    let up = bench.clusters.up(&options).await.unwrap();
     assert_eq!(up.started, ["namesrv", "broker-a", "broker-b"]);
     assert!(up.cluster.is_up(), "{:?}", up.cluster);
     assert_eq!(up.cluster.name, "default");
 
-    let again = bench.clusters.up(&UpRequest::default()).await.unwrap();
+    let again = bench.clusters.up(&UpOptions::default()).await.unwrap();
     assert_eq!(again.started, [""; 0]);
     assert_eq!(again.cluster, up.cluster);
     assert_eq!(bench.clusters.ps(&here()).unwrap(), up.cluster);
     assert_eq!(bench.clusters.all().unwrap(), std::slice::from_ref(&up.cluster));
     assert_eq!(bench.clusters.run_dir.running().unwrap().len(), 3);
 
-    let other = UpRequest { namesrvs: Some(2), ..UpRequest::default() };
+    let other = UpOptions { namesrvs: Some(2), ..UpOptions::default() };
     let error = bench.clusters.up(&other).await.unwrap_err();
     assert!(matches!(error, ClusterError::OtherPlan { .. }), "{error}");
 
@@ -114,8 +114,8 @@ async fn up_again_and_down() {
 async fn masters_and_slaves_come_up() {
     let bench = Bench::new();
     let topology = Some(Topology::TwoMastersTwoSlavesSync);
-    let request = UpRequest { topology, namesrvs: Some(2), ..bench.request.clone() };
-    let up = bench.clusters.up(&request).await.unwrap();
+    let options = UpOptions { topology, namesrvs: Some(2), ..bench.options.clone() };
+    let up = bench.clusters.up(&options).await.unwrap();
     let names = ["namesrv-1", "namesrv-2", "broker-a", "broker-b", "broker-a-s", "broker-b-s"];
     assert_eq!(up.started, names);
     assert_eq!(node(&up.cluster.nodes, "broker-b-s").broker_id, Some(1));
@@ -129,12 +129,12 @@ async fn masters_and_slaves_come_up() {
     write("broker-x-s.properties", "brokerName=x\nbrokerId=1\nbrokerRole=SLAVE\n");
     write("notes.txt", "not a broker");
     let conf = Some(conf_dir::read(&folder).unwrap());
-    let request = UpRequest { conf, ..bench.request.clone() };
-    let up = bench.clusters.up(&request).await.unwrap();
+    let options = UpOptions { conf, ..bench.options.clone() };
+    let up = bench.clusters.up(&options).await.unwrap();
     assert_eq!(up.started, ["namesrv", "broker-x-s", "broker-x"]);
     assert_eq!(up.cluster.topology, "conf");
     // The cluster is saved, so that a plain `up` finds it.
-    let again = bench.clusters.up(&UpRequest::default()).await.unwrap();
+    let again = bench.clusters.up(&UpOptions::default()).await.unwrap();
     assert_eq!(again.cluster, up.cluster);
     bench.clusters.down(&here(), true).await.unwrap();
 }
@@ -142,7 +142,7 @@ async fn masters_and_slaves_come_up() {
 #[tokio::test]
 async fn a_killed_node_is_seen_and_started_again() {
     let bench = Bench::new();
-    let up = bench.clusters.up(&bench.request).await.unwrap();
+    let up = bench.clusters.up(&bench.options).await.unwrap();
     let before = node(&up.cluster.nodes, "broker-a").pid.unwrap();
     let killed = bench.clusters.kill(&here(), "broker-a", Signal::SIGKILL).await.unwrap();
     assert_eq!((killed.state, killed.pid), (NodeState::Down, None));
@@ -158,7 +158,7 @@ async fn a_killed_node_is_seen_and_started_again() {
 
     bench.clusters.kill(&here(), "namesrv", Signal::SIGTERM).await.unwrap();
     bench.clusters.kill(&here(), "broker-a", Signal::SIGTERM).await.unwrap();
-    let again = bench.clusters.up(&UpRequest::default()).await.unwrap();
+    let again = bench.clusters.up(&UpOptions::default()).await.unwrap();
     assert_eq!(again.started, ["namesrv", "broker-a"]);
     bench.clusters.down(&here(), true).await.unwrap();
 }
@@ -206,9 +206,9 @@ async fn a_node_that_ignores_sigterm_is_killed() {
 #[tokio::test]
 async fn a_taken_port_is_named_with_its_holder() {
     let bench = Bench::new();
-    let vip = bench.request.base_port.unwrap() - 2;
+    let vip = bench.options.base_port.unwrap() - 2;
     let holder = TcpListener::bind(("127.0.0.1", vip)).unwrap();
-    let error = bench.clusters.up(&bench.request).await.unwrap_err();
+    let error = bench.clusters.up(&bench.options).await.unwrap_err();
     let text = error.to_string();
     for part in [&vip.to_string(), "broker-a", "VIP", &format!("pid {}", std::process::id())] {
         assert!(text.contains(part), "{text}");
@@ -229,12 +229,12 @@ async fn a_command_that_does_not_finish_is_named() {
     let dir = bench.clusters.home.join("default");
     std::fs::create_dir_all(&dir).unwrap();
     let lock = FileLock::lock(&dir.join("cluster.lock")).unwrap();
-    let error = bench.clusters.up(&bench.request).await.unwrap_err();
+    let error = bench.clusters.up(&bench.options).await.unwrap_err();
     assert!(matches!(error, ClusterError::Locked { .. }), "{error}");
     assert!(error.to_string().contains(&format!("pid {}", std::process::id())), "{error}");
     drop(lock);
     bench.clusters.patience = patience;
-    bench.clusters.up(&bench.request).await.unwrap();
+    bench.clusters.up(&bench.options).await.unwrap();
     bench.clusters.down(&here(), true).await.unwrap();
 }
 
@@ -247,7 +247,7 @@ async fn two_clusters_cannot_share_a_store() {
     let bench = Bench::new();
     let dir: PathBuf = bench.directory.path().join("one");
     let first =
-        UpRequest { place: Place { name: None, dir: Some(dir.clone()) }, ..bench.request.clone() };
+        UpOptions { place: Place { name: None, dir: Some(dir.clone()) }, ..bench.options.clone() };
     let up = bench.clusters.up(&first).await.unwrap();
     assert_eq!(up.cluster.name, "one");
     let pid = node(&up.cluster.nodes, "broker-a").pid.unwrap();
@@ -257,11 +257,11 @@ async fn two_clusters_cannot_share_a_store() {
     std::fs::create_dir(&link).unwrap();
     std::os::unix::fs::symlink(dir.join("store"), link.join("store")).unwrap();
     let (base_port, namesrv_port) = cluster_ports();
-    let second = UpRequest {
+    let second = UpOptions {
         place: Place { name: None, dir: Some(link) },
         base_port: Some(base_port),
         namesrv_port: Some(namesrv_port),
-        ..UpRequest::default()
+        ..UpOptions::default()
     };
     let error = bench.clusters.up(&second).await.unwrap_err();
     let ClusterError::StoreInUse { node, holder, .. } = &error else { panic!("{error}") };
@@ -280,8 +280,8 @@ async fn purging_leaves_what_is_not_the_clusters() {
     std::fs::create_dir(&dir).unwrap();
     std::fs::write(dir.join("thesis.txt"), "mine").unwrap();
     let place = Place { name: None, dir: Some(dir.clone()) };
-    let request = UpRequest { place: place.clone(), ..bench.request.clone() };
-    bench.clusters.up(&request).await.unwrap();
+    let options = UpOptions { place: place.clone(), ..bench.options.clone() };
+    bench.clusters.up(&options).await.unwrap();
     bench.clusters.down(&place, true).await.unwrap();
     let left: Vec<_> =
         std::fs::read_dir(&dir).unwrap().map(|entry| entry.unwrap().file_name()).collect();
@@ -291,18 +291,18 @@ async fn purging_leaves_what_is_not_the_clusters() {
 #[tokio::test]
 async fn what_a_node_saved_outlives_its_restart() {
     let bench = Bench::new();
-    let up = bench.clusters.up(&bench.request).await.unwrap();
+    let up = bench.clusters.up(&bench.options).await.unwrap();
     let config = node(&up.cluster.nodes, "broker-a").config.clone();
     let saved = std::fs::read_to_string(&config).unwrap() + "# by hand\nfileReservedTime=7\n";
     std::fs::write(&config, &saved).unwrap();
     bench.clusters.down(&here(), false).await.unwrap();
-    bench.clusters.up(&UpRequest::default()).await.unwrap();
+    bench.clusters.up(&UpOptions::default()).await.unwrap();
     assert_eq!(std::fs::read_to_string(&config).unwrap(), saved);
 
     bench.clusters.down(&here(), false).await.unwrap();
-    let other = UpRequest {
+    let other = UpOptions {
         settings: bench.with("flushDiskType", "SYNC_FLUSH").settings,
-        ..UpRequest::default()
+        ..UpOptions::default()
     };
     bench.clusters.up(&other).await.unwrap();
     let text = std::fs::read_to_string(&config).unwrap();
@@ -314,7 +314,7 @@ async fn what_a_node_saved_outlives_its_restart() {
 #[tokio::test]
 async fn logs_are_those_of_the_nodes() {
     let bench = Bench::new();
-    bench.clusters.up(&bench.request).await.unwrap();
+    bench.clusters.up(&bench.options).await.unwrap();
     let mut tail = bench.clusters.logs(&here(), None, TailFrom::Start).unwrap();
     let lines = tail.next().await.unwrap();
     assert!(lines.iter().any(|line| line.node == "broker-a"), "{lines:?}");

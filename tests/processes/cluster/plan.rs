@@ -3,10 +3,10 @@
 
 use std::path::Path;
 
-use rmq_broker::config::BrokerConfig;
+use rmq_broker::config::keys::BrokerConfig;
 use rmq_cluster::plan::PortPurpose;
 use rmq_cluster::{ConfFile, Plan, PlanError, Spec, Topology};
-use rmq_namesrv::config::NamesrvConfig;
+use rmq_namesrv::config::keys::NamesrvConfig;
 use rmq_util::properties;
 
 fn spec(topology: Topology) -> Spec {

@@ -12,16 +12,16 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use rmq::engine::node::run_dir::{self, Announcement};
 use rmq_node::host::signals::StopSignals;
-use rmq_node::{NamesrvNode, NamesrvOptions, Role};
+use rmq_node::run_dir::{self, StartedNode};
+use rmq_node::{NamesrvNode, NamesrvOptions, NodeKind};
 use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::register_broker::RegisterBrokerBody;
 use rmq_protocol::bodies::topic_config::TopicConfig;
 use rmq_protocol::frame::Request;
 use rmq_protocol::headers::register::RegisterBrokerHeader;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 use rmq_remoting::client::Client;
 use rmq_remoting::connection::NoRequests;
 use rmq_remoting::server::Server;
@@ -84,8 +84,8 @@ async fn broker(config: &Path) {
     if get(BEHAVIOUR) != "silent" {
         register(&client, &settings).await;
     }
-    let record = run_dir::announce(Announcement {
-        role: Role::Broker,
+    let record = run_dir::register(StartedNode {
+        kind: NodeKind::Broker,
         name: get("brokerName"),
         broker_id: get("brokerId").parse().ok(),
         address: format!("127.0.0.1:{port}"),
@@ -115,7 +115,8 @@ async fn register(client: &Client, settings: &[Property]) {
     let topic = TopicConfig::new("SELF_TEST_TOPIC", 1);
     let table = &mut body.topic_config_serialize_wrapper.topic_config_table;
     table.insert(topic.topic_name.clone(), topic);
-    let request = Request::new(RequestCode::RegisterBroker, &header).with_body(body.encode());
+    let request =
+        Request::with_header(RequestCode::RegisterBroker, &header).with_body(body.encode());
     for namesrv in get("namesrvAddr").split(';') {
         let answer = client.call(namesrv, &request, Duration::from_secs(20)).await.unwrap();
         assert_eq!(answer.response_code(), ResponseCode::Success, "{:?}", answer.remark);

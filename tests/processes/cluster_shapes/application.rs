@@ -3,16 +3,14 @@
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
-use rmq::engine::protocol::grpc::definition::{Role, Settings, Subscription};
-use rmq::engine::protocol::grpc::service::{Command, TelemetryCommand};
 use rmq_protocol::grpc::calls::{
-    AckMessageEntry, AckMessageRequest, AckMessageResponse, EndTransactionRequest,
+    AckMessageEntry, AckMessageRequest, AckMessageResponse, Command, EndTransactionRequest,
     HeartbeatRequest, ReceiveMessageRequest, ReceiveMessageResponse, Received, SendMessageRequest,
-    SendMessageResponse, StatusResponse, TransactionResolution,
+    SendMessageResponse, StatusResponse, TelemetryCommand, TransactionResolution,
 };
-use rmq_protocol::grpc::frozen::{ClientType, Code};
 use rmq_protocol::grpc::shared::{
-    Broker, Message, MessageQueue, Publishing, SubscriptionEntry, SystemProperties,
+    Broker, ClientType, Code, Message, MessageQueue, Publishing, Role, Settings, Subscription,
+    SubscriptionEntry, SystemProperties,
 };
 use tokio::net::TcpStream;
 use tonic::Streaming;

@@ -5,20 +5,16 @@ use std::net::{Shutdown, TcpStream};
 use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
-use rmq::engine::protocol::grpc::definition::Role;
-use rmq::engine::protocol::grpc::service::{Command, TelemetryCommand};
 use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::route::TopicRouteData;
 use rmq_protocol::frame::Request;
 use rmq_protocol::grpc::calls::{
-    QueryRouteRequest, QueryRouteResponse, ReceiveMessageRequest, ReceiveMessageResponse, Received,
-    SendMessageRequest, SendMessageResponse, StatusResponse,
+    Command, QueryRouteRequest, QueryRouteResponse, ReceiveMessageRequest, ReceiveMessageResponse,
+    Received, SendMessageRequest, SendMessageResponse, StatusResponse, TelemetryCommand,
 };
-use rmq_protocol::grpc::frozen::{Code, MessageType};
-use rmq_protocol::grpc::shared::{Broker, Message, MessageQueue};
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::grpc::shared::{Broker, Code, Message, MessageQueue, MessageType, Role};
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 
 use super::application::{Part, message_with, send, subscription, synchronize};
 use super::cluster::{Entrance, GROUP, LITE_GROUP, PARENT, Shape, ShapedCluster, TOPIC};
@@ -81,7 +77,7 @@ async fn take(port: u16, count: usize) -> BTreeSet<String> {
 /// The number of names to which the lite consumer has subscribed on a node.
 fn subscriptions(cluster: &ShapedCluster, node: usize) -> u64 {
     let answer =
-        Peer::local(cluster.nodes[node].port).ask(&Request::of(RequestKind::GetBrokerLiteInfo));
+        Peer::local(cluster.nodes[node].port).ask(&Request::of(RequestCode::GetBrokerLiteInfo));
     let info: serde_json::Value = serde_json::from_slice(answer.body()).unwrap();
     info["liteSubscriptionCount"].as_u64().unwrap()
 }
@@ -280,7 +276,7 @@ async fn the_members_of_every_lite_group_are_told_to_keep_the_order() {
     assert_eq!(
         Peer::local(port)
             .ask(
-                &Request::bare(RequestCode::UpdateAndCreateSubscriptionGroup)
+                &Request::of(RequestCode::UpdateAndCreateSubscriptionGroup)
                     .with_body(settings.to_string())
             )
             .response_code(),
@@ -334,7 +330,7 @@ async fn a_slave_tells_consumers_the_settings_that_its_master_has_now() {
     cluster.until_whole();
     let slave = cluster.nodes[1].port;
     // After its first copy of the tables, the slave pauses for 10 s.
-    let topics = Request::bare(RequestCode::GetAllTopicConfig);
+    let topics = Request::of(RequestCode::GetAllTopicConfig);
     until("the slave has the tables", || {
         String::from_utf8_lossy(Peer::local(slave).ask(&topics).body()).contains(PARENT)
     });

@@ -4,7 +4,7 @@ use nix::sys::signal::Signal;
 use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::route::ClusterInfo;
 use rmq_protocol::frame::Request;
-use rmq_protocol::request::table::RequestCode;
+use rmq_protocol::request::codes::RequestCode;
 
 use crate::support::connection::Peer;
 use crate::support::harness::Harness;
@@ -142,7 +142,7 @@ impl ShapedCluster {
     pub fn master_of(&self, name: &str) -> usize {
         eventually("the broker has a master", || {
             let answer =
-                Peer::local(self.namesrv).ask(&Request::bare(RequestCode::GetBrokerClusterInfo));
+                Peer::local(self.namesrv).ask(&Request::of(RequestCode::GetBrokerClusterInfo));
             let brokers = ClusterInfo::decode(answer.body()).unwrap().broker_addr_table;
             let master = brokers.get(name)?.master_addr()?;
             self.nodes.iter().position(|node| master == format!("127.0.0.1:{}", node.port))

@@ -9,7 +9,7 @@ use std::time::{Duration, SystemTime};
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, IteratorRandom};
 use rand::{RngExt, SeedableRng};
-use rmq_protocol::grpc::frozen::MessageType;
+use rmq_protocol::grpc::shared::MessageType;
 use tokio::task::JoinSet;
 
 use super::application::{Delivery, Part, message_with, send, subscription, synchronize};

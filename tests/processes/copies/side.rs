@@ -8,8 +8,8 @@ use rmq_protocol::bodies::groups::offsets::ConsumerOffsetTable;
 use rmq_protocol::frame::{Frame, Request};
 use rmq_protocol::message::received::ReceivedMessage;
 use rmq_protocol::names::QueueOffset;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 use serde_json::Value;
 
 use crate::full_disk::SmallDisk;
@@ -99,7 +99,7 @@ impl Side {
         self.harness.start_and_wait(spec.with_log(Log::Discarded));
         until("the broker is registered", || {
             let mut server = self.harness.peer("namesrv");
-            let brokers = server.ask(&Request::bare(RequestCode::GetBrokerClusterInfo));
+            let brokers = server.ask(&Request::of(RequestCode::GetBrokerClusterInfo));
             String::from_utf8_lossy(brokers.body()).contains(&format!("1:{port}"))
         });
     }
@@ -174,7 +174,7 @@ impl Side {
         let files: BTreeSet<_> = files.map(|file| file.unwrap().path()).collect();
         for file in files.iter().take(files.len().saturating_sub(2)) {
             until("the file is deleted", || {
-                self.ok(broker, &Request::bare(RequestCode::DeleteExpiredCommitLog));
+                self.ok(broker, &Request::of(RequestCode::DeleteExpiredCommitLog));
                 std::fs::File::open(file)
                     .and_then(|f| f.set_modified(std::time::UNIX_EPOCH))
                     .is_err()
@@ -193,7 +193,7 @@ impl Side {
     pub fn queues(&self) -> BTreeMap<Place, Queue> {
         let mut queues = BTreeMap::new();
         for (broker, name) in self.names.iter().enumerate() {
-            let table = |code| self.ok(broker, &Request::bare(code));
+            let table = |code| self.ok(broker, &Request::of(code));
             let json = |code| serde_json::from_slice::<Value>(table(code).body()).unwrap();
             until("all messages are in their queues", || {
                 json(RequestCode::GetBrokerRuntimeInfo)["table"]["dispatchBehindBytes"] == "0"

@@ -11,9 +11,9 @@ mod requests;
 
 use nodes::BrokerAndNameServer;
 use requests::{LONGEST_NAME, NUMBERS, Template};
-use rmq_broker::config::BrokerConfig;
+use rmq_broker::config::keys::BrokerConfig;
 use rmq_protocol::frame::Request;
-use rmq_protocol::request::table::RequestCode;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_util::config_keys::When;
 
 use crate::support::node_process::{ON_ANY_DISK, PATIENT};
@@ -106,7 +106,7 @@ fn change_settings(nodes: &mut BrokerAndNameServer, templates: &[Template], exte
         let Some(usual) = usual.value_of(key.name).filter(is_number) else { continue };
         let set = |value: &str| {
             let line = format!("{}={value}\n", key.name);
-            Request::bare(RequestCode::UpdateBrokerConfig).with_body(line)
+            Request::of(RequestCode::UpdateBrokerConfig).with_body(line)
         };
         for number in extent.numbers(index) {
             let mut requests = vec![set(&number.to_string())];

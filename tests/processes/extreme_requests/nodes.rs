@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use rmq_protocol::frame::Request;
 use rmq_protocol::headers::route::GetRouteInfoHeader;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 
 use crate::ordinary_client::{send_and_pull, until_success};
 use crate::support::connection::Peer;
@@ -14,7 +14,7 @@ use crate::support::waiting::Wait;
 
 /// The last request on each connection. No node knows this code, so the rejection shows that the
 /// node has read all requests before it.
-const LAST: RequestCode = RequestCode::Unknown(29_999);
+const LAST: RequestCode = RequestCode::Other(29_999);
 /// Requests that a node may leave unanswered: a pull waits for messages, and an undecided end of a
 /// transaction has no response.
 const MAYBE_UNANSWERED: [RequestCode; 2] = [RequestCode::PullMessage, RequestCode::EndTransaction];
@@ -65,7 +65,7 @@ impl BrokerAndNameServer {
         assert!(!log.contains("panicked"), "{log}");
         send_and_pull(self.harness.port("broker"), topic);
         let header = GetRouteInfoHeader { topic: topic.into(), accept_standard_json_only: None };
-        let route = Request::new(RequestCode::GetRouteInfoByTopic, &header);
+        let route = Request::with_header(RequestCode::GetRouteInfoByTopic, &header);
         until_success(&mut self.harness.peer("namesrv"), &route);
     }
 
@@ -76,7 +76,7 @@ impl BrokerAndNameServer {
         let is_answered = |request: &&Request| !MAYBE_UNANSWERED.contains(&request.code);
         let expected = requests.iter().filter(is_answered).count() + 1;
         let frames = (0..).zip(requests).map(|(id, request)| request.encode(id, false));
-        let frames: Vec<_> = frames.chain([Request::bare(LAST).encode(last, false)]).collect();
+        let frames: Vec<_> = frames.chain([Request::of(LAST).encode(last, false)]).collect();
         let mut accepted = 0;
         for port in [self.harness.port("broker"), self.harness.port("namesrv")] {
             let mut writing = Peer::local(port);

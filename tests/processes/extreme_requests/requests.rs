@@ -6,7 +6,7 @@ use std::ops::Range;
 
 use rmq_protocol::bodies::topic_config::MAX_QUEUES;
 use rmq_protocol::frame::{MAX_FRAME_LEN, Request};
-use rmq_protocol::request::table::RequestCode;
+use rmq_protocol::request::codes::RequestCode;
 
 use crate::support::captured_frames;
 
@@ -136,7 +136,7 @@ impl Template {
 
     /// Returns the request with `value` in the given fields and at `places` of the body.
     fn with(&self, fields: &[String], places: &[Range<usize>], value: &str) -> Request {
-        let mut request = Request::bare(self.code);
+        let mut request = Request::of(self.code);
         for (name, usual) in &self.fields {
             let value = if fields.contains(name) { value } else { usual };
             request.fields.set(name.clone(), value);

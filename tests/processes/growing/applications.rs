@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 
 use rand::RngExt;
 use rmq_protocol::frame::Request;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 use serde_json::json;
 
 use super::History;
@@ -159,9 +159,9 @@ impl History {
         let queue = json!({"topic": ORDERED_TOPIC, "brokerName": broker, "queueId": 0});
         let lock =
             json!({"clientId": ORDERED, "consumerGroup": ORDERED, "mqSet": [queue]}).to_string();
-        self.cluster.ok(broker, &Request::bare(RequestCode::LockBatchMq).with_body(lock.clone()));
+        self.cluster.ok(broker, &Request::of(RequestCode::LockBatchMq).with_body(lock.clone()));
         let labels = self.cluster.pull(broker, ORDERED, ORDERED_TOPIC, usize::MAX);
-        self.cluster.ok(broker, &Request::bare(RequestCode::UnlockBatchMq).with_body(lock));
+        self.cluster.ok(broker, &Request::of(RequestCode::UnlockBatchMq).with_body(lock));
         assert!(
             self.apps.sequence.starts_with(&labels),
             "{labels:?} overtake {:?}",

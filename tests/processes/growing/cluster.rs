@@ -7,8 +7,8 @@ use rmq_protocol::frame::{Frame, Request};
 use rmq_protocol::headers::messages::pop::{AckMessageHeader, PopMessageHeader, PopMessageReply};
 use rmq_protocol::message::received::{ReceivedMessage, decode_records};
 use rmq_protocol::names::QueueId;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 use serde_json::Value;
 
 use crate::support::connection::Peer;
@@ -182,7 +182,7 @@ impl GrowingCluster {
     }
 
     fn table(&self, broker: &str, code: RequestCode) -> Value {
-        serde_json::from_slice(self.ok(broker, &Request::bare(code)).body()).unwrap()
+        serde_json::from_slice(self.ok(broker, &Request::of(code)).body()).unwrap()
     }
 
     /// Whether `broker` has not finished joining by itself.
@@ -295,7 +295,7 @@ impl GrowingCluster {
             ..PopMessageHeader::default()
         };
         let mut peer = self.peer(broker);
-        let answer = peer.ask(&Request::new(RequestCode::PopMessage, &header));
+        let answer = peer.ask(&Request::with_header(RequestCode::PopMessage, &header));
         assert!(
             [ResponseCode::Success, ResponseCode::POLLING_TIMEOUT]
                 .contains(&answer.response_code()),
@@ -313,7 +313,7 @@ impl GrowingCluster {
                 extra_info: reply.handle_of(message, broker).to_string(),
                 offset: message.queue_offset,
             };
-            let mut ending = Request::new(RequestCode::AckMessage, &header);
+            let mut ending = Request::with_header(RequestCode::AckMessage, &header);
             if accepts() {
                 labels.push(label(message));
             } else {

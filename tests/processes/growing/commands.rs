@@ -1,8 +1,7 @@
 //! Single cases of joining, aligning and retiring, which a random history does not have.
 
 use rmq_protocol::frame::Request;
-use rmq_protocol::request::kinds::RequestKind;
-use rmq_protocol::request::table::RequestCode;
+use rmq_protocol::request::codes::RequestCode;
 use serde_json::{Value, json};
 
 use super::cluster::{AUTO_JOIN, CLOSED, GrowingCluster};
@@ -61,7 +60,7 @@ fn an_interrupted_retirement_moves_no_acknowledged_message() {
     // The last request of a command that was killed after its first portion.
     let portion = json!({"group": "audit", "topic": "Orders", "ends": [{"id": 0, "end": 1}]});
     let body = json!({"unread": portion}).to_string();
-    cluster.ok("a", &Request::of(RequestKind::ReleaseMessages).with_body(body));
+    cluster.ok("a", &Request::of(RequestCode::ReleaseMessages).with_body(body));
     cluster.expect(0, "broker retire a --idle 1ms");
     assert_eq!(cluster.pop_all("b", "audit", subscription), ["unread"]);
 }
@@ -276,7 +275,7 @@ fn moved_messages_pass_the_filter_of_their_group() {
     let heartbeat = json!({ "clientID": "member", "consumerDataSet": [consumer] });
     let mut member = cluster.peer("b");
     // The first frame is the answer, or the notice that the group has a new member.
-    member.ask(&Request::bare(RequestCode::HeartBeat).with_body(heartbeat.to_string()));
+    member.ask(&Request::of(RequestCode::HeartBeat).with_body(heartbeat.to_string()));
     let mut ask = pull("pulls", ("%RETRY%pulls", 0), 0);
     ask.fields.set("subscription", "*");
     let (next, messages) = pulled(&cluster.peer("b").ask(&ask)).unwrap();

@@ -1,7 +1,7 @@
 //! A master joins while consumers are online, and while other masters are new too.
 
 use rmq_protocol::frame::Request;
-use rmq_protocol::request::table::RequestCode;
+use rmq_protocol::request::codes::RequestCode;
 use serde_json::{Value, json};
 
 use super::cluster::{AUTO_JOIN, GrowingCluster};
@@ -200,7 +200,7 @@ fn a_new_broker_gets_the_consume_mode_with_each_topic() {
     ]);
     for (broker, topic) in [("a", "T"), ("b", "T"), ("a", "Placed")] {
         let mode = json!({"consumerGroup": "g", "topic": topic, "mode": "POP"});
-        cluster.ok(broker, &Request::bare(RequestCode::SetReceiveMode).with_body(mode.to_string()));
+        cluster.ok(broker, &Request::of(RequestCode::SetReceiveMode).with_body(mode.to_string()));
     }
     cluster.add("c", "");
     cluster.expect(0, "broker join c");

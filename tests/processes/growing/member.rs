@@ -7,8 +7,8 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex};
 
 use rmq_protocol::frame::{Frame, Request};
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 use serde_json::json;
 
 use super::cluster::{GrowingCluster, label};
@@ -71,7 +71,7 @@ impl Member {
             let open = || Link::open(cluster.port_of(&broker), self.positions.clone());
             let link = self.links.entry(broker.clone()).or_insert_with(open);
             let answer =
-                link.ask(&Request::bare(RequestCode::HeartBeat).with_body(heartbeat.clone()));
+                link.ask(&Request::of(RequestCode::HeartBeat).with_body(heartbeat.clone()));
             assert_eq!(answer.response_code(), ResponseCode::Success, "{:?}", answer.remark);
         }
     }

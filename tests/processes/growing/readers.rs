@@ -1,8 +1,8 @@
 //! Retiring and joining under consumers that start later, broadcast, stop, or commit late.
 
 use rmq_protocol::frame::Request;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 use serde_json::json;
 
 use super::cluster::GrowingCluster;
@@ -35,7 +35,7 @@ fn member(cluster: &GrowingCluster, model: &str) -> Peer {
     let heartbeat = json!({"clientID": "member", "consumerDataSet": [group]});
     let mut peer = cluster.peer("a");
     assert_eq!(
-        peer.ask(&Request::bare(RequestCode::HeartBeat).with_body(heartbeat.to_string()))
+        peer.ask(&Request::of(RequestCode::HeartBeat).with_body(heartbeat.to_string()))
             .response_code(),
         ResponseCode::Success
     );
@@ -89,7 +89,7 @@ fn a_stopped_group_that_has_locked_queues_keeps_its_order() {
     cluster.pull("a", "g", "T", 1);
     let queue = json!({"topic": "T", "brokerName": "a", "queueId": 0});
     let lock = json!({"clientId": "member", "consumerGroup": "g", "mqSet": [queue]});
-    cluster.ok("a", &Request::bare(RequestCode::LockBatchMq).with_body(lock.to_string()));
+    cluster.ok("a", &Request::of(RequestCode::LockBatchMq).with_body(lock.to_string()));
     cluster.stop("a");
     cluster.resume("a");
     assert_eq!(

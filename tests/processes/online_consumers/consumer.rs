@@ -8,8 +8,8 @@ use rmq_protocol::frame::{Frame, Request};
 use rmq_protocol::headers::messages::pull::PullMessageHeader;
 use rmq_protocol::message::sys_flag::{PULL_COMMIT_OFFSET, PULL_LITE, PULL_SUBSCRIPTION};
 use rmq_protocol::names::{QueueId, QueueOffset};
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 
 use crate::pairs::cluster::{PairCluster, QUEUE};
 use crate::support::connection::Peer;
@@ -84,7 +84,7 @@ impl Consumer {
             producer_data_set: Vec::new(),
         };
         assert_eq!(
-            self.ask(&Request::bare(RequestCode::HeartBeat).with_body(heartbeat.encode()))
+            self.ask(&Request::of(RequestCode::HeartBeat).with_body(heartbeat.encode()))
                 .response_code(),
             ResponseCode::Success
         );
@@ -182,7 +182,7 @@ impl Consumer {
             }
             (Kind::Push | Kind::Broadcast, _) => {}
         }
-        Request::new(RequestCode::PullMessage, &header)
+        Request::with_header(RequestCode::PullMessage, &header)
     }
 
     /// Skips the notifications that the broker sends meanwhile.

@@ -1,6 +1,6 @@
 //! After a topic is deleted and created again, consumers get every message of the new topic.
 
-use rmq_protocol::request::table::RequestCode;
+use rmq_protocol::request::codes::RequestCode;
 
 use super::consumer::{ALL_KINDS, COMMITTING_KINDS, Consumer, Kind};
 use super::{

@@ -12,7 +12,7 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use rmq_protocol::names::QueueOffset;
-use rmq_protocol::request::table::RequestCode;
+use rmq_protocol::request::codes::RequestCode;
 
 use self::consumer::{Consumer, Kind};
 use crate::pairs::cluster::{PairCluster, QUEUE};

@@ -1,8 +1,7 @@
 //! A reset or a release lasts, however long a running consumer repeats its old commit.
 
 use rmq_protocol::frame::Request;
-use rmq_protocol::request::kinds::RequestKind;
-use rmq_protocol::request::table::RequestCode;
+use rmq_protocol::request::codes::RequestCode;
 
 use super::consumer::{COMMITTING_KINDS, Consumer, Kind};
 use super::{SLAVE, offset_of, restart, send, start, until_copied, with_master};
@@ -108,7 +107,7 @@ fn a_release_survives_a_restart() {
         let mut consumer = with_backlog(&cluster, kind);
         let ends = r#"[{"id":0,"end":10}]"#;
         let release = format!(r#"{{"unread":{{"group":"{kind:?}","topic":"T","ends":{ends}}}}}"#);
-        cluster.confirmed(0, &Request::of(RequestKind::ReleaseMessages).with_body(release));
+        cluster.confirmed(0, &Request::of(RequestCode::ReleaseMessages).with_body(release));
         assert!(consumer.read().is_empty());
 
         restart(&mut cluster, 0);

@@ -7,8 +7,8 @@ use std::path::PathBuf;
 use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::lists::KvTable;
 use rmq_protocol::frame::{Frame, Request};
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 
 use crate::support::connection::Peer;
 use crate::support::harness::{Ending, Harness, Log, Node};
@@ -199,7 +199,7 @@ impl PairCluster {
     /// Empty while the broker does not listen, or waits for its group.
     pub fn figures(&self, broker: usize) -> BTreeMap<String, String> {
         let Some(mut peer) = self.connect(broker) else { return BTreeMap::new() };
-        match peer.try_ask(&Request::bare(RequestCode::GetBrokerRuntimeInfo)) {
+        match peer.try_ask(&Request::of(RequestCode::GetBrokerRuntimeInfo)) {
             Ok(answer) if answer.response_code() == ResponseCode::Success => {
                 KvTable::decode(answer.body()).unwrap().table
             }

@@ -9,8 +9,8 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 
 use rmq_protocol::frame::Request;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 
 use self::cluster::{PairCluster, QUEUE};
 use crate::support::damage::Files;
@@ -94,7 +94,7 @@ fn a_running_master_follows_the_number_of_copies_that_is_demanded() {
     for (setting, accepts) in
         [("minInSyncReplicas=2", false), ("minInSyncReplicas=1", true), ("inSyncReplicas=2", false)]
     {
-        cluster.confirmed(0, &Request::bare(RequestCode::UpdateBrokerConfig).with_body(setting));
+        cluster.confirmed(0, &Request::of(RequestCode::UpdateBrokerConfig).with_body(setting));
         until_ok(|| {
             let answer = cluster.try_ask(0, &send(QUEUE, 0, "alone".to_owned())).unwrap();
             let remark = answer.remark.clone().unwrap_or_default();

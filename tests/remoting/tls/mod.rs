@@ -82,7 +82,7 @@ fn believing() -> Arc<Client> {
 }
 
 fn trusting(trust: ServerTrust) -> Arc<Client> {
-    calling(ClientTls::new(&Dialling { trust, own: Files::default() }))
+    calling(ClientTls::new(Dialling { trust, own: Files::default() }))
 }
 
 /// Returns a client that trusts the certificate `NAME.pem` and those signed by it.
@@ -98,12 +98,12 @@ fn with_own(name: &str) -> Arc<Client> {
         certificates: Some(named(&format!("{name}.pem"))),
         ..Files::default()
     };
-    calling(ClientTls::new(&Dialling { trust: ServerTrust::Everyone, own }))
+    calling(ClientTls::new(Dialling { trust: ServerTrust::Everyone, own }))
 }
 
 /// Sends `body` to `server` and expects it back.
 async fn echo(client: &Client, server: &Server, body: &str) -> Result<(), CallError> {
-    let request = Request::bare(ECHO).with_body(body.to_owned());
+    let request = Request::of(ECHO).with_body(body.to_owned());
     let answer = client.call(&server.local_addr().to_string(), &request, PATIENCE).await?;
     assert!(answer.body() == body.as_bytes(), "another body than the one sent");
     Ok(())

@@ -106,7 +106,7 @@ async fn requests_go_both_ways_and_in_any_size() {
     let server = serve(TlsSettings::default()).await;
     let client = believing();
     let address = server.local_addr().to_string();
-    let request = Request::bare(ASK_BACK).with_body("and back");
+    let request = Request::of(ASK_BACK).with_body("and back");
     let answer = client.call(&address, &request, PATIENCE).await.unwrap();
     assert_eq!(answer.body(), b"and back");
     let mut calls = tokio::task::JoinSet::new();
@@ -115,7 +115,7 @@ async fn requests_go_both_ways_and_in_any_size() {
         let address = address.clone();
         calls.spawn(async move {
             let body = vec![b'x'; size];
-            let request = Request::bare(ECHO).with_body(body.clone());
+            let request = Request::of(ECHO).with_body(body.clone());
             assert!(client.call(&address, &request, PATIENCE).await.unwrap().body() == body);
         });
     }
@@ -150,7 +150,7 @@ async fn a_slow_reader_gets_every_answer() {
     let sent = body.clone();
     let writing = tokio::spawn(async move {
         for opaque in 0..REQUESTS {
-            let request = Request::bare(ECHO).with_body(sent.clone()).encode(opaque, false);
+            let request = Request::of(ECHO).with_body(sent.clone()).encode(opaque, false);
             writer.write_all(&request).await.unwrap();
         }
         writer.flush().await.unwrap();
@@ -180,7 +180,7 @@ async fn a_slow_reader_gets_every_answer() {
 async fn the_end_is_announced() {
     let server = serve(showing("server", &[])).await;
     let mut stream = raw(&server).await;
-    stream.write_all(&Request::bare(ECHO).encode(1, false)).await.unwrap();
+    stream.write_all(&Request::of(ECHO).encode(1, false)).await.unwrap();
     let mut some = [0; 4];
     stream.read_exact(&mut some).await.unwrap();
     server.stop().await;

@@ -12,7 +12,7 @@ use rmq_protocol::bodies::register_broker::RegisterBrokerBody;
 use rmq_protocol::bodies::route::TopicRouteData;
 use rmq_protocol::frame::Frame;
 use rmq_protocol::message::record::Record;
-use rmq_protocol::request::table::RequestCode;
+use rmq_protocol::request::codes::RequestCode;
 
 use crate::support::captured_frames::{Exchange, exchanges, frame};
 use crate::support::runs::sized;

@@ -30,7 +30,7 @@ use rmq_protocol::message::compression::Compression;
 use rmq_protocol::message::properties;
 use rmq_protocol::message::received::decode_records;
 use rmq_protocol::message::record::{Record, parse_offset_message_id};
-use rmq_protocol::request::table::RequestCode;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_remoting::tls::{ClientTls, Dialling, Files, Named, ServerTrust};
 use rmq_util::properties as properties_text;
 
@@ -173,7 +173,7 @@ pub fn pem(bytes: &[u8]) {
     std::fs::write(file.path(), bytes).unwrap();
     let named = || Some(Named { key: "file", path: file.path().to_owned() });
     let own = Files { key: named(), password: None, certificates: named(), trust: None };
-    let _ = ClientTls::new(&Dialling { trust: ServerTrust::Everyone, own });
+    let _ = ClientTls::new(Dialling { trust: ServerTrust::Everyone, own });
 }
 
 /// An SQL92 expression.
@@ -190,7 +190,7 @@ pub fn accounts(bytes: &[u8]) {
     std::fs::create_dir(&folder).unwrap();
     std::fs::write(folder.join("plain_acl.yml"), bytes).unwrap();
     if let Ok(acl) = Acl::open(home.path()) {
-        let question = Request::bare(RequestCode::GetBrokerConfig).encode(1, false);
+        let question = Request::of(RequestCode::GetBrokerConfig).encode(1, false);
         let question = Frame::decode(Bytes::copy_from_slice(&question[4..])).unwrap();
         let _ = acl.check(&question, Ipv4Addr::LOCALHOST.into());
         let _ = acl.config();

@@ -2,11 +2,13 @@
 //! client allocate too much memory.
 
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Instant;
 
-use rmq_broker::config::BrokerConfig;
+use rmq_broker::config::keys::BrokerConfig;
 use rmq_broker::state::catalog::Topics;
 use rmq_broker::state::catalog::groups::Groups;
+use rmq_broker::state::catalog::table_file::TableFolder;
 use rmq_broker::state::catalog::wake::Wake;
 use rmq_client::session::route::TopicRoute;
 use rmq_namesrv::routes::{ConnectionId, Registration, Routes};
@@ -19,6 +21,7 @@ use rmq_protocol::bodies::route::{BrokerData, QueueData, TopicRouteData};
 use rmq_protocol::bodies::topic_config::{MAX_QUEUES, TopicConfig, TopicConfigTable};
 use rmq_protocol::frame::{Frame, HeaderForm, Reply};
 use rmq_protocol::request::responses::ResponseCode;
+use rmq_store::OsDisk;
 use rmq_util::clock::TimestampMs;
 
 /// A table with one topic that has 2^31-1 queues.
@@ -46,6 +49,10 @@ fn config(root: &Path) -> BrokerConfig {
     BrokerConfig { store_path_root_dir, ..BrokerConfig::default() }
 }
 
+fn tables_of(config: &BrokerConfig) -> TableFolder {
+    TableFolder::new(Arc::new(OsDisk), config)
+}
+
 #[test]
 fn a_broker_lowers_queue_numbers_of_its_files_and_of_its_master() {
     let root = tempfile::tempdir().unwrap();
@@ -54,15 +61,20 @@ fn a_broker_lowers_queue_numbers_of_its_files_and_of_its_master() {
     std::fs::create_dir_all(root.path().join("config")).unwrap();
     std::fs::write(written.config_file("topics.json"), topics().encode()).unwrap();
     std::fs::write(written.config_file("subscriptionGroup.json"), groups().encode()).unwrap();
-    let loaded = Topics::open(&written, Wake::default()).unwrap();
-    let copied = Topics::open(&config(of_master.path()), Wake::default()).unwrap();
+    let loaded = Topics::open(&tables_of(&written), &written, Wake::default()).unwrap();
+    let copied = Topics::open(
+        &tables_of(&config(of_master.path())),
+        &config(of_master.path()),
+        Wake::default(),
+    )
+    .unwrap();
     assert!(copied.adopt(topics()));
     for table in [loaded, copied] {
         let topic = table.get("T").unwrap();
         assert_eq!((topic.read_queue_nums, topic.write_queue_nums), (MAX_QUEUES, MAX_QUEUES));
     }
-    let loaded = Groups::open(&written).unwrap();
-    let copied = Groups::open(&config(of_master.path())).unwrap();
+    let loaded = Groups::open(&tables_of(&written)).unwrap();
+    let copied = Groups::open(&tables_of(&config(of_master.path()))).unwrap();
     assert!(copied.adopt(groups()));
     for table in [loaded, copied] {
         assert_eq!(table.get("G").unwrap().retry_queue_nums, MAX_QUEUES);
@@ -102,6 +114,7 @@ fn a_client_lists_a_bounded_number_of_queues() {
         broker_addrs: [(0, "127.0.0.1:1".to_owned())].into(),
         broker_name: name.as_str().into(),
         cluster: "C".into(),
+        ..BrokerData::default()
     };
     let order: Vec<String> = names.iter().map(|name| format!("{name}:{}", i32::MAX)).collect();
     let data = TopicRouteData {

@@ -12,12 +12,13 @@ pub mod versions;
 pub mod white_list;
 
 use rmq_admin::access::users::Access;
+use rmq_admin::servers::outcome::Lack;
 use rmq_admin::toolkit::masters::object::{Kind, Subject};
 use rmq_admin::view::AclConfigRow;
 use rmq_admin::{Gap, ResultRow, ResultSummary};
 use rmq_cli::error::{CommandError, CommandResult};
 use rmq_cli::output::changes::Conclude;
-use rmq_protocol::bodies::acl::{ACCESS_CONTROL_OFF, PlainAccessConfig};
+use rmq_protocol::bodies::acl::PlainAccessConfig;
 
 /// Valid rights, as in Apache's `Permission.parsePermFromString`.
 const RIGHTS: [&str; 6] = ["DENY", "PUB", "SUB", "PUB|SUB", "SUB|PUB", "ANY"];
@@ -88,7 +89,7 @@ fn conclude_asked<'r>(rows: impl IntoIterator<Item = &'r AclConfigRow>) -> Comma
         responses.add(row.subject(), row.failure());
     }
 
-    let is_off = |gap: &Gap| gap.failure.message.ends_with(ACCESS_CONTROL_OFF);
+    let is_off = |gap: &Gap| gap.failure.lack == Some(Lack::AccessControl);
     if responses.complete == 0 && !responses.gaps.is_empty() && responses.gaps.iter().all(is_off) {
         return Err(CommandError::failed("access control is off, so the brokers have no accounts")
             .hint("start them with aclEnable=true; the page Access control of the manual has the steps"));

@@ -16,7 +16,7 @@ use rmq_cli::output::changes::Conclude;
 use rmq_cli::output::view::{Column, View};
 use rmq_cli::target::TargetArgs;
 use rmq_cli::values::{local_time, or_dash};
-use rmq_protocol::bodies::five::reports::GroupStats;
+use rmq_protocol::bodies::stats::ConsumeStats;
 use rmq_protocol::names::{BrokerName, GroupName, QueueId, QueueOffset, TopicName};
 use rmq_util::clock::TimestampMs;
 
@@ -122,8 +122,8 @@ impl BrokerConsumeStats {
         admin: &Admin,
         masters: &[BrokerAt],
         responses: &mut ResultSummary,
-    ) -> BTreeMap<GroupName, GroupStats> {
-        let mut groups = BTreeMap::<GroupName, GroupStats>::new();
+    ) -> BTreeMap<GroupName, ConsumeStats> {
+        let mut groups = BTreeMap::<GroupName, ConsumeStats>::new();
         for master in masters {
             let stats = admin.all_group_stats_at(&master.address, self.ordered).await;
             for (group, topics) in responses.take(&master.address, stats).unwrap_or_default() {

@@ -6,7 +6,7 @@ use serde::Serialize;
 use tokio::time::Instant;
 
 use rmq_admin::Admin;
-use rmq_admin::health::{BrokerHealth, CheckedBroker};
+use rmq_admin::health::BrokerHealth;
 use rmq_cli::command::{Command, JsonForm};
 use rmq_cli::error::{CommandError, CommandResult, Kind};
 use rmq_cli::invocation::Cli;
@@ -91,22 +91,20 @@ async fn check_health(admin: &Admin, cluster: Option<&str>) -> CommandResult<Hea
     }
 
     let absent = Vec::from_iter(view.absent().iter().map(BrokerHealth::from));
-    let checked = admin.check_brokers(view.present()).await;
+    let checked = admin.health_of(view.present()).await;
     let warnings = checked.iter().filter_map(shared_machine_warning).collect();
     let registered = checked.len();
-    let rows = checked.into_iter().map(|broker| broker.row).chain(absent);
+    let rows = checked.into_iter().chain(absent);
     Ok(Health { rows: rows.map(HealthRow).collect(), registered, warnings })
 }
 
 /// Returns a warning if a broker of a healthy pair runs on the same machine as the pair's witness.
-fn shared_machine_warning(
-    CheckedBroker { row, shared_machine, .. }: &CheckedBroker,
-) -> Option<String> {
+fn shared_machine_warning(row: &BrokerHealth) -> Option<String> {
     if row.broker_id != MASTER_ID || row.problem.is_some() {
         return None;
     }
     let name = &row.broker_name;
-    let machine = shared_machine.as_ref()?;
+    let machine = row.shared_machine.as_ref()?;
     Some(format!("{name} stops if the machine {machine} fails, which has a broker and the witness"))
 }
 

@@ -3,7 +3,7 @@
 use serde::Serialize;
 
 use rmq_cli::command::{Command, JsonForm};
-use rmq_cli::contexts::{Context, Contexts, context_of_environment, frozen};
+use rmq_cli::contexts::{Context, Contexts};
 use rmq_cli::error::{CommandResult, Kind};
 use rmq_cli::invocation::Cli;
 use rmq_cli::output::view::{Column, View};
@@ -58,23 +58,6 @@ pub struct ContextRow {
 }
 
 impl ContextRow {
-    /// Returns the row of the context `name`.
-    pub fn of(contexts: &frozen::Contexts, name: &str) -> Option<Self> {
-        let frozen::Context { namesrv, access_key, protected, .. } =
-            contexts.contexts.get(name)?.clone();
-        let selected = context_of_environment().or_else(|| contexts.current.clone());
-        let current = selected.as_deref() == Some(name);
-        Some(Self {
-            name: name.to_owned(),
-            current,
-            namesrv,
-            access_key,
-            protected,
-            expect_masters: None,
-            socks: None,
-        })
-    }
-
     pub(super) fn named(contexts: &Contexts, name: &str) -> Option<Self> {
         let context = contexts.contexts.get(name)?;
         let socks = match context.socks_proxy() {

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 
 use rmq_admin::Admin;
-use rmq_admin::groups::counting::Counting;
 use rmq_cli::client_errors::never_online;
 use rmq_cli::command::{Command, JsonForm};
 use rmq_cli::error::{CommandResult, Kind};
@@ -73,7 +72,8 @@ async fn add_profiles(
 ) -> CommandResult {
     // No lag is needed here, so `Reported` skips the correction of Apache's offsets.
     let mut state = admin
-        .counted_group_snapshot(Some(group), &Counting::Reported)
+        .with_reported_lag()
+        .group_snapshot(Some(group))
         .await?
         .groups
         .remove(group)

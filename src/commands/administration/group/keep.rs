@@ -67,7 +67,7 @@ fn missing<'t>(cli: &Cli, topics: &'t [String]) -> CommandResult<Vec<&'t str>> {
     cli.with_admin(async |admin| {
         let mut missing = Vec::new();
         for topic in topics {
-            match admin.for_auxiliary_query().route(&topic.as_str().into()).await {
+            match admin.for_auxiliary_query().topic_route(&topic.as_str().into()).await {
                 Err(ClientError::NoRoute { .. }) => missing.push(topic.as_str()),
                 route => drop(route?),
             }

@@ -83,7 +83,7 @@ impl GroupLag {
             return Ok(vec![group]);
         }
 
-        let known = admin.for_auxiliary_query().all_group_names().await?;
+        let known = admin.for_auxiliary_query().group_names().await?;
         Err(super::describe::unknown(&name.into())
             .did_you_mean(name, known.iter().map(|group| group.as_str())))
     }

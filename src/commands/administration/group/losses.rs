@@ -2,7 +2,6 @@
 
 use rmq_admin::Admin;
 use rmq_admin::ResultSummary;
-use rmq_admin::groups::counting::Counting;
 use rmq_admin::groups::snapshot::GroupState;
 use rmq_admin::groups::trouble::LossRow;
 use rmq_admin::servers::BrokerAt;
@@ -45,7 +44,7 @@ impl Command for GroupLosses {
                 return Ok(state.losses());
             }
 
-            let snapshot = admin.counted_group_snapshot(None, &Counting::Reported).await?;
+            let snapshot = admin.with_reported_lag().group_snapshot(None).await?;
             snapshot.groups.values().for_each(|state| warn_of_apache(&admin, state));
             snapshot.gaps.iter().for_each(|gap| admin.add_gap(gap.clone()));
             Ok(snapshot

@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use super::queue_members::{QueueWithMembers, with_members};
 use rmq_admin::Admin;
 use rmq_admin::ResultSummary;
-use rmq_admin::groups::counting::Counting;
 use rmq_admin::groups::snapshot::GroupState;
 use rmq_admin::view::{GroupProgress as Progress, ProgressRow};
 use rmq_cli::client_errors::never_online;
@@ -71,9 +70,10 @@ pub fn fetch(cli: &Cli, group: &str, topic: Option<&str>) -> CommandResult<Repor
     let progress = cli.inquire(async |admin| {
         // Through a proxy, the route of the named topic is the only way to find the brokers.
         let admin = admin.about_topics(topic.as_slice());
+        let without_lag = admin.with_reported_lag();
         let (progress, snapshot) = tokio::join!(
             progress(&admin, &group, topic.as_ref()),
-            admin.counted_group_snapshot(Some(&group), &Counting::Reported)
+            without_lag.group_snapshot(Some(&group))
         );
         let mut progress = progress?;
         let snapshot = snapshot?;

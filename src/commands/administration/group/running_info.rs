@@ -90,7 +90,7 @@ impl<'m> Members<'m> {
 fn not_asked() -> Failure {
     let message = "not asked, because the request can stall a Java client 5 while its group lacks the \
                    offset of a queue; try again in a minute, or add --force";
-    Failure { message: message.to_owned(), code: None, unreachable: false, refused: false }
+    Failure::because(message)
 }
 
 /// Asks the selected online members for their running info. Fails if no such member is online. A

@@ -42,7 +42,7 @@ impl Command for NamesrvConfigSet {
                 return setting_changes::print(cli, changes);
             }
 
-            let outcomes = admin.set_on_name_servers(&self.settings).await;
+            let outcomes = admin.namesrv_config_set(&self.settings).await;
             changes.iter_mut().for_each(|change| change.add_outcomes(&outcomes));
             setting_changes::print(cli, changes)?;
             conclude_outcomes(&outcomes)

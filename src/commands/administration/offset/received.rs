@@ -6,7 +6,7 @@ use rmq_admin::Admin;
 use rmq_admin::servers::BrokerAt;
 use rmq_client::error::Result;
 use rmq_client::session::abilities::ServerKind;
-use rmq_protocol::bodies::five::reports::QueueProgress;
+use rmq_protocol::bodies::stats::QueueProgress;
 use rmq_protocol::names::{GroupName, MessageQueue};
 use rmq_util::tasks::join_all;
 

@@ -15,7 +15,7 @@ use rmq_cli::output::changes::Conclude;
 use rmq_cli::output::view::{Column, View};
 use rmq_cli::target::TargetArgs;
 use rmq_cli::values::or_dash;
-use rmq_protocol::bodies::five::reports::{GroupStats, QueueProgress};
+use rmq_protocol::bodies::stats::{ConsumeStats, QueueProgress};
 use rmq_protocol::names::{BrokerName, GroupName, MessageQueue, QueueId, QueueOffset, TopicName};
 
 /// Show or save a group's offsets, and the range in which they can move
@@ -114,8 +114,8 @@ async fn progress_at(
     admin: &Admin,
     group: &GroupName,
     places: &[&Place],
-) -> CommandResult<GroupStats> {
-    let Some(first) = places.first() else { return Ok(GroupStats::default()) };
+) -> CommandResult<ConsumeStats> {
+    let Some(first) = places.first() else { return Ok(ConsumeStats::default()) };
     let topic = &first.queue.topic;
     let mut brokers = admin.brokers_with(topic, None).await?.or_slaves().present_by_name();
     brokers

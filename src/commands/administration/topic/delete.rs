@@ -18,7 +18,7 @@ use rmq_cli::invocation::Cli;
 use rmq_cli::output::changes::{ChangeRow, conclude_outcomes};
 use rmq_cli::topic_patterns;
 use rmq_client::error::ClientError;
-use rmq_protocol::bodies::five::reports::FullRoute;
+use rmq_protocol::bodies::route::TopicRouteData;
 use rmq_protocol::name_rules::is_system_topic;
 use rmq_protocol::names::TopicName;
 use rmq_util::text::escaping::quoted;
@@ -174,7 +174,7 @@ impl TopicDelete {
     fn plan(
         &self,
         run: &ChangeRun<'_>,
-        route: &FullRoute,
+        route: &TopicRouteData,
         mut view: ClusterView,
     ) -> Result<(Vec<BrokerAt>, Vec<ChangeRow>), ClientError> {
         if let Some(cluster) = &self.cluster {

@@ -69,7 +69,7 @@ impl Command for TopicDescribe {
 pub fn fetch(cli: &Cli, topic: &str) -> CommandResult<Report<Description>> {
     let topic = TopicName::from(topic);
     let (description, status) = cli.inquire(async |admin| {
-        let route = admin.route(&topic).await?;
+        let route = admin.topic_route(&topic).await?;
         let (status, groups, order) = tokio::join!(
             admin.topic_status(&topic),
             admin.groups_of(&topic),

@@ -36,7 +36,7 @@ impl Command for TopicRoute {
 
 pub fn fetch(cli: &Cli, topic: &str) -> Rows<RouteRow> {
     let topic = TopicName::from(topic);
-    let route = cli.look(async |admin| Ok(admin.route(&topic).await?))?;
+    let route = cli.look(async |admin| Ok(admin.topic_route(&topic).await?))?;
     // The command shows the route as clients get it, so an absent broker is only a warning.
     cli.out.only_warn_of_gaps();
     Ok(Report::whole(rows(route)))

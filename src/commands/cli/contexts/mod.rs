@@ -5,13 +5,11 @@
 //! default in `rmq` in the user's configuration directory.
 
 mod file;
-pub mod frozen;
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU16;
 use std::path::PathBuf;
 
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use self::file::ContextFile;
@@ -80,7 +78,6 @@ impl Context {
     }
 
     /// Takes the account and the TLS files that are on the command line.
-    #[doc(hidden)]
     pub fn take_options(&mut self, given: &GlobalArgs) {
         if given.access_key.is_some() && given.secret_key.is_some() {
             self.access_key.clone_from(&given.access_key);
@@ -114,13 +111,32 @@ pub struct Contexts {
 impl Contexts {
     /// Reads the contexts from the file. Without a file there are no contexts.
     pub fn load() -> CommandResult<Self> {
-        load_file()
+        let Some(path) = path() else { return Ok(Self::default()) };
+        Ok(ContextFile::read(&path)?.content)
     }
 
     /// Reads the file, applies `change` and writes the file. Other processes that change the file
     /// wait meanwhile. If `change` fails, the file stays as it is.
     pub fn change<T>(change: impl FnOnce(&mut Self) -> CommandResult<T>) -> CommandResult<T> {
-        change_file(change)
+        let path = path().ok_or_else(|| {
+            CommandError::failed("no configuration directory is known for contexts")
+                .hint("set RMQ_CONFIG_DIR")
+        })?;
+        let failed =
+            |error: std::io::Error| CommandError::io(format!("writing {}", path.display()), &error);
+
+        // The directory is only accessible to its owner, because the file contains secrets.
+        if let Some(directory) = path.parent().filter(|directory| !directory.exists()) {
+            platform::private_folder_builder().recursive(true).create(directory).map_err(failed)?;
+        }
+
+        let replacement = Replacement::begin(&path).map_err(failed)?;
+        let file = ContextFile::<Self>::read(&path)?;
+        let mut contexts = file.content.clone();
+        let changed = change(&mut contexts)?;
+        let text = file.with_content(&contexts)?;
+        replacement.owner_only().and_then(|file| file.finish_encoded(&text)).map_err(failed)?;
+        Ok(changed)
     }
 
     /// Returns the current context with its name.
@@ -130,13 +146,11 @@ impl Contexts {
     }
 
     /// The name of the context that is current for this process.
-    #[doc(hidden)]
     pub fn selected_name(&self) -> Option<String> {
         context_of_environment().or_else(|| self.current.clone())
     }
 
     /// Like [`Contexts::current`], unless the environment names another context.
-    #[doc(hidden)]
     pub fn selected(&self) -> CommandResult<Option<(&str, &Context)>> {
         let Some(name) = context_of_environment() else { return Ok(self.current()) };
         self.named(&name).map_err(|error| error.because(format!("{CONTEXT_VARIABLE} names it")))?;
@@ -145,7 +159,6 @@ impl Contexts {
 
     /// Fails if the file names a current context that it does not have. A command must not use the
     /// default cluster in its place.
-    #[doc(hidden)]
     pub fn check_current(&self) -> CommandResult {
         match &self.current {
             Some(name) if !name.is_empty() && !self.contexts.contains_key(name) => {
@@ -176,36 +189,7 @@ impl Contexts {
     }
 }
 
-fn load_file<C: Default + Serialize + DeserializeOwned>() -> CommandResult<C> {
-    let Some(path) = path() else { return Ok(C::default()) };
-    Ok(ContextFile::read(&path)?.content)
-}
-
-fn change_file<C: Clone + Serialize + DeserializeOwned, T>(
-    change: impl FnOnce(&mut C) -> CommandResult<T>,
-) -> CommandResult<T> {
-    let path = path().ok_or_else(|| {
-        CommandError::failed("no configuration directory is known for contexts")
-            .hint("set RMQ_CONFIG_DIR")
-    })?;
-    let failed =
-        |error: std::io::Error| CommandError::io(format!("writing {}", path.display()), &error);
-
-    // The directory is only accessible to its owner, because the file contains secrets.
-    if let Some(directory) = path.parent().filter(|directory| !directory.exists()) {
-        platform::private_folder_builder().recursive(true).create(directory).map_err(failed)?;
-    }
-
-    let replacement = Replacement::begin(&path).map_err(failed)?;
-    let file = ContextFile::<C>::read(&path)?;
-    let mut contexts = file.content.clone();
-    let changed = change(&mut contexts)?;
-    let text = file.with_content(&contexts)?;
-    replacement.owner_only().and_then(|file| file.finish_encoded(&text)).map_err(failed)?;
-    Ok(changed)
-}
-
-fn unknown_context<C>(name: &str, contexts: &BTreeMap<String, C>) -> CommandError {
+fn unknown_context(name: &str, contexts: &BTreeMap<String, Context>) -> CommandError {
     let known: Vec<&str> = contexts.keys().map(String::as_str).collect();
     let hint = match known.as_slice() {
         [] => "`rmq up` and `rmq context add` create one".to_owned(),

@@ -233,10 +233,10 @@ mod tests {
     #[test]
     fn the_exit_code_distinguishes_partial_from_total_failure() {
         let failure = |unreachable, refused, code| Failure {
-            message: "no".into(),
             code,
             unreachable,
             refused,
+            ..Failure::because("no")
         };
         let down = failure(true, false, None);
         let refused = failure(false, true, Some(1));

@@ -91,7 +91,6 @@ pub struct Printer {
     /// Notes and warnings for a browser, if the results are no HTML.
     notes: Mutex<Vec<String>>,
     /// Why the results are incomplete.
-    #[doc(hidden)]
     pub gaps: GapLog,
     /// For the hints of errors.
     pub(crate) used_clusters: UsedClusters,
@@ -100,7 +99,6 @@ pub struct Printer {
     /// Keeps the rows of a change for the console, instead of printing them.
     kept: Option<Mutex<Vec<AnyRow>>>,
     /// The address of the browser, if its user has signed in with an account of the cluster.
-    #[doc(hidden)]
     pub browser: Option<IpAddr>,
 }
 
@@ -136,7 +134,6 @@ impl Printer {
         printer
     }
 
-    #[doc(hidden)]
     pub fn is_for_browser(&self) -> bool {
         self.page_options.is_some()
     }
@@ -148,18 +145,15 @@ impl Printer {
     }
 
     /// Returns the collected notes and warnings.
-    #[doc(hidden)]
     pub fn collected_notes(&self) -> Vec<String> {
         std::mem::take(&mut self.notes.lock())
     }
 
     /// For a change in the console: keeps its rows, and reports its progress to `meter`.
-    #[doc(hidden)]
     pub fn for_change(self, meter: Arc<Meter>) -> Self {
         Self { meter: Some(meter), kept: Some(Mutex::default()), ..self }
     }
 
-    #[doc(hidden)]
     pub fn into_kept(self) -> Vec<AnyRow> {
         self.kept.unwrap_or_default().into_inner()
     }
@@ -196,7 +190,6 @@ impl Printer {
     }
 
     /// Runs `print`, and writes its results to a pipe or a file with one system call.
-    #[doc(hidden)]
     pub fn together<T>(&self, print: impl FnOnce() -> CommandResult<T>) -> CommandResult<T> {
         if !self.is_piped() || self.frame.lock().text.is_some() {
             return print();
@@ -313,7 +306,6 @@ impl Printer {
     }
 
     /// The width into which results must fit: that of the terminal, with the default format.
-    #[doc(hidden)]
     pub fn width(&self) -> Option<usize> {
         if self.sums_up() { terminal_width() } else { None }
     }
@@ -362,7 +354,6 @@ impl Printer {
     }
 
     /// Prints text of users: unchanged into a pipe or a file, and with escapes on a terminal.
-    #[doc(hidden)]
     pub fn raw(&self, bytes: &[u8]) -> CommandResult {
         if self.is_piped() {
             return self.bytes(&[bytes]);

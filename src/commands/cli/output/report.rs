@@ -39,7 +39,6 @@ pub fn abridged(mut lines: Vec<String>) -> String {
     lines.join("\n")
 }
 
-#[doc(hidden)]
 impl Printer {
     pub fn print_recorded_warnings(&self) {
         let warnings = std::mem::take(&mut self.gaps.lock().warnings);

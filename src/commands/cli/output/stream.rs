@@ -43,13 +43,11 @@ impl<'p> Stream<'p> {
     }
 
     /// Whether results are lines of text.
-    #[doc(hidden)]
     pub fn is_text(&self) -> bool {
         self.out.is_table()
     }
 
     /// Prints a JSON value that is no view, or a line of text.
-    #[doc(hidden)]
     pub fn push_json(&mut self, json: &[u8]) -> CommandResult {
         self.written += 1;
         let Separators { before, after } = self.separators();

@@ -73,7 +73,6 @@ pub trait View: Serialize + Sized {
     fn name(&self) -> String;
 
     /// For the results of changes: a copy, which the console renders itself.
-    #[doc(hidden)]
     fn for_console(&self) -> Option<AnyRow> {
         None
     }

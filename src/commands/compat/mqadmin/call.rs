@@ -180,12 +180,12 @@ impl<'c> Call<'c> {
     }
 
     pub(super) fn admin(&self) -> CommandResult<Admin> {
-        self.admin_with(self.client_config()?)
+        Ok(self.admin_with(self.client_config()?))
     }
 
-    fn admin_with(&self, config: ClientConfig) -> CommandResult<Admin> {
-        let admin = self.cli.admin_with(config)?.like_mqadmin();
-        Ok(if self.is_change { admin } else { admin.for_queries_only() })
+    fn admin_with(&self, config: ClientConfig) -> Admin {
+        let admin = self.cli.admin_with(config).like_mqadmin();
+        if self.is_change { admin } else { admin.for_queries_only() }
     }
 
     /// Runs `work` with an [`Admin`] client.
@@ -226,7 +226,7 @@ impl<'c> Call<'c> {
     ) -> CommandResult<T> {
         let config = ClientConfig { call_timeout, ..self.client_config()? };
         self.cli.block_on(async {
-            let admin = self.admin_with(config)?;
+            let admin = self.admin_with(config);
             let result = work(admin.clone()).await;
             admin.shutdown().await;
             result

@@ -10,6 +10,7 @@ use rmq_admin::Admin;
 use rmq_admin::groups::members::{RunningReport, Trouble, subscriptions_agree, troubles};
 use rmq_cli::error::{CommandError, CommandResult, Kind};
 use rmq_client::consume::delivery::Delivery;
+use rmq_client::consume::push::PushConsumer;
 use rmq_client::consume::push_config::PushConfig;
 use rmq_client::consume::subscription::Filter;
 use rmq_client::error::Result;
@@ -341,7 +342,7 @@ pub fn monitor(call: &Call<'_>) -> CommandResult {
     let config = PushConfig::new(call.client_config()?, MONITOR_GROUP);
     let config = config.subscribe(OFFSET_MOVED_TOPIC, Filter::All);
     call.with_admin(async |admin| {
-        let mut events = call.cli.push_consumer(config).await?;
+        let mut events = PushConsumer::start(config).await?;
         let mut rounds = tokio::time::interval(MONITOR_INTERVAL);
         loop {
             tokio::select! {
@@ -361,7 +362,7 @@ fn report(call: &Call<'_>, text: std::fmt::Arguments<'_>) {
 async fn check_all_groups(call: &Call<'_>, admin: &Admin) -> CommandResult {
     let rule = "=".repeat(41);
     report(call, format_args!("{rule}beginRound"));
-    for group in admin.all_group_names().await? {
+    for group in admin.group_names().await? {
         if let Err(error) = check_group(call, admin, &group).await {
             tracing::debug!(%group, %error, "a group cannot be looked at");
         }

@@ -20,7 +20,8 @@ pub fn config(call: &Call<'_>) -> CommandResult {
 pub fn update_config(call: &Call<'_>) -> CommandResult {
     let key = call.required('k')?;
     let value = call.required('v')?;
-    let outcomes = call.with_admin(async |admin| Ok(admin.namesrv_config_set(key, value).await))?;
+    let settings = [(key.to_owned(), value.to_owned())];
+    let outcomes = call.with_admin(async |admin| Ok(admin.namesrv_config_set(&settings).await))?;
     ResultSummary::of(&outcomes).conclude("name servers did not take the setting")?;
     // Apache's command prints the addresses only if they were given.
     let servers: Vec<&str> = outcomes.iter().map(|outcome| outcome.address.as_str()).collect();

@@ -6,7 +6,6 @@ use super::call::Call;
 use super::succeeded;
 use rmq_admin::Admin;
 use rmq_admin::ResultSummary;
-use rmq_admin::groups::counting::Counting;
 use rmq_admin::namesrv::ORDER_TOPIC_CONFIG;
 use rmq_admin::servers::Target;
 use rmq_admin::topics::change::{TopicSpec, attribute_changes};
@@ -257,15 +256,19 @@ pub fn clusters(call: &Call<'_>) -> CommandResult {
 pub fn route(call: &Call<'_>) -> CommandResult {
     let topic = TopicName::from(call.required('t')?);
     call.with_admin(async |admin| {
-        let route = admin.full_route(&topic).await?;
+        let mut route = admin.topic_route(&topic).await?;
         // Show the route as clients get it, even if it lacks some brokers.
         call.cli.out.only_warn_of_gaps();
         if call.has('l') {
-            print_route(call, &route.into());
+            print_route(call, &route);
         } else if call.is_5() {
+            // The tool of RocketMQ 5 prints the default of a field that the name server has left out.
+            for broker in &mut route.broker_datas {
+                broker.enable_acting_master.get_or_insert(false);
+            }
             call.line(format_args!("{}", pretty_json_5(&route)));
         } else {
-            let text = TopicRouteData::from(route).encode_as(Form::Pretty);
+            let text = route.for_rocketmq_4().encode_as(Form::Pretty);
             call.line(format_args!("{}", String::from_utf8_lossy(&text)));
         }
         Ok(())
@@ -338,7 +341,7 @@ pub fn status(call: &Call<'_>) -> CommandResult {
     }
 
     if call.is_5() {
-        call.line(format_args!("\nTopic Put TPS: {}", double(stats.topic_put_tps)));
+        call.line(format_args!("\nTopic Put TPS: {}", double(stats.topic_put_tps.unwrap_or(0.0))));
     }
     ResultSummary::of(&failures).conclude("brokers did not tell their queues")
 }
@@ -357,8 +360,8 @@ pub fn traffic(call: &Call<'_>) -> CommandResult {
         "#OutMsg24Hour"
     ));
 
-    let topics = call
-        .with_admin(async |admin| Ok(admin.counted_traffic(only, &Counting::Reported).await?))?;
+    let topics =
+        call.with_admin(async |admin| Ok(admin.with_reported_lag().traffic(only).await?))?;
     let mut responses = ResultSummary::default();
     for (topic, traffic) in topics {
         if let Some(traffic) = responses.take(&topic, traffic) {
@@ -402,7 +405,7 @@ fn print_traffic(call: &Call<'_>, traffic: &TopicTraffic, active_only: bool) {
 pub fn allocate(call: &Call<'_>) -> CommandResult {
     let topic = TopicName::from(call.required('t')?);
     let members: Vec<ClientId> = call.required('i')?.split(',').map(ClientId::from).collect();
-    let route = call.with_admin(async |admin| Ok(admin.route(&topic).await?))?;
+    let route = call.with_admin(async |admin| Ok(admin.topic_route(&topic).await?))?;
     let queues = TopicRoute::new(&topic, route).readable;
     // Clients also sort the members before they divide the queues.
     let mut sorted = members.clone();

@@ -328,7 +328,7 @@ pub fn cookie<'h>(headers: &'h HeaderMap, name: &str) -> Option<&'h str> {
 /// Whether the brokers accept requests with the options `global`.
 async fn is_accepted(global: GlobalArgs) -> Result<bool, String> {
     let cli = Cli::new(global);
-    let admin = cli.client_config().and_then(|config| cli.side_admin(config));
+    let admin = cli.client_config().map(|config| cli.side_admin(config));
     let admin = admin.map_err(|error| error.to_string())?;
     let accepted = admin.is_account_accepted().await;
     admin.shutdown().await;

@@ -129,8 +129,7 @@ mod tests {
             let group = GroupPlace { member: name.into(), term: 1, members, silent: Vec::new() };
             BrokerRow { group: Some(group), ..row("a", id) }
         };
-        let error =
-            Some(Failure { message: String::new(), code: None, unreachable: true, refused: false });
+        let error = Some(Failure { unreachable: true, ..Failure::because("") });
         let rows = [
             member(3, "n2"),
             member(0, "n1"),

@@ -13,6 +13,7 @@ use rmq_cli::values::{Start, start};
 use rmq_client::bench::load::Limit;
 use rmq_client::bench::measure::{Live, Measured};
 use rmq_client::bench::report::{Report, Settings};
+use rmq_client::consume::pull::PullConsumer;
 use rmq_client::consume::push::PushConsumer;
 use rmq_client::consume::push_config::PushConfig;
 use rmq_client::consume::queues::offset_store::StartAt;
@@ -71,14 +72,14 @@ impl Command for BenchConsume {
                     let mut config = PushConfig::new(client, group.as_str());
                     config.start_at = StartAt::First;
                     let config = config.subscribe(self.topic.as_str(), Filter::All);
-                    let mut consumer = cli.push_consumer(config).await?;
+                    let mut consumer = PushConsumer::start(config).await?;
                     running
                         .watch(cli, async |_, stop| consume(&mut consumer, &mut tally, stop).await)
                         .await?;
                     consumer.shutdown().await;
                 }
                 None => {
-                    let consumer = Arc::new(cli.pull_consumer(client, TOOLS_GROUP)?);
+                    let consumer = Arc::new(PullConsumer::start(client, TOOLS_GROUP));
                     let reading = Reading::all(self.topic.as_str().into(), self.from);
                     let mut reader = Reader::start(consumer, &reading).await?;
                     running

@@ -84,14 +84,14 @@ impl Command for BenchLatency {
                 way: Way::Single,
                 trace: None,
             };
-            let senders = Senders::start_with(&client, &producers, template, &cli.dialer(&client)?);
+            let senders = Senders::start(&client, &producers, template);
             senders.connect().await?;
             // The first message creates the topic if necessary. Without the topic, the reader
             // cannot start.
             senders.send(0, None).await?;
 
             let stamps = Arc::new(Stamps::new(size));
-            let consumer = Arc::new(cli.pull_consumer(client, TOOLS_GROUP)?);
+            let consumer = Arc::new(PullConsumer::start(client, TOOLS_GROUP));
             let reading = Reading::all(self.topic.as_str().into(), Start::Last);
             check_right_to_pull(&consumer, &reading).await?;
             let mut reader = Reader::start(consumer, &reading).await?;

@@ -101,7 +101,7 @@ impl Command for BenchProduce {
                 way: mode,
                 trace: None,
             };
-            let senders = Senders::start_with(&client, &producers, template, &cli.dialer(&client)?);
+            let senders = Senders::start(&client, &producers, template);
             senders.connect().await?;
 
             let request_senders = senders.clone();

@@ -7,6 +7,7 @@ use super::running::Benchmark;
 use rmq_cli::error::{CommandError, CommandResult};
 use rmq_cli::invocation::Cli;
 use rmq_cli::stopping::Stopping;
+use rmq_client::consume::push::PushConsumer;
 use rmq_client::consume::push_config::PushConfig;
 use rmq_client::consume::subscription::Filter;
 use rmq_compat::options::value;
@@ -131,7 +132,7 @@ fn filter(cli: &Cli, options: &BenchmarkOptions) -> CommandResult<Filter> {
 /// [`LINE_INTERVAL`]. `fail_rate` is the share of the messages, from 0 to 1, that are retried.
 async fn consume(cli: &Cli, config: PushConfig, fail_rate: f64) -> CommandResult {
     let mut stopping = Stopping::listen()?;
-    let mut consumer = cli.push_consumer(config).await?;
+    let mut consumer = PushConsumer::start(config).await?;
     cli.out.text("Consumer Started.")?;
 
     let mut received = Received::default();

@@ -171,8 +171,7 @@ impl Run {
         };
         cli.serve(async {
             let mut running = Running::start()?;
-            let senders =
-                Senders::start_with(&client, &producers, self.template, &cli.dialer(&client)?);
+            let senders = Senders::start(&client, &producers, self.template);
             senders.connect().await?;
 
             let request_senders = senders.clone();

@@ -16,7 +16,7 @@ use rmq_cli::invocation::Cli;
 use rmq_client::bench::load::{Limit, Load};
 use rmq_client::bench::measure;
 use rmq_client::bench::senders::Template;
-use rmq_client::produce::producer::ProducerConfig;
+use rmq_client::produce::producer::{Producer, ProducerConfig};
 use rmq_client::produce::transaction::{LocalState, TransactionProducer};
 use rmq_compat::options::{Opt, value};
 use rmq_protocol::message::properties::property;
@@ -126,7 +126,7 @@ pub fn transaction_producer(cli: &Cli, words: &[String]) -> CommandResult {
         let mut running = Running::start()?;
         let checks = Arc::new(Checks::default());
         let counter = checks.clone();
-        let producer = TransactionProducer::of(cli.producer(config)?, move |message| {
+        let producer = TransactionProducer::of(Producer::start(config), move |message| {
             counter.count(&message);
             async move { on_check.draw() }
         });

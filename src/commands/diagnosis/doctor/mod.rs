@@ -115,10 +115,9 @@ pub fn fetch(
     examiner: Examiner<'_>,
 ) -> CommandResult<Checkup> {
     let config = cli.client_config()?;
-    let dialer = cli.dialer(&config)?;
     let seen = SeenBrokers::of(&cli.cluster_key()?).load().map_err(|error| error.to_string());
     let expected_masters = cli.expected_masters(&config.namesrv);
-    let checkup = check_up(config, dialer, expected_masters, wanted, seen, examiner);
+    let checkup = check_up(config, expected_masters, wanted, seen, examiner);
     cli.block_on(async { Ok(checkup.await?) })
 }
 

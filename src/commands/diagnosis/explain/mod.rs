@@ -12,7 +12,7 @@ use rmq_cli::invocation::Cli;
 use rmq_cli::output::view::{Column, View};
 use rmq_cli::values::or_dash;
 use rmq_doctor::catalog::RULES;
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 
 /// Explain a response code or an error message
 ///
@@ -49,19 +49,14 @@ impl Command for Explain {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, schemars::JsonSchema)]
 pub struct Explanation {
     /// The response code; null for error messages without one.
-    #[doc(hidden)]
     pub code: Option<i32>,
     /// Name of the code, or the characteristic part of the message.
-    #[doc(hidden)]
     pub what: &'static str,
     /// What happened.
-    #[doc(hidden)]
     pub meaning: &'static str,
     /// The most frequent cause.
-    #[doc(hidden)]
     pub cause: &'static str,
     /// What to do.
-    #[doc(hidden)]
     pub fix: &'static str,
 }
 
@@ -154,8 +149,8 @@ fn code_in(text: &str) -> Option<i32> {
 
 fn unknown(query: &str) -> CommandError {
     let error = CommandError::not_found(format!("no explanation found for `{query}`"));
-    match query.parse::<i32>().map(RequestKind::from) {
-        Ok(RequestKind::Other(_)) | Err(_) => {
+    match query.parse::<i32>().map(RequestCode::from) {
+        Ok(RequestCode::Other(_)) | Err(_) => {
             error.hint("try fewer words; `rmq explain` without arguments lists all explanations")
         }
         Ok(request) => error.because(format!(

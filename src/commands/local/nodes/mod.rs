@@ -40,7 +40,6 @@ impl Which {
     }
 
     /// The cluster that `--name` and `--dir` select.
-    #[doc(hidden)]
     pub fn of_options(name: Option<String>, dir: Option<PathBuf>) -> Self {
         Self { name, dir }
     }
@@ -100,7 +99,7 @@ impl View for NodeRow {
         vec![
             Column::text("CLUSTER", |r: &Self| r.cluster.clone()),
             Column::text("NODE", |r| r.node.node.clone()),
-            Column::text("ROLE", |r| r.node.role.to_string()),
+            Column::text("ROLE", |r| r.node.kind.name().to_owned()),
             Column::text("BROKER", |r| or_dash(r.node.broker_name.clone())),
             Column::number("ID", |r| or_dash(r.node.broker_id.map(|id| id.to_string()))),
             Column::text("ADDRESS", |r| r.node.address.clone()),

@@ -95,7 +95,6 @@ pub(crate) fn throwaway_clusters(dir: &Path) -> Clusters {
 
 impl Which {
     /// Returns the cluster that the command applies to.
-    #[doc(hidden)]
     pub fn select(&self, global: &GlobalArgs, effect: Effect) -> CommandResult<Local> {
         match self.of_all_options(global)? {
             Some(local) => Ok(local),

@@ -7,7 +7,7 @@ use rmq_cli::values::pair;
 use rmq_cluster::pairs::CONTROLLER_MODE;
 use rmq_cluster::shape::{Replication, ShapeChange};
 use rmq_cluster::state::UpOptions;
-use rmq_cluster::{Place, Topology, UpRequest, conf_dir};
+use rmq_cluster::{Place, Topology, conf_dir};
 
 /// Options for the nodes of a local cluster.
 #[derive(Debug, Default, clap::Args)]
@@ -62,20 +62,20 @@ impl LayoutArgs {
 
     /// Returns the options for the cluster at `place`.
     pub(crate) fn at(&self, place: Place) -> CommandResult<UpOptions> {
-        let mut request = UpRequest {
+        let Self { masters, copies, replication, .. } = *self;
+        let mut options = UpOptions {
             place,
             topology: self.topology,
             conf: self.conf.as_deref().map(conf_dir::read).transpose()?,
             namesrvs: self.namesrvs,
             nodes: self.nodes,
             settings: self.settings.clone(),
-            ..UpRequest::default()
+            shape: ShapeChange { masters, copies, replication },
+            ..UpOptions::default()
         };
         if self.failover {
-            request.settings.push((CONTROLLER_MODE.to_owned(), "true".to_owned()));
+            options.settings.push((CONTROLLER_MODE.to_owned(), "true".to_owned()));
         }
-        let Self { masters, copies, replication, .. } = *self;
-        let shape = ShapeChange { masters, copies, replication };
-        Ok(UpOptions { request, shape, is_secure: false })
+        Ok(options)
     }
 }

@@ -129,7 +129,6 @@ impl Up {
     }
 
     /// The cluster that Apache's `controller/fast-try.sh` starts.
-    #[doc(hidden)]
     pub fn fast_try_pair(name: &str) -> Self {
         Self { name: Some(name.to_owned()), layout: LayoutArgs::of_pair(), ..Self::fast_try() }
     }
@@ -174,8 +173,8 @@ impl Command for Up {
         let setup = self.setup.read()?;
         let place = self.place(&cli.global)?;
         let mut options = self.layout.at(place.clone())?;
-        options.request.base_port = self.base_port;
-        options.request.namesrv_port = self.namesrv_port;
+        options.base_port = self.base_port;
+        options.namesrv_port = self.namesrv_port;
         options.is_secure = self.secure;
 
         let clusters = Clusters::from_env();

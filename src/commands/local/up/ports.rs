@@ -3,7 +3,7 @@
 use rmq_cli::error::CommandResult;
 use rmq_cli::invocation::Cli;
 use rmq_cluster::spec::{DEFAULT_BASE_PORT, DEFAULT_NAMESRV_PORT};
-use rmq_cluster::state::{DEFAULT_NAME, UpOptions, UpRequest};
+use rmq_cluster::state::{DEFAULT_NAME, UpOptions};
 use rmq_cluster::{ClusterError, ClusterView, Clusters, Spec, Topology, UpView};
 
 /// Distance between the ports of clusters that choose their own.
@@ -17,13 +17,13 @@ pub(super) async fn up(
     clusters: &Clusters,
     options: UpOptions,
 ) -> CommandResult<UpView> {
-    let UpRequest { place, base_port, namesrv_port, conf, .. } = &options.request;
+    let UpOptions { place, base_port, namesrv_port, conf, .. } = &options;
     if base_port.is_some()
         || namesrv_port.is_some()
         || conf.is_some()
         || cli.global.namesrv.is_some()
     {
-        return Ok(clusters.up_with(&options).await?);
+        return Ok(clusters.up(&options).await?);
     }
 
     let spec = match clusters.find(place) {
@@ -33,13 +33,13 @@ pub(super) async fn up(
         {
             return Ok(up_on_free_ports(clusters, options).await?);
         }
-        Err(_) => return Ok(clusters.up_with(&options).await?),
+        Err(_) => return Ok(clusters.up(&options).await?),
         Ok(spec) => spec,
     };
 
     let before = clusters.ps(place)?;
     let Some(other) = displaced_by(clusters, &spec, &before) else {
-        return Ok(clusters.up_with(&options).await?);
+        return Ok(clusters.up(&options).await?);
     };
 
     let view = up_on_free_ports(clusters, options).await?;
@@ -70,11 +70,11 @@ async fn up_on_free_ports(
 ) -> Result<UpView, ClusterError> {
     let mut step = 0;
     loop {
-        match clusters.up_with(&options).await {
+        match clusters.up(&options).await {
             Err(ClusterError::PortTaken { .. }) if step < PORT_STEPS => step += 1,
             outcome => return outcome,
         }
-        options.request.base_port = Some(DEFAULT_BASE_PORT + step * PORT_STEP);
-        options.request.namesrv_port = Some(DEFAULT_NAMESRV_PORT + step * PORT_STEP);
+        options.base_port = Some(DEFAULT_BASE_PORT + step * PORT_STEP);
+        options.namesrv_port = Some(DEFAULT_NAMESRV_PORT + step * PORT_STEP);
     }
 }

@@ -32,7 +32,7 @@ pub(super) fn summary(view: &UpView, spec: &Spec) -> String {
     let console = view.cluster.console.as_ref();
     let console = console.map(|address| format!("\nWeb console: {address}")).unwrap_or_default();
     let namesrv = &view.cluster.namesrv;
-    let broker = view.cluster.nodes.iter().find(|node| node.kind() == NodeKind::Broker);
+    let broker = view.cluster.nodes.iter().find(|node| node.kind == NodeKind::Broker);
     let endpoint = broker.map_or("-", |broker| &broker.address);
 
     let mut failover = String::new();

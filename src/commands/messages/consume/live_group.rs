@@ -46,7 +46,7 @@ impl GroupUse<'_> {
             *topic = with_namespace(namespace, topic).into();
         }
 
-        let warnings = match self.warnings(&cli.side_admin(config)?, &group).await {
+        let warnings = match self.warnings(&cli.side_admin(config), &group).await {
             Ok(warnings) => warnings,
             Err(error @ ClientError::NoNameServer { .. }) => return Err(error.into()),
             Err(error) => vec![format!(

@@ -30,6 +30,7 @@ use rmq_cli::stopping::Stopping;
 use rmq_cli::topic_patterns::{expand, is_pattern};
 use rmq_cli::values::{Start, duration, end, start};
 use rmq_client::consume::pull::PullConsumer;
+use rmq_client::consume::push::PushConsumer;
 use rmq_client::consume::push_config::PushConfig;
 use rmq_client::consume::queues::offset_store::StartAt;
 use rmq_client::consume::subscription::Filter;
@@ -372,7 +373,8 @@ impl Consume {
     }
 
     fn pull_consumer(&self, cli: &Cli) -> CommandResult<PullConsumer> {
-        cli.pull_consumer(self.client_config(cli)?, self.group.as_deref().unwrap_or(TOOLS_GROUP))
+        let group = self.group.as_deref().unwrap_or(TOOLS_GROUP);
+        Ok(PullConsumer::start(self.client_config(cli)?, group))
     }
 
     /// Whether an option makes the command end without Ctrl-C.
@@ -437,9 +439,8 @@ impl Consume {
         stopping: &mut Stopping,
     ) -> CommandResult<Ended> {
         let began = Instant::now();
-        let replier = self.reply.clone().map(|text| Answering::start_with(cli, &config, text));
-        let replier = replier.transpose()?;
-        let mut consumer = cli.push_consumer(config).await?;
+        let replier = self.reply.clone().map(|text| Answering::start(&config, text));
+        let mut consumer = PushConsumer::start(config).await?;
         // For each broker, a queue with a rejected message.
         let mut rejected_on = BTreeMap::new();
 

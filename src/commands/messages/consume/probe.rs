@@ -74,9 +74,7 @@ impl Probe {
             self.queues.extend(queues.into_iter().filter(|queue| queue.queue_id.0 == 0));
         }
         match self.topics.first() {
-            Some(topic) if !has_queues => {
-                Err(ClientError::NoQueue { topic: topic.clone(), wanted: "readable".into() })
-            }
+            Some(topic) if !has_queues => Err(ClientError::no_readable_queue(topic)),
             _ => Ok(()),
         }
     }
@@ -133,7 +131,7 @@ impl Probe {
 /// does not need the right to read them.
 pub(super) async fn check_enabled(cli: &Cli, config: ClientConfig, group: &str) -> CommandResult {
     let group = GroupName::from(with_namespace(config.namespace.as_deref(), group));
-    let Ok(rows) = cli.side_admin(config)?.group_configs(&group).await else {
+    let Ok(rows) = cli.side_admin(config).group_configs(&group).await else {
         return Ok(());
     };
 

@@ -14,6 +14,7 @@ use rmq_cli::error::{CommandError, CommandResult};
 use rmq_cli::invocation::Cli;
 use rmq_cli::output::stream::Listing;
 use rmq_cli::values::{Start, time};
+use rmq_client::consume::pull::PullConsumer;
 use rmq_client::error::Result;
 use rmq_protocol::message::properties::property;
 use rmq_protocol::message::received::ReceivedMessage;
@@ -143,7 +144,7 @@ impl SelectedLetters {
         let cursor = match &mut self.cursor {
             Some(cursor) => cursor,
             none => {
-                let consumer = Arc::new(cli.pull_consumer(cli.client_config()?, TOOLS_GROUP)?);
+                let consumer = Arc::new(PullConsumer::start(cli.client_config()?, TOOLS_GROUP));
                 let queues = self.queues.keys().cloned().collect();
                 none.insert(
                     Cursor::forward(

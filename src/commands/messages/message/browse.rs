@@ -13,7 +13,7 @@ use crate::dlq::pending::Marks;
 use crate::message_view::MessageView;
 use rmq_admin::Admin;
 use rmq_admin::messages::cursor::{Cursor, Origin, Position};
-use rmq_admin::messages::message::KeyQuery;
+use rmq_admin::messages::message::{KeyLimit, KeyQuery};
 use rmq_admin::messages::unread::Unread;
 use rmq_cli::command::{Command, JsonForm};
 use rmq_cli::error::{CommandError, CommandResult, Kind};
@@ -23,6 +23,7 @@ use rmq_cli::output::report::Report;
 use rmq_cli::output::view::{Column, View};
 use rmq_cli::target::TargetArgs;
 use rmq_cli::values::{local_time, or_dash, time};
+use rmq_client::consume::pull::PullConsumer;
 use rmq_node::SqlExpression;
 use rmq_protocol::bodies::groups::heartbeat::tags_of;
 use rmq_protocol::message::received::ReceivedMessage;
@@ -251,7 +252,7 @@ impl<'o> Search<'o> {
     /// Reads the queues of `topic` from the start of the page, until the page is full, its range
     /// ends, or [`LONGEST_SEARCH`] has passed.
     async fn in_queues(&mut self, cli: &Cli, topic: &TopicName) -> CommandResult {
-        let consumer = Arc::new(cli.pull_consumer(cli.client_config()?, TOOLS_GROUP)?);
+        let consumer = Arc::new(PullConsumer::start(cli.client_config()?, TOOLS_GROUP));
         let admin = cli.read_only_admin()?;
         let mut queues = admin.queues_for(&consumer, topic).await?;
         queues.retain(|queue| self.is_read(queue));
@@ -310,6 +311,7 @@ impl<'o> Search<'o> {
             key: key.to_owned(),
             unique: false,
             max: MOST_WITH_KEY,
+            limit: KeyLimit::Own,
             begin: self.lower.as_ref().map_or(TimestampMs(0), |at| at.time),
             end: self.upper.as_ref().map_or(TimestampMs(i64::MAX), |at| at.time),
         };

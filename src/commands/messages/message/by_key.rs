@@ -46,21 +46,22 @@ impl Command for MessageByKey {
     const JSON: &'static [JsonForm] = &[JsonForm::rows::<MessageView>("")];
 
     fn run(self, cli: &Cli) -> CommandResult {
+        // If more messages match than the default limit allows, the result counts as incomplete. A
+        // limit that the user has chosen has no such effect.
+        let limit = if self.count.is_some() { KeyLimit::Chosen } else { KeyLimit::Own };
         let query = KeyQuery {
             topic: TopicName::from(self.topic.as_str()),
             key: self.key,
             unique: false,
             max: self.count.unwrap_or(DEFAULT_COUNT),
+            limit,
             begin: self.from.unwrap_or(TimestampMs(0)),
             end: self.until.unwrap_or(TimestampMs(i64::MAX)),
         };
-        // If more messages match than the default limit allows, the result counts as incomplete. A
-        // limit that the user has chosen has no such effect.
-        let limit = if self.count.is_some() { KeyLimit::Chosen } else { KeyLimit::Own };
 
         let views = cli.inquire(async |admin| {
             let finder = Finder::new(&admin).await?;
-            let mut messages = admin.messages_by_key_within(&query, limit).await?;
+            let mut messages = admin.messages_by_key(&query).await?;
             messages.sort_by_key(|message| (message.store_timestamp, message.physical_offset));
             let mut views = Vec::new();
             for message in &messages {

@@ -8,6 +8,7 @@ use rmq_cli::command::{Command, JsonForm};
 use rmq_cli::error::{CommandError, CommandResult, Kind};
 use rmq_cli::invocation::Cli;
 use rmq_cli::output::stream::Listing;
+use rmq_client::consume::pull::PullConsumer;
 use rmq_client::consume::subscription::Filter;
 use rmq_protocol::name_rules::TOOLS_GROUP;
 use rmq_protocol::names::{MessageQueue, QueueId, QueueOffset};
@@ -46,7 +47,7 @@ impl Command for MessageByOffset {
         };
         let config = cli.client_config()?;
         cli.block_on(async {
-            let consumer = Arc::new(cli.pull_consumer(config, TOOLS_GROUP)?);
+            let consumer = Arc::new(PullConsumer::start(config, TOOLS_GROUP));
             // Fail early if the broker is absent and has no slave. Through a proxy, the broker can
             // be found only in the route of the topic.
             let admin = cli.read_only_admin()?;

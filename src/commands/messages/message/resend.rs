@@ -9,7 +9,7 @@ use rmq_cli::error::{CommandResult, Kind};
 use rmq_cli::invocation::Cli;
 use rmq_client::error::ClientError;
 use rmq_client::produce::outgoing::Message;
-use rmq_client::produce::producer::{ProducerConfig, QueueChoice};
+use rmq_client::produce::producer::{Producer, ProducerConfig, QueueChoice};
 use rmq_protocol::message::properties::property;
 use rmq_protocol::name_rules::check_topic;
 
@@ -74,7 +74,7 @@ impl Command for MessageResend {
                 }
             }
 
-            let producer = cli.producer(ProducerConfig::new(config, GROUP))?;
+            let producer = Producer::start(ProducerConfig::new(config, GROUP));
             let result = producer.send_placed(copy, QueueChoice::Any).await;
             producer.shutdown().await;
             cli.out.list(&[SendView::from(result?)])

@@ -9,6 +9,7 @@ use rmq_cli::error::{CommandError, CommandResult};
 use rmq_cli::invocation::Cli;
 use rmq_cli::output::progress::Bar;
 use rmq_cli::values::Start;
+use rmq_client::consume::pull::PullConsumer;
 use rmq_client::consume::subscription::Filter;
 use rmq_protocol::message::received::{MAX_LISTED_LEN, ReceivedMessage};
 use rmq_protocol::name_rules::TOOLS_GROUP;
@@ -81,7 +82,7 @@ impl Scan {
         shows_progress: bool,
         each: &mut dyn FnMut(MessageQueue, ReceivedMessage) -> CommandResult,
     ) -> CommandResult {
-        let consumer = Arc::new(cli.pull_consumer(cli.client_config()?, TOOLS_GROUP)?);
+        let consumer = Arc::new(PullConsumer::start(cli.client_config()?, TOOLS_GROUP));
         let admin = cli.read_only_admin()?;
         let reading = Reading {
             queue: self.queue,

@@ -22,7 +22,7 @@ use rmq_cli::error::{CommandError, CommandResult, Kind};
 use rmq_cli::invocation::Cli;
 use rmq_cli::table::layout::LayoutArgs;
 use rmq_cli::values::{duration, future_time, pair};
-use rmq_client::produce::producer::ProducerConfig;
+use rmq_client::produce::producer::{Producer, ProducerConfig};
 use rmq_client::produce::transaction::{LocalState, TransactionProducer};
 use rmq_client::session::namespace::with_namespace;
 use rmq_protocol::message::properties::property;
@@ -231,7 +231,7 @@ impl Command for Produce {
             if let Some(end) = self.transaction {
                 let state = LocalState::from(end);
                 let unchecked = sending.unchecked.clone();
-                let producer = TransactionProducer::of(cli.producer(config)?, move |half| {
+                let producer = TransactionProducer::of(Producer::start(config), move |half| {
                     // Apache's proxy drops a commit unless a broker has checked the transaction.
                     // The command waits until all ids in `unchecked` were checked.
                     unchecked.remove(&half.message_id());
@@ -242,7 +242,7 @@ impl Command for Produce {
                 return sending.end(outcome);
             }
 
-            let producer = cli.producer(config)?;
+            let producer = Producer::start(config);
             let outcome = if self.oneway {
                 sending.oneway(&producer).await
             } else if let Some(size) = self.batch {

@@ -19,7 +19,7 @@ use rmq_protocol::headers::acl::{
     AclInfoReply, DeleteAclConfigHeader, UpdateAclConfigHeader, UpdateGlobalWhiteAddrsHeader,
 };
 use rmq_protocol::names::BrokerName;
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 
 /// A prepared change of an account or a user, for [`Admin::change_on`].
 pub type AccessChange = Request;
@@ -37,13 +37,13 @@ pub fn account_change(account: &PlainAccessConfig) -> AccessChange {
         topic_perms: list(&account.topic_perms),
         group_perms: list(&account.group_perms),
     };
-    Request::with_header(RequestKind::UpdateAndCreateAclConfig, &header)
+    Request::with_header(RequestCode::UpdateAndCreateAclConfig, &header)
 }
 
 /// The request that deletes an account.
 pub fn account_deletion(access_key: &str) -> Request {
     let header = DeleteAclConfigHeader { access_key: access_key.to_owned() };
-    Request::with_header(RequestKind::DeleteAclConfig, &header)
+    Request::with_header(RequestCode::DeleteAclConfig, &header)
 }
 
 /// The request that replaces a white list. `addresses` are separated by commas.
@@ -52,7 +52,7 @@ pub fn white_list_change(addresses: &str, file: Option<&str>) -> Request {
         global_white_addrs: addresses.to_owned(),
         acl_file_full_path: file.map(str::to_owned),
     };
-    Request::with_header(RequestKind::UpdateGlobalWhiteAddrsConfig, &header)
+    Request::with_header(RequestCode::UpdateGlobalWhiteAddrsConfig, &header)
 }
 
 impl Admin {
@@ -60,6 +60,7 @@ impl Admin {
     ///
     /// # Errors
     /// No broker responds.
+    #[doc(hidden)]
     pub async fn is_account_accepted(&self) -> Result<bool> {
         let masters = self.for_auxiliary_query().view().await?.masters().present();
         let Some(broker) = masters.into_iter().next() else {
@@ -68,7 +69,7 @@ impl Admin {
 
         // Every account may send a heartbeat. Without groups, it registers nothing.
         let request =
-            Request::of(RequestKind::HeartBeat).with_body(HeartbeatData::default().encode());
+            Request::of(RequestCode::HeartBeat).with_body(HeartbeatData::default().encode());
         match self.session().ask(&broker.address, None, &request).await {
             Ok(_) => Ok(true),
             Err(ClientError::Broker { .. }) => Ok(false),
@@ -110,11 +111,13 @@ impl Admin {
     }
 
     /// Returns how often the account files have changed on each master of `target`.
+    #[doc(hidden)]
     pub async fn acl_versions(&self, target: &Target) -> Result<Vec<AclVersionRow>> {
         Ok(self.acl_versions_of(self.view_of_masters(target).await?.present()).await)
     }
 
     /// Like [`Admin::acl_versions`], for each of `brokers`. Keeps their order.
+    #[doc(hidden)]
     pub async fn acl_versions_of(&self, brokers: Vec<BrokerAt>) -> Vec<AclVersionRow> {
         let rows = for_all(brokers, |broker| {
             let admin = self.clone();
@@ -147,7 +150,7 @@ impl Admin {
         &self,
         address: &str,
     ) -> Result<(AclInfoReply, BTreeMap<String, DataVersion>)> {
-        let code = RequestKind::GetBrokerClusterAclInfo;
+        let code = RequestCode::GetBrokerClusterAclInfo;
         let response = self.session().ask(address, None, &Request::of(code)).await?;
         let header: AclInfoReply = response.header().map_err(unreadable(code, address))?;
 
@@ -164,15 +167,19 @@ impl Admin {
     /// Returns the accounts, including their secrets, and the white list of each master of
     /// `target`.
     pub async fn acl_configs(&self, target: &Target) -> Result<Vec<AclConfigRow>> {
-        Ok(self.acl_configs_of(self.view_of_masters(target).await?.present()).await)
+        self.whole(|admin| async move {
+            Ok(admin.acl_configs_of(admin.view_of_masters(target).await?.present()).await)
+        })
+        .await
     }
 
     /// Like [`Admin::acl_configs`], for each of `brokers`. Keeps their order.
+    #[doc(hidden)]
     pub async fn acl_configs_of(&self, brokers: Vec<BrokerAt>) -> Vec<AclConfigRow> {
         let rows = for_all(brokers, |broker| {
             let admin = self.clone();
             async move {
-                let request = Request::of(RequestKind::GetBrokerClusterAclConfig);
+                let request = Request::of(RequestCode::GetBrokerClusterAclConfig);
 
                 let response =
                     admin.body_of(&broker.address, None, &request, admin.timeout()).await;

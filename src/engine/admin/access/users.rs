@@ -10,7 +10,7 @@ use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::users::{AclInfo, UserInfo, UserRecord, UserTable, subject_of};
 use rmq_protocol::frame::Request;
 use rmq_protocol::headers::users::{ListAclsHeader, ListUsersHeader, SubjectHeader, UserHeader};
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
 
 /// A change of the users of a broker.
@@ -91,12 +91,12 @@ impl UserChange {
         };
 
         match self {
-            Self::Create(info) => user(RequestKind::CreateUser, info),
-            Self::Update(info) => user(RequestKind::UpdateUser, info),
-            Self::Delete(name) => of_user(RequestKind::DeleteUser, name),
-            Self::CreateAcl(info) => acl(RequestKind::CreateAcl, info),
-            Self::UpdateAcl(info) => acl(RequestKind::UpdateAcl, info),
-            Self::DeleteAcl(header) => Request::with_header(RequestKind::DeleteAcl, header),
+            Self::Create(info) => user(RequestCode::CreateUser, info),
+            Self::Update(info) => user(RequestCode::UpdateUser, info),
+            Self::Delete(name) => of_user(RequestCode::DeleteUser, name),
+            Self::CreateAcl(info) => acl(RequestCode::CreateAcl, info),
+            Self::UpdateAcl(info) => acl(RequestCode::UpdateAcl, info),
+            Self::DeleteAcl(header) => Request::with_header(RequestCode::DeleteAcl, header),
         }
     }
 }
@@ -143,13 +143,13 @@ impl Admin {
     /// Returns a user of the broker at `address`, with the password.
     pub async fn user_at(&self, address: &str, name: &str) -> Result<Option<UserInfo>> {
         let header = UserHeader { username: name.to_owned() };
-        self.body_if_any(address, Request::with_header(RequestKind::GetUser, &header)).await
+        self.body_if_any(address, Request::with_header(RequestCode::GetUser, &header)).await
     }
 
     /// Returns the users whose names contain `filter`, with their passwords.
     pub async fn users_at(&self, address: &str, filter: Option<&str>) -> Result<Vec<UserInfo>> {
         let header = ListUsersHeader { filter: filter.map(str::to_owned) };
-        let request = Request::with_header(RequestKind::ListUsers, &header);
+        let request = Request::with_header(RequestCode::ListUsers, &header);
         Ok(self.body_if_any(address, request).await?.unwrap_or_default())
     }
 
@@ -157,14 +157,14 @@ impl Admin {
     pub async fn acl_at(&self, address: &str, subject: &str) -> Result<Option<AclInfo>> {
         self.body_if_any(
             address,
-            Request::with_header(RequestKind::GetAcl, &subject_header(subject)),
+            Request::with_header(RequestCode::GetAcl, &subject_header(subject)),
         )
         .await
     }
 
     /// Returns the policies that match `filter`.
     pub async fn acls_at(&self, address: &str, filter: &ListAclsHeader) -> Result<Vec<AclInfo>> {
-        let request = Request::with_header(RequestKind::ListAcls, filter);
+        let request = Request::with_header(RequestCode::ListAcls, filter);
         Ok(self.body_if_any(address, request).await?.unwrap_or_default())
     }
 
@@ -177,6 +177,6 @@ impl Admin {
     async fn body_if_any<B: Body>(&self, address: &str, request: Request) -> Result<Option<B>> {
         let response = self.session().ask(address, None, &request).await?;
         let body = Some(response.body()).filter(|body| !body.is_empty());
-        body.map(B::decode).transpose().map_err(unreadable_body(request.kind(), address))
+        body.map(B::decode).transpose().map_err(unreadable_body(request.code, address))
     }
 }

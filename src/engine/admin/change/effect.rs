@@ -19,8 +19,8 @@ use rmq_protocol::headers::rmq_only::{
 use rmq_protocol::headers::route::DeleteTopicInNamesrvHeader;
 use rmq_protocol::headers::topics::{TopicHeader, UpdateTopicHeader};
 use rmq_protocol::names::{BrokerName, TopicName};
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::ext::Header;
-use rmq_protocol::request::kinds::RequestKind;
 use rmq_util::config_keys::running::KeyList;
 use rmq_util::properties;
 use rmq_util::properties::Property;
@@ -49,7 +49,7 @@ pub(super) enum Effect {
     User(UserEffect),
     /// A key of the configuration that the request `shown_by` returns.
     Setting {
-        shown_by: RequestKind,
+        shown_by: RequestCode,
         setting: Property,
         /// Whether the server may show the value in another spelling, or hide it.
         is_respelled: bool,
@@ -66,26 +66,26 @@ impl Effect {
     /// The effects of `request`, which the server has accepted with `response`.
     pub(super) fn of(request: &Request, response: &Frame) -> Decoded<Vec<Self>> {
         let body = &request.body[..];
-        let effect = match request.kind() {
-            RequestKind::UpdateAndCreateTopic => Self::Topic(topic_of(header(request)?)),
-            RequestKind::UpdateAndCreateTopicList => {
+        let effect = match request.code {
+            RequestCode::UpdateAndCreateTopic => Self::Topic(topic_of(header(request)?)),
+            RequestCode::UpdateAndCreateTopicList => {
                 let topics = TopicConfigList::decode(body)?.topic_config_list;
                 return Ok(topics.into_iter().map(Self::Topic).collect());
             }
-            RequestKind::DeleteTopicInBroker => {
+            RequestCode::DeleteTopicInBroker => {
                 Self::NoTopic(header::<TopicHeader>(request)?.topic)
             }
-            RequestKind::DeleteTopicInNamesrv => Self::NoRoute(header(request)?),
-            RequestKind::UpdateAndCreateSubscriptionGroup => {
+            RequestCode::DeleteTopicInNamesrv => Self::NoRoute(header(request)?),
+            RequestCode::UpdateAndCreateSubscriptionGroup => {
                 Self::Group(Box::new(Body::decode(body)?))
             }
-            RequestKind::UpdateAndCreateGroupList => {
+            RequestCode::UpdateAndCreateGroupList => {
                 let groups = GroupConfigList::decode(body)?.group_config_list;
                 return Ok(groups.into_iter().map(Box::new).map(Self::Group).collect());
             }
-            RequestKind::DeleteSubscriptionGroup => Self::NoGroup(header(request)?),
-            RequestKind::SetReceiveMode => Self::ReceiveMode(Body::decode(body)?),
-            RequestKind::SetPolicy => {
+            RequestCode::DeleteSubscriptionGroup => Self::NoGroup(header(request)?),
+            RequestCode::SetReceiveMode => Self::ReceiveMode(Body::decode(body)?),
+            RequestCode::SetPolicy => {
                 let SetPolicyHeader { kind, name, changes } = header(request)?;
                 Self::Policies {
                     owner: kind.parse::<OwnerKind>()?.named(&name),
@@ -93,35 +93,35 @@ impl Effect {
                 }
             }
 
-            RequestKind::UnblockQueue => Self::Unblocked(header(request)?),
-            RequestKind::AcknowledgeLosses => Self::Acknowledged(header(request)?),
-            RequestKind::UpdateAndCreateAclConfig => {
+            RequestCode::UnblockQueue => Self::Unblocked(header(request)?),
+            RequestCode::AcknowledgeLosses => Self::Acknowledged(header(request)?),
+            RequestCode::UpdateAndCreateAclConfig => {
                 Self::Account(AccountEffect::Put(header(request)?))
             }
-            RequestKind::DeleteAclConfig => Self::Account(AccountEffect::Deleted(header(request)?)),
-            RequestKind::UpdateGlobalWhiteAddrsConfig => {
+            RequestCode::DeleteAclConfig => Self::Account(AccountEffect::Deleted(header(request)?)),
+            RequestCode::UpdateGlobalWhiteAddrsConfig => {
                 Self::Account(AccountEffect::WhiteList(header(request)?))
             }
-            RequestKind::CreateUser | RequestKind::UpdateUser => {
+            RequestCode::CreateUser | RequestCode::UpdateUser => {
                 Self::User(UserEffect::Put(Body::decode(body)?))
             }
-            RequestKind::DeleteUser => Self::User(UserEffect::Deleted(header(request)?)),
-            RequestKind::CreateAcl | RequestKind::UpdateAcl => {
+            RequestCode::DeleteUser => Self::User(UserEffect::Deleted(header(request)?)),
+            RequestCode::CreateAcl | RequestCode::UpdateAcl => {
                 Self::User(UserEffect::Entries(Body::decode(body)?))
             }
-            RequestKind::DeleteAcl => Self::User(UserEffect::NoEntries(header(request)?)),
-            RequestKind::UpdateBrokerConfig => {
-                return Ok(settings(body, response, RequestKind::GetBrokerConfig));
+            RequestCode::DeleteAcl => Self::User(UserEffect::NoEntries(header(request)?)),
+            RequestCode::UpdateBrokerConfig => {
+                return Ok(settings(body, response, RequestCode::GetBrokerConfig));
             }
-            RequestKind::UpdateNamesrvConfig => {
-                return Ok(settings(body, response, RequestKind::GetNamesrvConfig));
+            RequestCode::UpdateNamesrvConfig => {
+                return Ok(settings(body, response, RequestCode::GetNamesrvConfig));
             }
             // A deletion has no value field, so its `value` is `None`.
-            RequestKind::PutKvConfig | RequestKind::DeleteKvConfig => Self::KeyValue {
+            RequestCode::PutKvConfig | RequestCode::DeleteKvConfig => Self::KeyValue {
                 key: header(request)?,
                 value: header::<PutKvConfigHeader>(request)?.value,
             },
-            RequestKind::ForgetBroker => {
+            RequestCode::ForgetBroker => {
                 let BrokerNameHeader { broker_name } = header(request)?;
                 match request.fields.get(IS_RETIRED) {
                     Some(_) => Self::Retired(broker_name),
@@ -162,7 +162,7 @@ fn attributes_of(changes: &str) -> Attributes {
 ///
 /// An rmq server lists the changed keys in the remark of its response. Keys that do not take effect
 /// at once are skipped, because the server does not show their new values.
-fn settings(body: &[u8], response: &Frame, shown_by: RequestKind) -> Vec<Effect> {
+fn settings(body: &[u8], response: &Frame, shown_by: RequestCode) -> Vec<Effect> {
     let remark = response.remark.as_deref().unwrap_or_default();
 
     let mut effects = Vec::new();

@@ -8,7 +8,7 @@ use rmq_client::session::abilities::Abilities;
 use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
 use rmq_protocol::frame::Request;
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 
 /// A part of a request that some releases ignore.
 struct NewerSetting {
@@ -34,11 +34,11 @@ impl NewerSetting {
     /// The first such part of `request`. `None` if it has none, or if its body cannot be decoded.
     fn of(request: &Request) -> Option<Self> {
         let setting = |name: &str, is_kept_by| Some(Self { name: name.to_owned(), is_kept_by });
-        match request.kind() {
-            RequestKind::UpdateAndCreateTopic => {
+        match request.code {
+            RequestCode::UpdateAndCreateTopic => {
                 Self::of_attributes(attribute_changes(request.fields.get("attributes")?))
             }
-            RequestKind::UpdateAndCreateSubscriptionGroup => {
+            RequestCode::UpdateAndCreateSubscriptionGroup => {
                 let group = SubscriptionGroupConfig::decode(&request.body).ok()?;
                 let attributes =
                     group.attributes.iter().map(|(name, value)| (name.as_str(), value.as_str()));
@@ -49,10 +49,10 @@ impl NewerSetting {
                     found => found,
                 }
             }
-            RequestKind::DeleteSubscriptionGroup if deletes_offsets(request) => {
+            RequestCode::DeleteSubscriptionGroup if deletes_offsets(request) => {
                 setting("the deletion of offsets", Abilities::deletes_offsets)
             }
-            RequestKind::UpdateGlobalWhiteAddrsConfig
+            RequestCode::UpdateGlobalWhiteAddrsConfig
                 if request.fields.get("aclFileFullPath").is_some() =>
             {
                 setting("the choice of an account file", Abilities::selects_account_files)
@@ -66,7 +66,7 @@ impl Admin {
     /// Fails if the broker at `address` would ignore a part of `request`.
     #[doc(hidden)]
     pub async fn refuse_ignored(&self, address: &str, request: &Request) -> Result<()> {
-        if request.kind() == RequestKind::DeleteSubscriptionGroup && !deletes_offsets(request) {
+        if request.code == RequestCode::DeleteSubscriptionGroup && !deletes_offsets(request) {
             return self.refuse_undone_deletion(address, request).await;
         }
         let Some(NewerSetting { name, is_kept_by }) = NewerSetting::of(request) else {
@@ -79,7 +79,7 @@ impl Admin {
         }
 
         let reason = format!("{server} does not support {name}; leave that setting out");
-        Err(ClientError::unsupported(request.kind(), address, reason))
+        Err(ClientError::unsupported(request.code, address, reason))
     }
 
     /// Fails if the broker would create the group again, because the deletion keeps its offsets.
@@ -92,7 +92,7 @@ impl Admin {
             "{server} would create the group again, with default settings; delete its offsets too \
              (--offsets, or -r true for mqadmin), or set autoCreateSubscriptionGroup=false"
         );
-        Err(ClientError::unsupported(request.kind(), address, reason))
+        Err(ClientError::unsupported(request.code, address, reason))
     }
 }
 

@@ -9,7 +9,7 @@ use rmq_protocol::bodies::lists::TopicList;
 use rmq_protocol::bodies::topic_config::{TopicConfig, TopicConfigList, TopicFilterType};
 use rmq_protocol::frame::Request;
 use rmq_protocol::headers::topics::{TopicHeader, UpdateTopicHeader};
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 
 /// Fewer changes are sent one by one.
 pub(super) const SHORTEST_LIST: usize = 32;
@@ -27,22 +27,22 @@ pub(super) fn joined(changes: &[Vec<Request>]) -> Option<Request> {
         let [request] = &steps[..] else { return None };
         requests.push(request);
     }
-    let kind = requests.first()?.kind();
-    if requests.iter().any(|request| request.kind() != kind) {
+    let kind = requests.first()?.code;
+    if requests.iter().any(|request| request.code != kind) {
         return None;
     }
 
     match kind {
-        RequestKind::UpdateAndCreateTopic => {
+        RequestCode::UpdateAndCreateTopic => {
             let topic_config_list = requests.into_iter().map(settings).collect::<Option<_>>()?;
             let body = TopicConfigList { topic_config_list }.encode();
-            Some(Request::of(RequestKind::UpdateAndCreateTopicList).with_body(body))
+            Some(Request::of(RequestCode::UpdateAndCreateTopicList).with_body(body))
         }
-        RequestKind::DeleteTopicInBroker => {
+        RequestCode::DeleteTopicInBroker => {
             let topic = |request| Some(header::<TopicHeader>(request).ok()?.topic);
             let topic_list = requests.into_iter().map(topic).collect::<Option<_>>()?;
             let body = TopicList { broker_addr: None, topic_list }.encode();
-            Some(Request::of(RequestKind::DeleteTopicList).with_body(body))
+            Some(Request::of(RequestCode::DeleteTopicList).with_body(body))
         }
         _ => None,
     }

@@ -178,7 +178,7 @@ impl Admin {
                 }
                 // Fall back to single requests: the valid changes succeed, and each invalid one
                 // gets its own error.
-                Err(ClientError::Broker { .. }) => {}
+                Err(ClientError::Broker { .. } | ClientError::Unsupported { .. }) => {}
                 Err(error) => return changes.iter().map(|_| Err(Failure::from(&error))).collect(),
             }
         }
@@ -208,7 +208,7 @@ impl Admin {
 
         for request in steps {
             let response = self.session.ask(&server.address, server.named(), request).await?;
-            let invalid = |error| ClientError::bad_response(request.kind(), &server.address, error);
+            let invalid = |error| ClientError::bad_response(request.code, &server.address, error);
             effects.extend(Effect::of(request, &response).map_err(invalid)?);
         }
         Ok(effects)

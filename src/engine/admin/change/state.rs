@@ -31,7 +31,7 @@ use rmq_protocol::headers::groups::DeleteSubscriptionGroupHeader;
 use rmq_protocol::headers::rmq_only::{AcknowledgeLossesHeader, MessageOfGroupHeader};
 use rmq_protocol::headers::route::DeleteTopicInNamesrvHeader;
 use rmq_protocol::names::{GroupName, MessageQueue, TopicName};
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_util::properties;
 use rmq_util::properties::Property;
 
@@ -121,7 +121,7 @@ impl<'s> ServerState<'s> {
                 Effect::Account(wanted) => {
                     let config = self
                         .accounts
-                        .get(self.read(RequestKind::GetBrokerClusterAclConfig))
+                        .get(self.read(RequestCode::GetBrokerClusterAclConfig))
                         .await?;
                     // Only the comparison of white lists depends on the number of account files.
                     let files = match wanted {
@@ -155,7 +155,7 @@ impl<'s> ServerState<'s> {
         })
     }
 
-    async fn read<B: Body>(&self, code: RequestKind) -> Result<B> {
+    async fn read<B: Body>(&self, code: RequestCode) -> Result<B> {
         self.admin
             .body_of(
                 &self.server.address,
@@ -172,7 +172,7 @@ impl<'s> ServerState<'s> {
     }
 
     async fn group(&self, name: &GroupName) -> Result<Option<&SubscriptionGroupConfig>, Failure> {
-        let table = self.groups.get(self.read(RequestKind::GetAllSubscriptionGroupConfig)).await?;
+        let table = self.groups.get(self.read(RequestCode::GetAllSubscriptionGroupConfig)).await?;
         Ok(table.subscription_group_table.get(name))
     }
 
@@ -190,7 +190,7 @@ impl<'s> ServerState<'s> {
         }
 
         // The offset of a lite group stays before the unfinished messages of its other lite topics.
-        let request = Request::with_header(RequestKind::SurveyMessage, message);
+        let request = Request::with_header(RequestCode::SurveyMessage, message);
         let fate: MessageFate =
             admin.body_of(&server.address, server.named(), &request, admin.timeout()).await?;
         Ok((fate.finished != Some(true)).then(|| format!("{group} has not passed offset {offset}")))
@@ -222,7 +222,7 @@ impl<'s> ServerState<'s> {
         let ReceiveModeBody { consumer_group: group, mode, topic } = wanted;
         let pops = if self.admin.abilities(&self.server.address).await?.kind == ServerKind::Apache5
         {
-            let modes: ReceiveModes = self.read(RequestKind::GetAllReceiveModes).await?;
+            let modes: ReceiveModes = self.read(RequestCode::GetAllReceiveModes).await?;
             let found =
                 modes.message_request_mode_map.get(topic).and_then(|groups| groups.get(group));
             found.is_some_and(|found| found.mode == ReceiveMode::Pop)
@@ -238,7 +238,7 @@ impl<'s> ServerState<'s> {
         let header = ConsumerGroupHeader { consumer_group: selection.group.clone() };
         let states: Option<Vec<GroupOnBroker>> = self
             .admin
-            .snapshot_of(self.server, Request::with_header(RequestKind::SurveyGroup, &header))
+            .snapshot_of(self.server, Request::with_header(RequestCode::SurveyGroup, &header))
             .await?;
         let is_left =
             states.iter().flatten().flat_map(|state| &state.losses).any(|(topic, _, loss)| {
@@ -253,7 +253,7 @@ impl<'s> ServerState<'s> {
     /// Checks that the server shows the value of `wanted`.
     async fn other_setting(
         &self,
-        shown_by: RequestKind,
+        shown_by: RequestCode,
         wanted: &Property,
         is_respelled: bool,
     ) -> Difference {

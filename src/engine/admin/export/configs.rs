@@ -55,6 +55,7 @@ pub struct Scale {
 impl Admin {
     /// Returns the exported settings of the masters of `target`, and the complete response of each
     /// master.
+    #[doc(hidden)]
     pub async fn export_configs(&self, target: &Target) -> Result<(Configs, Vec<BrokerConfigRow>)> {
         let (masters, slaves): (Vec<_>, Vec<_>) = self
             .broker_configs(target)

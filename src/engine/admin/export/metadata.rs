@@ -31,6 +31,7 @@ impl Admin {
     ///
     /// # Errors
     /// A master does not respond. An incomplete export could be mistaken for a complete one.
+    #[doc(hidden)]
     pub async fn export_metadata(&self, target: &Target, with_retries: bool) -> Result<Metadata> {
         let mut topics: BTreeMap<TopicName, TopicConfig> = BTreeMap::new();
         let mut groups: BTreeMap<GroupName, SubscriptionGroupConfig> = BTreeMap::new();

@@ -144,6 +144,7 @@ impl Admin {
     ///
     /// # Errors
     /// A master does not respond.
+    #[doc(hidden)]
     pub async fn export_metrics(&self, target: &Target) -> Result<Metrics> {
         let mut metrics =
             Metrics { evaluate_report: BTreeMap::new(), total_data: Totals::default() };

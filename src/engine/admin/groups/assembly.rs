@@ -15,19 +15,19 @@ use crate::servers::BrokerAt;
 use crate::traffic::TOPIC_PUT_NUMS;
 use crate::{Admin, for_many};
 use rmq_client::error::{ClientError, Result, none_on};
-use rmq_protocol::bodies::five::reports::GroupStats;
 use rmq_protocol::bodies::groups::heartbeat::MessageModel;
 use rmq_protocol::bodies::groups::time_span::ConsumeTimeSpanBody;
 use rmq_protocol::bodies::snapshots::{
     ConsumedQueue, ConsumedTopic, GroupOnBroker, Loss, LossCause,
 };
+use rmq_protocol::bodies::stats::ConsumeStats;
 use rmq_protocol::frame::Request;
 use rmq_protocol::headers::groups::QueryConsumeTimeSpanHeader;
 use rmq_protocol::light::is_light_queue;
 use rmq_protocol::names::{
     GroupName, MessageQueue, QueueId, QueueOffset, RETRY_TOPIC_PREFIX, TopicName,
 };
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_util::clock::TimestampMs;
 
@@ -68,7 +68,7 @@ impl Assembly {
             async move {
                 let Self { admin, broker, .. } = &assembly;
                 let online = admin.group_connections_at(&group, &broker.address).await?;
-                let is_counted = stats.iter().all(GroupStats::is_counted);
+                let is_counted = stats.iter().all(ConsumeStats::is_counted);
                 let state = assembly.complete(group, stats).await?;
                 let mut state = without_left_topics(GroupOnBroker { online, ..state });
                 // Apache 5 leaves the unacknowledged messages out of its lag. The correction adds
@@ -82,17 +82,17 @@ impl Assembly {
         groups.await.into_iter().collect()
     }
 
-    async fn progress_of(&self, group: &GroupName) -> Result<GroupStats> {
+    async fn progress_of(&self, group: &GroupName) -> Result<ConsumeStats> {
         self.admin.group_stats_of(&self.broker.address, &self.broker.name, group, None).await
     }
 
-    async fn progress_of_all(&self) -> Result<Vec<(GroupName, Vec<GroupStats>)>> {
+    async fn progress_of_all(&self) -> Result<Vec<(GroupName, Vec<ConsumeStats>)>> {
         let address = &self.broker.address;
         let groups = match self.admin.all_group_stats_at(address, false).await {
             Ok(groups) => return Ok(groups),
-            Err(error) if error.is_refused() => self.admin.group_names().await?,
+            Err(error) if error.is_refused() => self.admin.groups_with_retry_topic().await?,
             // The response can be too long for a frame.
-            Err(ClientError::Broker { .. }) => self
+            Err(ClientError::Broker { .. } | ClientError::Unsupported { .. }) => self
                 .admin
                 .user_groups(address)
                 .await?
@@ -115,10 +115,10 @@ impl Assembly {
     pub(super) async fn complete(
         &self,
         group: GroupName,
-        stats: Vec<GroupStats>,
+        stats: Vec<ConsumeStats>,
     ) -> Result<GroupOnBroker> {
         let mut state = GroupOnBroker { group, ..GroupOnBroker::default() };
-        for GroupStats { consume_tps, offset_table } in stats {
+        for ConsumeStats { consume_tps, offset_table } in stats {
             let mut topics = BTreeMap::<TopicName, Vec<ConsumedQueue>>::new();
             for (queue, progress) in offset_table {
                 topics.entry(queue.topic).or_default().push(ConsumedQueue {
@@ -161,7 +161,7 @@ impl Assembly {
             topic: consumed.topic.clone(),
             group: state.group.clone(),
         };
-        let request = Request::with_header(RequestKind::QueryConsumeTimeSpan, &header);
+        let request = Request::with_header(RequestCode::QueryConsumeTimeSpan, &header);
         let spans = match admin
             .body_of::<ConsumeTimeSpanBody>(&broker.address, None, &request, admin.timeout())
             .await

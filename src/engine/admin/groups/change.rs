@@ -12,7 +12,7 @@ use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
 use rmq_protocol::frame::Request;
 use rmq_protocol::headers::groups::DeleteSubscriptionGroupHeader;
 use rmq_protocol::names::GroupName;
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_util::tasks::join_all;
 
 impl Admin {
@@ -75,7 +75,7 @@ impl Admin {
     #[doc(hidden)]
     pub async fn groups_put(&self, target: &Target, list: &str) -> Result<Vec<Outcome>> {
         let body = format!(r#"{{"groupConfigList":{list}}}"#);
-        let request = Request::of(RequestKind::UpdateAndCreateGroupList).with_body(body);
+        let request = Request::of(RequestCode::UpdateAndCreateGroupList).with_body(body);
         Ok(self.change_all(self.view_of_masters(target).await?, request).await)
     }
 
@@ -90,7 +90,7 @@ impl Admin {
     ) -> Result<Vec<Outcome>> {
         let mut body = serde_json::json!(mode);
         body["popShareQueueNum"] = shared.into();
-        let request = Request::of(RequestKind::SetReceiveMode).with_body(body.to_string());
+        let request = Request::of(RequestCode::SetReceiveMode).with_body(body.to_string());
         Ok(self.change_all(self.view_of_masters(target).await?, request).await)
     }
 
@@ -109,21 +109,24 @@ impl Admin {
     /// Returns the settings of `group` on every master that has the group. A master that does not
     /// respond has a row with its error.
     pub async fn group_configs(&self, group: &GroupName) -> Result<Vec<GroupConfigRow>> {
-        let rows = for_all(self.view_of_group(group).await?.masters().present(), |broker| {
-            let admin = self.clone();
-            let group = group.clone();
-            async move {
-                let BrokerAt { cluster, name, address, .. } = broker;
-                let (config, error) = match admin.group_config_at(&address, &group).await {
-                    Ok(config) => (config, None),
-                    Err(error) => (None, Some(Failure::from(&error))),
-                };
-                GroupConfigRow { cluster, broker_name: name, address, config, error }
-            }
-        });
-        let mut rows = rows.await;
-        rows.retain(|row| row.config.is_some() || row.error.is_some());
-        Ok(rows)
+        self.whole(|admin| async move {
+            let rows = for_all(admin.view_of_group(group).await?.masters().present(), |broker| {
+                let admin = admin.clone();
+                let group = group.clone();
+                async move {
+                    let BrokerAt { cluster, name, address, .. } = broker;
+                    let (config, error) = match admin.group_config_at(&address, &group).await {
+                        Ok(config) => (config, None),
+                        Err(error) => (None, Some(Failure::from(&error))),
+                    };
+                    GroupConfigRow { cluster, broker_name: name, address, config, error }
+                }
+            });
+            let mut rows = rows.await;
+            rows.retain(|row| row.config.is_some() || row.error.is_some());
+            Ok(rows)
+        })
+        .await
     }
 
     /// Fills in those `rows` of [`Admin::group_configs`] for which the account may not list all
@@ -131,7 +134,7 @@ impl Admin {
     /// exists.
     #[doc(hidden)]
     pub async fn complete_group_configs(&self, group: &GroupName, rows: &mut [GroupConfigRow]) {
-        let request = with_field(Request::of(RequestKind::GetGroupConfig), "group", group);
+        let request = with_field(Request::of(RequestCode::GetGroupConfig), "group", group);
         for row in
             rows.iter_mut().filter(|row| row.error.as_ref().is_some_and(|error| error.refused))
         {
@@ -157,12 +160,12 @@ pub(crate) fn group_update(group: &SubscriptionGroupConfig) -> Request {
     // Brokers expect changes of attributes, such as `+name`, and keep the other attributes.
     let mut group = group.clone();
     group.attributes.retain(|name, _| name.starts_with(['+', '-']));
-    Request::of(RequestKind::UpdateAndCreateSubscriptionGroup).with_body(group.encode())
+    Request::of(RequestCode::UpdateAndCreateSubscriptionGroup).with_body(group.encode())
 }
 
 pub fn group_deletion(group: &GroupName, remove_offset: bool) -> Request {
     let header = DeleteSubscriptionGroupHeader { group_name: group.clone(), remove_offset };
-    let request = Request::with_header(RequestKind::DeleteSubscriptionGroup, &header);
+    let request = Request::with_header(RequestCode::DeleteSubscriptionGroup, &header);
     // Apache 5 has renamed the field.
     with_field(request, "cleanOffset", remove_offset)
 }

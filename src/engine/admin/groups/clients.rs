@@ -10,7 +10,7 @@ use rmq_protocol::bodies::groups::connections::ConsumerConnection;
 use rmq_protocol::bodies::snapshots::GroupOnBroker;
 use rmq_protocol::frame::Request;
 use rmq_protocol::names::GroupName;
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::version::version_name;
 use rmq_util::tasks::join_all;
 
@@ -20,60 +20,63 @@ impl Admin {
     /// # Errors
     /// A broker does not return its clients.
     pub async fn clients(&self) -> Result<Vec<ClientRow>> {
-        let mut rows = Vec::new();
-        let nodes = self.view().await?.present();
-        let tables = for_all(
-            Vec::from_iter(nodes.iter().filter(|node| node.is_master()).cloned()),
-            |broker| {
-                let admin = self.clone();
-                async move { admin.producers_of(&broker.address).await }
-            },
-        );
+        self.whole(|admin| async move {
+            let mut rows = Vec::new();
+            let nodes = admin.view().await?.present();
+            let tables = for_all(
+                Vec::from_iter(nodes.iter().filter(|node| node.is_master()).cloned()),
+                |broker| {
+                    let admin = admin.clone();
+                    async move { admin.producers_of(&broker.address).await }
+                },
+            );
 
-        for table in tables.await {
-            let table = match table {
-                Err(error) if error.is_unsupported() => {
-                    self.warn(format!("cannot read the producers: {error}"));
-                    continue;
+            for table in tables.await {
+                let table = match table {
+                    Err(error) if error.is_unsupported() => {
+                        admin.warn(format!("cannot read the producers: {error}"));
+                        continue;
+                    }
+                    table => table?,
+                };
+                for (group, producers) in table.data {
+                    // Each consumer has such a producer, for messages that it could not consume.
+                    if group.as_str() == "CLIENT_INNER_PRODUCER" {
+                        continue;
+                    }
+                    rows.extend(producers.into_iter().map(|producer| ClientRow {
+                        kind: "producer",
+                        group: group.clone(),
+                        address: producer.address().to_owned(),
+                        client_id: producer.client_id,
+                        language: producer.language.name(),
+                        version: version_name(producer.version),
+                    }));
                 }
-                table => table?,
-            };
-            for (group, producers) in table.data {
-                // Each consumer has such a producer, for messages that it could not consume.
-                if group.as_str() == "CLIENT_INNER_PRODUCER" {
-                    continue;
-                }
-                rows.extend(producers.into_iter().map(|producer| ClientRow {
-                    kind: "producer",
+            }
+
+            for (group, online) in admin.online_groups(one_of_each_name(nodes)).await? {
+                let members = online.connection_set.into_iter();
+                rows.extend(members.map(|member| ClientRow {
+                    kind: "consumer",
                     group: group.clone(),
-                    address: producer.address().to_owned(),
-                    client_id: producer.client_id,
-                    language: producer.language.name(),
-                    version: version_name(producer.version),
+                    client_id: member.client_id,
+                    address: member.client_addr,
+                    language: member.language.name(),
+                    version: version_name(member.version),
                 }));
             }
-        }
 
-        for (group, online) in self.online_groups(one_of_each_name(nodes)).await? {
-            let members = online.connection_set.into_iter();
-            rows.extend(members.map(|member| ClientRow {
-                kind: "consumer",
-                group: group.clone(),
-                client_id: member.client_id,
-                address: member.client_addr,
-                language: member.language.name(),
-                version: version_name(member.version),
-            }));
-        }
-
-        // A producer is connected to several brokers.
-        rows.sort_by(|a, b| {
-            (&a.client_id, &a.group, a.kind).cmp(&(&b.client_id, &b.group, b.kind))
-        });
-        rows.dedup_by(|next, row| {
-            (&next.client_id, &next.group, next.kind) == (&row.client_id, &row.group, row.kind)
-        });
-        Ok(rows)
+            // A producer is connected to several brokers.
+            rows.sort_by(|a, b| {
+                (&a.client_id, &a.group, a.kind).cmp(&(&b.client_id, &b.group, b.kind))
+            });
+            rows.dedup_by(|next, row| {
+                (&next.client_id, &next.group, next.kind) == (&row.client_id, &row.group, row.kind)
+            });
+            Ok(rows)
+        })
+        .await
     }
 
     /// The groups of users that have members, once for each of `brokers` that knows members.
@@ -82,7 +85,7 @@ impl Admin {
         brokers: Vec<BrokerAt>,
     ) -> Result<Vec<(GroupName, ConsumerConnection)>> {
         let (names, with_retries, behind_proxies) =
-            tokio::join!(self.all_group_names(), self.group_names(), self.proxy_members());
+            tokio::join!(self.group_names(), self.groups_with_retry_topic(), self.proxy_members());
         let mut names = names?;
         // Members stay online after the deletion of their group.
         names.extend(with_retries?);
@@ -104,7 +107,7 @@ impl Admin {
         broker: &BrokerAt,
         names: &BTreeSet<GroupName>,
     ) -> Result<Vec<(GroupName, ConsumerConnection)>> {
-        let request = Request::of(RequestKind::SurveyGroups);
+        let request = Request::of(RequestCode::SurveyGroups);
         let mut remaining = names.clone();
         let mut all = Vec::new();
         for GroupOnBroker { group, online, .. } in

@@ -15,8 +15,8 @@ use crate::toolkit::transfer::deliveries::OpenDeliveries;
 use crate::toolkit::transfer::reading::records;
 use crate::{Admin, Gap};
 use rmq_client::error::{ClientError, Result};
-use rmq_protocol::bodies::five::reports::GroupStats;
 use rmq_protocol::bodies::snapshots::GroupOnBroker;
+use rmq_protocol::bodies::stats::ConsumeStats;
 use rmq_protocol::names::{BrokerName, GroupName, MessageQueue, QueueOffset};
 use rmq_util::clock::TimestampMs;
 use rmq_util::tasks::join_all;
@@ -31,7 +31,10 @@ pub enum Counting {
 }
 
 impl Counting {
-    pub(crate) fn corrected(admin: &Admin) -> Self {
+    pub(crate) fn of(admin: &Admin) -> Self {
+        if admin.keeps_reported_lag {
+            return Self::Reported;
+        }
         Self::Corrected(Arc::new(Corrections::new(admin)))
     }
 }
@@ -49,7 +52,7 @@ impl Corrections {
     }
 
     /// Corrects the queues whose brokers have not counted the lag themselves.
-    pub async fn correct_stats(&self, group: &GroupName, stats: &mut GroupStats) -> Result<()> {
+    pub async fn correct_stats(&self, group: &GroupName, stats: &mut ConsumeStats) -> Result<()> {
         if stats.is_counted() {
             return Ok(());
         }

@@ -59,7 +59,7 @@ impl_result_row! { GroupForecast: row.group, row.error; }
 impl Admin {
     /// Returns the groups of users and, if `with_internal` is true, all others.
     pub async fn group_forecasts(&self, with_internal: bool) -> Result<Vec<GroupForecast>> {
-        let mut groups = self.groups_with(with_internal, &Counting::corrected(self)).await?;
+        let mut groups = self.groups_with(with_internal, &Counting::of(self)).await?;
         groups.retain(|(row, _)| with_internal || is_user_group(&row.group));
         Ok(groups.into_iter().map(|(row, state)| GroupForecast::new(row, &state)).collect())
     }
@@ -74,7 +74,7 @@ impl Admin {
         // A mistyped topic must not give a lag of 0.
         for topic in topics {
             let auxiliary = self.for_auxiliary_query();
-            auxiliary.route(topic).await.inspect_err(|_| self.adopt_gaps(&auxiliary))?;
+            auxiliary.topic_route(topic).await.inspect_err(|_| self.adopt_gaps(&auxiliary))?;
         }
 
         let GroupSnapshot { mut groups, mut gaps } =

@@ -11,17 +11,17 @@ use crate::topics::reports::{Part, total};
 use crate::view::{GroupProgress, ProgressRow};
 use crate::{Admin, Gap};
 use rmq_client::error::{ClientError, Result, none_on, unreadable_body};
-use rmq_protocol::bodies::five::reports::GroupStats;
 use rmq_protocol::bodies::groups::connections::{ConsumerConnection, ProducerConnection};
 use rmq_protocol::bodies::groups::running_info::ConsumerRunningInfo;
 use rmq_protocol::bodies::route::{BrokerData, TopicRouteData};
+use rmq_protocol::bodies::stats::ConsumeStats;
 use rmq_protocol::frame::Request;
 use rmq_protocol::headers::clients::{
     ConsumerGroupHeader, ConsumerRunningInfoHeader, ProducerGroupHeader,
 };
 use rmq_protocol::light::is_light_queue;
 use rmq_protocol::names::{BrokerName, ClientId, GroupName, TopicName, retry_topic};
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
 
 impl Admin {
@@ -34,11 +34,11 @@ impl Admin {
         group: &GroupName,
         topic: Option<&TopicName>,
     ) -> Result<GroupProgress> {
-        self.counted_progress(group, topic, &Counting::corrected(self)).await
+        self.counted_progress(group, topic, &Counting::of(self)).await
     }
 
     #[doc(hidden)]
-    pub async fn counted_progress(
+    pub(crate) async fn counted_progress(
         &self,
         group: &GroupName,
         topic: Option<&TopicName>,
@@ -62,8 +62,8 @@ impl Admin {
         &self,
         group: &GroupName,
         topic: Option<&TopicName>,
-    ) -> Result<(GroupStats, Vec<Outcome>)> {
-        let route = match self.for_auxiliary_query().route(&retry_topic(group)).await {
+    ) -> Result<(ConsumeStats, Vec<Outcome>)> {
+        let route = match self.for_auxiliary_query().topic_route(&retry_topic(group)).await {
             // A pull consumer has no retry topic, and on Apache 5 neither has a group that pops.
             unknown @ Err(ClientError::NoRoute { .. }) => unknown,
             route => Ok(route?),
@@ -168,7 +168,7 @@ impl Admin {
     ) -> Vec<Part> {
         let queues = parts.iter().flatten().flat_map(|stats| stats.offset_table.keys());
         let is_consumed = queues.map(|queue| &queue.topic).any(|consumed| consumed == topic);
-        match self.for_auxiliary_query().route(topic).await {
+        match self.for_auxiliary_query().topic_route(topic).await {
             Ok(route) if is_consumed => {
                 self.group_stats_on(route.broker_datas, group, Some(topic)).await
             }
@@ -182,12 +182,13 @@ impl Admin {
     /// Returns the members of `group` that are online, and its subscriptions. Returns `None` if no
     /// member is online.
     pub async fn group_connections(&self, group: &GroupName) -> Result<Option<ConsumerConnection>> {
-        Ok(self.members(group).await?.map(|(online, _)| online))
+        self.whole(|admin| async move { Ok(admin.members(group).await?.map(|(online, _)| online)) })
+            .await
     }
 
     /// Like [`Admin::group_connections`], with the address of the broker that knows the members.
     async fn members(&self, group: &GroupName) -> Result<Option<(ConsumerConnection, String)>> {
-        let no_route = match self.for_auxiliary_query().route(&retry_topic(group)).await {
+        let no_route = match self.for_auxiliary_query().topic_route(&retry_topic(group)).await {
             Err(error @ ClientError::NoRoute { .. }) => error,
             route => {
                 let brokers = route?.broker_datas;
@@ -225,13 +226,14 @@ impl Admin {
     }
 
     /// Like [`Admin::group_connections`], but asks only the broker at `address`.
+    #[doc(hidden)]
     pub async fn group_connections_at(
         &self,
         group: &GroupName,
         address: &str,
     ) -> Result<Option<ConsumerConnection>> {
         let header = ConsumerGroupHeader { consumer_group: group.clone() };
-        let request = Request::with_header(RequestKind::GetConsumerConnectionList, &header);
+        let request = Request::with_header(RequestCode::GetConsumerConnectionList, &header);
         let outcome = self.body_of(address, None, &request, self.timeout()).await;
         none_on(ResponseCode::ConsumerNotOnline, outcome)
     }
@@ -242,16 +244,15 @@ impl Admin {
         group: &GroupName,
         topic: &TopicName,
     ) -> Result<ProducerConnection> {
-        let route = self.for_auxiliary_query().route(topic).await?;
-        let no_queue =
-            || ClientError::NoQueue { topic: topic.clone(), wanted: "readable".to_owned() };
+        let route = self.for_auxiliary_query().topic_route(topic).await?;
+        let no_queue = || ClientError::no_readable_queue(topic);
         let broker = route.broker_datas.first().ok_or_else(no_queue)?;
         let name = &broker.broker_name;
         let no_broker = || ClientError::NoBroker { broker: name.clone() };
         let address = broker.any_addr().ok_or_else(no_broker)?;
 
         let header = ProducerGroupHeader { producer_group: group.clone() };
-        let request = Request::with_header(RequestKind::GetProducerConnectionList, &header);
+        let request = Request::with_header(RequestCode::GetProducerConnectionList, &header);
         self.body_of(address, Some(name), &request, self.timeout()).await
     }
 
@@ -282,6 +283,7 @@ impl Admin {
     }
 
     /// Like [`Admin::running_info`], through the broker at `address` and without thread stacks.
+    #[doc(hidden)]
     pub async fn running_info_at(
         &self,
         address: &str,
@@ -305,9 +307,9 @@ impl Admin {
             client_id: client.clone(),
             jstack_enable: with_stacks,
         };
-        let request = Request::with_header(RequestKind::GetConsumerRunningInfo, &header);
+        let request = Request::with_header(RequestCode::GetConsumerRunningInfo, &header);
         let response = self.session().ask_within(address, None, &request, timeout).await?;
-        RunningReport::decode(response.body()).map_err(unreadable_body(request.kind(), address))
+        RunningReport::decode(response.body()).map_err(unreadable_body(request.code, address))
     }
 
     /// The members that `brokers` or proxies know, and the address of a broker that may know them.
@@ -332,7 +334,7 @@ impl Admin {
         brokers: &[BrokerData],
     ) -> Result<Option<(ConsumerConnection, String)>> {
         let header = ConsumerGroupHeader { consumer_group: group.clone() };
-        let request = Request::with_header(RequestKind::GetConsumerConnectionList, &header);
+        let request = Request::with_header(RequestCode::GetConsumerConnectionList, &header);
 
         let mut failed = None;
         for broker in brokers {
@@ -348,7 +350,7 @@ impl Admin {
     }
 }
 
-fn progress_rows(stats: GroupStats) -> impl Iterator<Item = ProgressRow> {
+fn progress_rows(stats: ConsumeStats) -> impl Iterator<Item = ProgressRow> {
     stats.offset_table.into_iter().map(|(queue, offsets)| ProgressRow {
         topic: queue.topic,
         broker_name: queue.broker_name,

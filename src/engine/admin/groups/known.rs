@@ -14,7 +14,7 @@ use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupTable;
 use rmq_protocol::bodies::snapshots::GroupStatus;
 use rmq_protocol::frame::Request;
 use rmq_protocol::names::{BrokerName, GroupName};
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_util::tasks::join_all;
 use rmq_util::text::escaping::quoted;
 
@@ -108,7 +108,7 @@ impl Admin {
 
     /// The settings of all groups on the broker at `address`.
     pub(crate) async fn group_table_at(&self, address: &str) -> Result<SubscriptionGroupTable> {
-        let request = Request::of(RequestKind::GetAllSubscriptionGroupConfig);
+        let request = Request::of(RequestCode::GetAllSubscriptionGroupConfig);
         self.body_of(address, None, &request, self.timeout()).await
     }
 

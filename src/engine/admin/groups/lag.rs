@@ -13,15 +13,16 @@ use crate::Admin;
 use crate::servers::maintenance::with_field;
 use crate::topics::reports::{Part, group_stats_request};
 use rmq_client::error::{ClientError, Result};
-use rmq_protocol::bodies::five::reports::{AllGroupStats, FIELDS_OF_5, GroupStats};
+use rmq_protocol::bodies::five::reports::FIELDS_OF_5;
 use rmq_protocol::bodies::groups::connections::ConsumerConnection;
 use rmq_protocol::bodies::route::BrokerData;
+use rmq_protocol::bodies::stats::{ConsumeStats, ConsumeStatsList};
 use rmq_protocol::bodies::topic_config::TopicConfig;
 use rmq_protocol::frame::Request;
 use rmq_protocol::headers::groups::GetBrokerConsumeStatsHeader;
 use rmq_protocol::light::is_light_queue;
 use rmq_protocol::names::{GroupName, MessageQueue, TopicName};
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 
 impl Admin {
     /// Like [`Admin::consume_stats_of`], with all fields of the response, and always for the read queues.
@@ -30,14 +31,14 @@ impl Admin {
         &self,
         address: &str,
         ordered_only: bool,
-    ) -> Result<Vec<(GroupName, Vec<GroupStats>)>> {
+    ) -> Result<Vec<(GroupName, Vec<ConsumeStats>)>> {
         let header = GetBrokerConsumeStatsHeader { is_order: ordered_only };
-        let request = Request::with_header(RequestKind::GetBrokerConsumeStats, &header);
+        let request = Request::with_header(RequestCode::GetBrokerConsumeStats, &header);
         // With this field, a broker of rmq counts the lag itself. Apache ignores the field.
         let request = with_field(request, FIELDS_OF_5, true);
         // The broker reads its commit log for the response.
         let (all, topics) = tokio::join!(
-            self.body_of::<AllGroupStats>(address, None, &request, self.timeout() * 3),
+            self.body_of::<ConsumeStatsList>(address, None, &request, self.timeout() * 3),
             Box::pin(self.topic_configs_at(address, &[]))
         );
         let mut groups = Vec::from_iter(all?.consume_stats_list.into_iter().flatten());
@@ -62,7 +63,7 @@ impl Admin {
         &self,
         address: &str,
         group: &GroupName,
-        stats: &mut GroupStats,
+        stats: &mut ConsumeStats,
         topics: &BTreeMap<TopicName, TopicConfig>,
     ) -> Result<()> {
         let mut wanted =
@@ -70,7 +71,7 @@ impl Admin {
         wanted.retain(|topic| topics.contains_key(topic));
         for topic in wanted {
             let request = group_stats_request(group, Some(&topic));
-            let new: GroupStats = self.body_of(address, None, &request, self.timeout()).await?;
+            let new: ConsumeStats = self.body_of(address, None, &request, self.timeout()).await?;
             stats.offset_table.retain(|queue, _| queue.topic != topic);
             stats.offset_table.extend(new.offset_table);
         }
@@ -125,7 +126,7 @@ impl MissingQueues {
         if let Some(brokers) = self.routes.lock().get(topic) {
             return brokers.clone();
         }
-        let brokers = match self.admin.for_auxiliary_query().route(topic).await {
+        let brokers = match self.admin.for_auxiliary_query().topic_route(topic).await {
             Err(ClientError::NoRoute { .. }) => Vec::new(),
             route => self.admin.or_gap(route).map(|route| route.broker_datas).unwrap_or_default(),
         };

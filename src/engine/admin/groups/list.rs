@@ -34,18 +34,17 @@ impl Admin {
     /// Like [`Admin::group_list`], with the status of each group.
     #[doc(hidden)]
     pub async fn group_summaries(&self) -> Result<Vec<GroupSummary>> {
-        let groups = self.groups_with(false, &Counting::corrected(self)).await?;
+        let groups = self.groups_with(false, &Counting::of(self)).await?;
         Ok(groups.into_iter().map(|(row, state)| state.summary(row.group)).collect())
     }
 
     /// Returns all groups that brokers know, with their members and their lag.
     pub async fn group_list(&self) -> Result<Vec<GroupRow>> {
-        self.counted_group_list(&Counting::corrected(self)).await
-    }
-
-    #[doc(hidden)]
-    pub async fn counted_group_list(&self, counting: &Counting) -> Result<Vec<GroupRow>> {
-        Ok(self.groups_with(false, counting).await?.into_iter().map(|(row, _)| row).collect())
+        self.whole(|admin| async move {
+            let groups = admin.groups_with(false, &Counting::of(&admin)).await?;
+            Ok(groups.into_iter().map(|(row, _)| row).collect())
+        })
+        .await
     }
 
     /// Replaces the rate of finished messages in each row with that of received ones, which mqadmin shows.
@@ -76,8 +75,10 @@ impl Admin {
     ) -> Result<Vec<(GroupRow, GroupState)>> {
         // The snapshot records the absent masters, so the query for the names need not.
         let auxiliary = self.for_auxiliary_query();
-        let (names, GroupSnapshot { mut groups, gaps }) =
-            tokio::try_join!(auxiliary.group_names(), self.counted_group_snapshot(None, counting))?;
+        let (names, GroupSnapshot { mut groups, gaps }) = tokio::try_join!(
+            auxiliary.groups_with_retry_topic(),
+            self.counted_group_snapshot(None, counting)
+        )?;
 
         // `names` has the groups with a retry topic, sorted. These are listed even if internal.
         groups.retain(|group, _| {

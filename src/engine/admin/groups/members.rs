@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::groups::counting::Counting;
 use crate::view::Backlog;
 use crate::{Admin, for_all};
 use rmq_client::error::Result;
@@ -106,6 +105,7 @@ pub fn troubles(info: &ConsumerRunningInfo, now: TimestampMs) -> Vec<(&MessageQu
     found.collect()
 }
 
+#[doc(hidden)]
 impl Admin {
     /// Returns the running info of each of `members` of `group`, or the error.
     pub async fn running_infos(
@@ -119,7 +119,6 @@ impl Admin {
     }
 
     /// Like [`Admin::running_infos`], with the fields of RocketMQ 5 apart.
-    #[doc(hidden)]
     pub async fn running_reports(
         &self,
         group: &GroupName,
@@ -141,7 +140,7 @@ impl Admin {
     /// the last consumed and the last stored message of a queue.
     pub async fn group_backlogs(&self, group: &GroupName) -> Result<Vec<Backlog>> {
         // The result is for `rmq mqadmin`, which shows the lag as the brokers report it.
-        let progress = self.counted_progress(group, None, &Counting::Reported).await?;
+        let progress = self.with_reported_lag().group_progress(group, None).await?;
         let mut backlogs: BTreeMap<TopicName, Backlog> = BTreeMap::new();
         for row in &progress.queues {
             let entry = backlogs.entry(row.topic.clone());

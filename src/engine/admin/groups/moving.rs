@@ -12,7 +12,7 @@ use rmq_protocol::frame::Request;
 use rmq_protocol::headers::offsets::{OffsetReply, QueryConsumerOffsetHeader, ResetOffsetHeader};
 use rmq_protocol::headers::rmq_only::{SAVE_ALL, SAVE_LATER};
 use rmq_protocol::names::{BrokerName, GroupName, MessageQueue, QueueOffset};
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_util::clock::TimestampMs;
 
@@ -45,7 +45,7 @@ impl Admin {
             queue_id: queue.queue_id,
         };
         let request = with_field(
-            Request::with_header(RequestKind::QueryConsumerOffset, &header),
+            Request::with_header(RequestCode::QueryConsumerOffset, &header),
             "setZeroIfNotFound",
             false,
         );
@@ -53,7 +53,7 @@ impl Admin {
         let Some(response) = none_on(ResponseCode::QueryNotFound, response)? else {
             return Ok(None);
         };
-        Ok(response.header::<OffsetReply>().map_err(unreadable(request.kind(), address))?.offset)
+        Ok(response.header::<OffsetReply>().map_err(unreadable(request.code, address))?.offset)
     }
 
     /// Moves a group that has no members online. Returns the failure of each change, if any.
@@ -188,7 +188,7 @@ impl Admin {
         match self.check_offset(address, group, change).await {
             // The broker may hold a pending reset, which hides the new offset. Only another reset
             // replaces it.
-            Err(ClientError::Broker { code: ResponseCode::SystemError, .. })
+            Err(ClientError::NotApplied { .. })
                 if self.abilities(address).await?.holds_resets() =>
             {
                 self.reset_queue_at(address, group, change).await?;
@@ -222,17 +222,9 @@ impl Admin {
         }
 
         let current = current.map_or("none".to_owned(), |offset| offset.to_string());
-        // `complete_move` recognizes a move that has had no effect by the code `SystemError`.
-        Err(ClientError::Broker {
-            request: RequestKind::UpdateConsumerOffset.to_code(),
-            code: ResponseCode::SystemError,
-            remark: format!(
-                "it has accepted offset {after} for queue {}, but has {current}",
-                queue.queue_id
-            ),
-            broker: Some(queue.broker_name.clone()),
-            address: address.to_owned(),
-        })
+        let problem =
+            format!("has accepted offset {after} for queue {}, but has {current}", queue.queue_id);
+        Err(ClientError::NotApplied { address: address.to_owned(), problem })
     }
 
     /// Moves `group` with its members in one queue. The broker must be able to reset single queues.
@@ -249,7 +241,7 @@ impl Admin {
             timestamp: TimestampMs(0),
             is_force: true,
         };
-        let request = Request::with_header(RequestKind::InvokeBrokerToResetOffset, &header);
+        let request = Request::with_header(RequestCode::InvokeBrokerToResetOffset, &header);
         let request = with_field(with_field(request, "queueId", queue.queue_id), "offset", offset);
         self.send_reset(address, &request).await.map(drop)
     }
@@ -264,7 +256,7 @@ impl Admin {
         let body: ResetOffsetBody = self.body_of(address, None, request, self.timeout()).await?;
         if body.offset_table.is_empty() {
             return Err(ClientError::bad_response(
-                request.kind(),
+                request.code,
                 address,
                 "it names no queue that has moved",
             ));

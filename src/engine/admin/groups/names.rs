@@ -12,22 +12,26 @@ use rmq_protocol::names::{GroupName, RETRY_TOPIC_PREFIX, TopicName, owner_of};
 
 impl Admin {
     /// Returns the consumer groups that have a retry topic, sorted.
-    pub async fn group_names(&self) -> Result<Vec<GroupName>> {
+    #[doc(hidden)]
+    pub async fn groups_with_retry_topic(&self) -> Result<Vec<GroupName>> {
         let owners = self.retry_topics().await?.into_iter().map(|(_, group)| group);
         Ok(Vec::from_iter::<BTreeSet<_>>(owners.collect()))
     }
 
-    /// The names of the groups that [`Admin::group_list`] has.
-    #[doc(hidden)]
-    pub async fn all_group_names(&self) -> Result<BTreeSet<GroupName>> {
-        let (with_retries, known) = tokio::join!(self.group_names(), self.known_groups());
-        let mut groups = BTreeSet::from_iter(with_retries?);
-        if self.is_like_mqadmin {
-            groups.extend(self.groups_of_masters().await?);
-        }
-        groups.retain(|group| known.has(group));
-        groups.extend(known.of_users().cloned());
-        Ok(groups)
+    /// Returns the names of the groups that [`Admin::group_list`] has.
+    pub async fn group_names(&self) -> Result<BTreeSet<GroupName>> {
+        self.whole(|admin| async move {
+            let (with_retries, known) =
+                tokio::join!(admin.groups_with_retry_topic(), admin.known_groups());
+            let mut groups = BTreeSet::from_iter(with_retries?);
+            if admin.is_like_mqadmin {
+                groups.extend(admin.groups_of_masters().await?);
+            }
+            groups.retain(|group| known.has(group));
+            groups.extend(known.of_users().cloned());
+            Ok(groups)
+        })
+        .await
     }
 
     /// Returns all retry topics, each with its group.

@@ -2,9 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::groups::moving::OffsetChange;
 use crate::servers::BrokerAt;
-use crate::servers::outcome::{Failure, Outcome};
+use crate::servers::outcome::Failure;
 use crate::{Admin, for_all};
 use rmq_client::consume::pull::first_offset_since;
 use rmq_client::error::Result;
@@ -13,7 +12,7 @@ use rmq_protocol::frame::Request;
 use rmq_protocol::headers::offsets::ResetOffsetHeader;
 use rmq_protocol::name_rules::TOOLS_GROUP;
 use rmq_protocol::names::{BrokerName, GroupName, MessageQueue, QueueOffset, TopicName};
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_util::clock::TimestampMs;
 use rmq_util::text::INPUT_LOG;
 
@@ -78,9 +77,10 @@ pub fn reset_request(
     let group = group.clone();
     let topic = topic.clone();
     let header = ResetOffsetHeader { topic, group, timestamp: moment, is_force: force };
-    Request::with_header(RequestKind::InvokeBrokerToResetOffset, &header)
+    Request::with_header(RequestCode::InvokeBrokerToResetOffset, &header)
 }
 
+#[doc(hidden)]
 impl Admin {
     /// Returns the offsets of `group` in each queue of `topic` that it consumes, sorted by broker and queue
     /// id. A queue whose offsets cannot be read has its failure instead.
@@ -198,46 +198,8 @@ impl Admin {
         }
     }
 
-    /// Stores offsets for `group` on the brokers (request code 15). Returns the failure, if any,
-    /// for each offset. Members that are online do not notice the change, and overwrite it with
-    /// their own offsets.
-    pub async fn store_offsets(
-        &self,
-        group: &GroupName,
-        offsets: &[(MessageQueue, QueueOffset)],
-    ) -> Vec<Option<Failure>> {
-        let changes = offsets.iter().cloned().map(|(queue, after)| OffsetChange {
-            queue,
-            before: None,
-            after,
-        });
-        self.move_offsets(group, &Vec::from_iter(changes)).await
-    }
-
-    /// Makes every master of `topic` tell the members of `group` to continue at `goal` (request
-    /// code 222), forwards or backwards. Does nothing if no time stands for `goal`.
-    pub async fn tell_members(
-        &self,
-        group: &GroupName,
-        topic: &TopicName,
-        goal: Goal,
-    ) -> Result<Vec<Outcome>> {
-        if !goal.can_be_told() {
-            return Ok(Vec::new());
-        }
-        let view = self.view_of_topic(topic).await?;
-
-        let mut outcomes = view.absent_outcomes();
-        for master in view.masters().present() {
-            let result = self.tell_members_on(&master, group, topic, goal, true).await;
-            outcomes.push(master.outcome(result.err().map(Failure::from)));
-        }
-        Ok(outcomes)
-    }
-
     /// Like [`Admin::tell_members`] for one master. Without `may_skip`, offsets only move
     /// backwards. A broker that holds resets ignores this flag.
-    #[doc(hidden)]
     pub async fn tell_members_on(
         &self,
         master: &BrokerAt,

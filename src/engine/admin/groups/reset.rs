@@ -10,9 +10,8 @@ use crate::groups::moving::OffsetChange;
 use crate::topics::reports::topic_stats_request;
 use crate::view::{OffsetReset, RollbackRow, TargetRow};
 use rmq_client::error::{ClientError, Result};
-use rmq_protocol::bodies::five::reports::TopicStats;
 use rmq_protocol::bodies::route::BrokerData;
-use rmq_protocol::bodies::stats::OffsetWrapper;
+use rmq_protocol::bodies::stats::{QueueProgress, TopicStatsTable};
 use rmq_protocol::names::{GroupName, MessageQueue, QueueId, QueueOffset, TopicName};
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_protocol::version::Language;
@@ -109,7 +108,7 @@ impl Admin {
         reset: &Reset,
         brokers: &[BrokerData],
     ) -> Result<Vec<RollbackRow>> {
-        let route = self.for_auxiliary_query().route(&reset.topic).await?;
+        let route = self.for_auxiliary_query().topic_route(&reset.topic).await?;
         let mut rows = Vec::new();
         for broker in brokers {
             let Some(address) = broker.any_addr() else { continue };
@@ -129,7 +128,7 @@ impl Admin {
         reset: &Reset,
         address: &str,
         queues: i32,
-    ) -> Result<Vec<(MessageQueue, OffsetWrapper)>> {
+    ) -> Result<Vec<(MessageQueue, QueueProgress)>> {
         let stats = self.group_stats_at(address, &reset.group).await?;
         let of_topic = |queue: &MessageQueue| queue.topic == reset.topic;
         let known: Vec<_> =
@@ -139,15 +138,15 @@ impl Admin {
         }
 
         let request = topic_stats_request(&reset.topic);
-        let table: TopicStats = self.body_of(address, None, &request, self.timeout()).await?;
+        let table: TopicStatsTable = self.body_of(address, None, &request, self.timeout()).await?;
         let is_readable = |queue: &MessageQueue| (0..queues).contains(&queue.queue_id.0);
         let ends = table.offset_table.0.into_iter().filter(|(queue, _)| is_readable(queue));
         Ok(ends
             .map(|(queue, ends)| {
-                let offsets = OffsetWrapper {
+                let offsets = QueueProgress {
                     broker_offset: ends.max_offset,
                     consumer_offset: ends.min_offset,
-                    ..OffsetWrapper::default()
+                    ..QueueProgress::default()
                 };
                 (queue, offsets)
             })
@@ -160,7 +159,7 @@ impl Admin {
         &self,
         reset: &Reset,
         queue: &MessageQueue,
-        offsets: OffsetWrapper,
+        offsets: QueueProgress,
     ) -> Result<RollbackRow> {
         let requested = self.offset_at(queue, reset.time).await?;
         let moves = reset.force || requested <= offsets.consumer_offset;

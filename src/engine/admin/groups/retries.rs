@@ -34,7 +34,7 @@ use rmq_protocol::names::{
     BrokerName, DEAD_LETTER_TOPIC_PREFIX, GroupName, MessageQueue, QueueId, QueueOffset, TopicName,
     is_group_topic, pop_retry_topics, retry_topic,
 };
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_util::properties;
 use rmq_util::text::INPUT_LOG;
 
@@ -144,7 +144,7 @@ impl Retries {
         if admin.abilities(&master.address).await?.kind != ServerKind::Apache4 {
             let header =
                 GroupTopicHeader { group: group.clone(), topic: topic.clone(), readable: None };
-            let request = Request::with_header(RequestKind::SurveyReader, &header);
+            let request = Request::with_header(RequestCode::SurveyReader, &header);
             let name = Some(&master.name);
             match admin.body_of::<Reader>(&master.address, name, &request, admin.timeout()).await {
                 Ok(reader) if reader.reads_retries == Some(false) => {}

@@ -23,7 +23,7 @@ use rmq_protocol::bodies::snapshots::{ConsumedQueue, ConsumedTopic, GroupOnBroke
 use rmq_protocol::frame::Request;
 use rmq_protocol::headers::clients::ConsumerGroupHeader;
 use rmq_protocol::names::{ClientId, GroupName, MessageQueue, RETRY_TOPIC_PREFIX};
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_util::tasks::join_all;
 
 /// The running info of each member of a group.
@@ -142,10 +142,10 @@ struct BrokerGroups {
 impl Admin {
     /// The state of all groups, or of the group `only`.
     pub async fn group_snapshot(&self, only: Option<&GroupName>) -> Result<GroupSnapshot> {
-        self.counted_group_snapshot(only, &Counting::corrected(self)).await
+        self.counted_group_snapshot(only, &Counting::of(self)).await
     }
 
-    pub async fn counted_group_snapshot(
+    pub(crate) async fn counted_group_snapshot(
         &self,
         only: Option<&GroupName>,
         counting: &Counting,
@@ -178,7 +178,7 @@ impl Admin {
         brokers: Vec<BrokerAt>,
         only: Option<&GroupName>,
     ) -> GroupSnapshot {
-        self.counted_snapshot_on(brokers, only, &Counting::corrected(self)).await
+        self.counted_snapshot_on(brokers, only, &Counting::of(self)).await
     }
 
     /// The state of all groups, or of the group `only`, on `brokers`. Asks one node of each broker
@@ -329,10 +329,10 @@ impl Admin {
     ) -> Result<BrokerGroups> {
         let request = match only.clone() {
             Some(consumer_group) => Request::with_header(
-                RequestKind::SurveyGroup,
+                RequestCode::SurveyGroup,
                 &ConsumerGroupHeader { consumer_group },
             ),
-            None => Request::of(RequestKind::SurveyGroups),
+            None => Request::of(RequestCode::SurveyGroups),
         };
 
         let is_apache = match self.snapshot_of::<GroupOnBroker>(broker, request).await {

@@ -1,6 +1,6 @@
 //! Finds a message by one of its ids, without knowing its topic or its broker.
 
-use super::message::KeyQuery;
+use super::message::{KeyLimit, KeyQuery};
 use super::store_host::is_same;
 use crate::servers::BrokerAt;
 use crate::{Admin, for_all};
@@ -142,7 +142,15 @@ impl Admin {
             let key = id.to_owned();
             let begin = TimestampMs(0);
             let end = TimestampMs(i64::MAX);
-            let query = KeyQuery { topic, key, unique: true, max: MAX_PER_BROKER, begin, end };
+            let query = KeyQuery {
+                topic,
+                key,
+                unique: true,
+                max: MAX_PER_BROKER,
+                limit: KeyLimit::Chosen,
+                begin,
+                end,
+            };
             async move { admin.messages_by_key(&query).await }
         });
 

@@ -16,7 +16,7 @@ use rmq_client::consume::subscription::Filter;
 use rmq_client::error::{ClientError, Result};
 use rmq_protocol::message::received::ReceivedMessage;
 use rmq_protocol::names::{BrokerName, MessageQueue, QueueId, QueueOffset};
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_util::clock::TimestampMs;
 
 /// Messages of the first pull from each queue. Few, because most queues add little to a page.
@@ -35,7 +35,7 @@ pub fn ended_early(queue: &MessageQueue, at: QueueOffset) -> ClientError {
         "queue {queue_id} of topic {topic} has no message at offset {at}; it was deleted or has \
          lost messages"
     );
-    ClientError::bad_response(RequestKind::PullMessage, broker_name, problem)
+    ClientError::bad_response(RequestCode::PullMessage, broker_name, problem)
 }
 
 /// Place of a message among those of all queues. As text: `TIME:BROKER:QUEUE:OFFSET`.

@@ -6,15 +6,14 @@ use super::message::takes;
 use crate::Admin;
 use crate::messages::store_host::StoreHosts;
 use crate::view::{MessageTrack, TrackType};
-use rmq_client::error::{ClientError, Result, none_on};
+use rmq_client::error::{ClientError, Result, none_if_unsupported};
 use rmq_protocol::bodies::groups::heartbeat::{ConsumeType, MessageModel, SUBSCRIBE_ALL, tags_of};
 use rmq_protocol::bodies::snapshots::{LossCause, MessageFate};
 use rmq_protocol::frame::Request;
 use rmq_protocol::headers::rmq_only::MessageOfGroupHeader;
 use rmq_protocol::message::received::ReceivedMessage;
 use rmq_protocol::names::GroupName;
-use rmq_protocol::request::kinds::RequestKind;
-use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_util::clock::TimestampMs;
 
 /// What happened to a message.
@@ -160,11 +159,11 @@ impl Admin {
                 .body_of(
                     &broker.address,
                     name.as_ref(),
-                    &Request::with_header(RequestKind::SurveyMessage, &header),
+                    &Request::with_header(RequestCode::SurveyMessage, &header),
                     self.timeout(),
                 )
                 .await;
-            if let Some(fate) = none_on(ResponseCode::RequestCodeNotSupported, fate)? {
+            if let Some(fate) = none_if_unsupported(fate)? {
                 return Ok(fate);
             }
         }

@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use crate::messages::message::KeyQuery;
+use crate::messages::message::{KeyLimit, KeyQuery};
 use crate::servers::{BrokerAt, one_of_each_name};
 use crate::view::{Found, FoundKind};
 use crate::{Admin, for_all, for_many};
@@ -15,7 +15,7 @@ use rmq_protocol::message::received::ReceivedMessage;
 use rmq_protocol::name_rules::is_system_topic;
 use rmq_protocol::names::TopicName;
 use rmq_protocol::names::is_group_topic;
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_util::clock::TimestampMs;
 use rmq_util::tasks::join_all;
 
@@ -35,72 +35,68 @@ pub struct Match {
 impl Admin {
     /// Returns the topics, groups and clients whose names contain `text`, and the messages that have it
     /// as their key or id. Also returns why something may be missing.
-    pub async fn find(&self, text: &str) -> Result<(Vec<Found>, Option<ClientError>)> {
-        let (matches, problem) = self.matches_of(text).await?;
-        Ok((matches.into_iter().map(|hit| hit.found).collect(), problem))
-    }
+    pub async fn find(&self, text: &str) -> Result<(Vec<Match>, Option<ClientError>)> {
+        self.whole(|admin| async move {
+            let lower = text.to_lowercase();
+            let is_named = |name: &str| name.to_lowercase().contains(&lower);
+            let mut found = Vec::new();
+            let mut topics = Vec::new();
+            let (group_names, topic_names) =
+                tokio::try_join!(admin.group_names(), admin.topic_names())?;
+            for group in group_names.into_iter().filter(|group| is_named(group)) {
+                found.push(Found { group: Some(group), ..Found::new(FoundKind::Group) });
+            }
 
-    /// Like [`Admin::find`], but keeps the messages.
-    #[doc(hidden)]
-    pub async fn matches_of(&self, text: &str) -> Result<(Vec<Match>, Option<ClientError>)> {
-        let lower = text.to_lowercase();
-        let is_named = |name: &str| name.to_lowercase().contains(&lower);
-        let mut found = Vec::new();
-        let mut topics = Vec::new();
-        let (group_names, topic_names) =
-            tokio::try_join!(self.all_group_names(), self.topic_names())?;
-        for group in group_names.into_iter().filter(|group| is_named(group)) {
-            found.push(Found { group: Some(group), ..Found::new(FoundKind::Group) });
-        }
-
-        for topic in topic_names {
-            // Retry and dead-letter topics are skipped. System topics match only by their names.
-            if !is_group_topic(&topic) {
-                if is_named(&topic) {
-                    let topic = Some(topic.clone());
-                    found.push(Found { topic, ..Found::new(FoundKind::Topic) });
-                }
-                if !is_system_topic(&topic) {
-                    topics.push(topic);
+            for topic in topic_names {
+                // Retry and dead-letter topics are skipped. System topics match only by their names.
+                if !is_group_topic(&topic) {
+                    if is_named(&topic) {
+                        let topic = Some(topic.clone());
+                        found.push(Found { topic, ..Found::new(FoundKind::Topic) });
+                    }
+                    if !is_system_topic(&topic) {
+                        topics.push(topic);
+                    }
                 }
             }
-        }
 
-        let (clients, messages, lite_topics) = tokio::join!(
-            Box::pin(self.clients()),
-            Box::pin(self.messages_with(text, topics, None)),
-            Box::pin(self.lite_topics_named(text))
-        );
-        let (clients, problem) = match clients {
-            Ok(clients) => (clients, None),
-            Err(error) => (Vec::new(), Some(error)),
-        };
-        let clients = clients
-            .into_iter()
-            .filter(|client| is_named(client.client_id.as_str()) || is_named(&client.address));
-        found.extend(clients.map(|client| Found {
-            group: Some(client.group),
-            client: Some(client.client_id),
-            ..Found::new(FoundKind::Client)
-        }));
+            let (clients, messages, lite_topics) = tokio::join!(
+                Box::pin(admin.clients()),
+                Box::pin(admin.messages_with(text, topics, None)),
+                Box::pin(admin.lite_topics_named(text))
+            );
+            let (clients, problem) = match clients {
+                Ok(clients) => (clients, None),
+                Err(error) => (Vec::new(), Some(error)),
+            };
+            let clients = clients
+                .into_iter()
+                .filter(|client| is_named(client.client_id.as_str()) || is_named(&client.address));
+            found.extend(clients.map(|client| Found {
+                group: Some(client.group),
+                client: Some(client.client_id),
+                ..Found::new(FoundKind::Client)
+            }));
 
-        let (messages, other_problem) = messages?;
-        found.sort_by_key(|found| found.kind);
-        let mut matches = Vec::from_iter(found.into_iter().map(|found| Match {
-            found,
-            message: None,
-            lite_topic: None,
-        }));
-        matches.extend(lite_topics?);
+            let (messages, other_problem) = messages?;
+            found.sort_by_key(|found| found.kind);
+            let mut matches = Vec::from_iter(found.into_iter().map(|found| Match {
+                found,
+                message: None,
+                lite_topic: None,
+            }));
+            matches.extend(lite_topics?);
 
-        for message in messages {
-            let id = Some(message.message_id());
-            let topic = Some(message.topic.clone());
-            let found = Found { id, topic, ..Found::new(FoundKind::Message) };
-            let lite_topic = message.property(property::LITE_TOPIC).map(str::to_owned);
-            matches.push(Match { found, message: Some(message), lite_topic });
-        }
-        Ok((matches, problem.or(other_problem)))
+            for message in messages {
+                let id = Some(message.message_id());
+                let topic = Some(message.topic.clone());
+                let found = Found { id, topic, ..Found::new(FoundKind::Message) };
+                let lite_topic = message.property(property::LITE_TOPIC).map(str::to_owned);
+                matches.push(Match { found, message: Some(message), lite_topic });
+            }
+            Ok((matches, problem.or(other_problem)))
+        })
+        .await
     }
 
     /// Returns a match for each parent topic that has the lite topic `name`. Brokers keep only
@@ -158,7 +154,7 @@ impl Admin {
     /// The search in all topics then reports the brokers that fail.
     async fn topics_with_key(&self, nodes: Vec<BrokerAt>, key: &str) -> Option<HashSet<TopicName>> {
         let request =
-            Request::with_header(RequestKind::SurveyKey, &KeySearchHeader { key: key.to_owned() });
+            Request::with_header(RequestCode::SurveyKey, &KeySearchHeader { key: key.to_owned() });
         let brokers = one_of_each_name(nodes);
         let snapshots = brokers
             .iter()
@@ -199,7 +195,15 @@ impl Admin {
             let key = text.to_owned();
             let begin = TimestampMs(0);
             let end = TimestampMs(i64::MAX);
-            let query = KeyQuery { topic, key, unique: false, max: MAX_PER_TOPIC, begin, end };
+            let query = KeyQuery {
+                topic,
+                key,
+                unique: false,
+                max: MAX_PER_TOPIC,
+                limit: KeyLimit::Own,
+                begin,
+                end,
+            };
             async move {
                 // The index contains keys and ids.
                 let is_wanted = |message: &ReceivedMessage| {

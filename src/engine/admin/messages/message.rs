@@ -4,12 +4,10 @@ use std::collections::HashSet;
 use std::net::SocketAddr;
 
 use super::store_host::StoreHosts;
-use crate::groups::counting::Counting;
 use crate::messages::unread::Unread;
 use crate::view::{MessageTrack, TrackType};
 use crate::{Admin, for_all};
 use rmq_client::error::{ClientError, Result};
-use rmq_protocol::bodies::groups::connections::ConsumerConnection;
 use rmq_protocol::bodies::groups::heartbeat::ConsumeType;
 use rmq_protocol::bodies::groups::running_info::DirectConsumeResult;
 use rmq_protocol::bodies::route::BrokerData;
@@ -22,7 +20,7 @@ use rmq_protocol::message::received::{
 };
 use rmq_protocol::name_rules::hides_messages;
 use rmq_protocol::names::{ClientId, GroupName, PhysicalOffset, TopicName};
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_util::clock::TimestampMs;
 
@@ -40,18 +38,20 @@ pub struct KeyQuery {
     pub unique: bool,
     /// Maximum number of messages from each broker.
     pub max: i32,
+    /// Whether a result that reaches `max` is complete.
+    pub limit: KeyLimit,
     /// Earliest store time, inclusive.
     pub begin: TimestampMs,
     /// Latest store time, inclusive.
     pub end: TimestampMs,
 }
 
-/// Who has set [`KeyQuery::max`].
-#[derive(Clone, Copy, PartialEq, Eq)]
+/// What [`KeyQuery::max`] is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeyLimit {
-    /// The user has chosen the limit, and wants no more messages.
+    /// The caller wants no more messages.
     Chosen,
-    /// The command has set the limit, so its result is incomplete if there are more messages.
+    /// The caller wants all messages, so the result is incomplete if there are more.
     Own,
 }
 
@@ -72,7 +72,7 @@ impl Admin {
         address: &str,
         offset: PhysicalOffset,
     ) -> Result<Option<ReceivedMessage>> {
-        let code = RequestKind::ViewMessageById;
+        let code = RequestCode::ViewMessageById;
         let request = Request::with_header(code, &ViewMessageHeader { offset });
         let response = match self.session().ask(address, None, &request).await {
             Ok(response) => response,
@@ -92,36 +92,28 @@ impl Admin {
     /// therefore removed here, as in every client. A broker that fails is only an error if no other
     /// broker finds a message.
     pub async fn messages_by_key(&self, query: &KeyQuery) -> Result<Vec<ReceivedMessage>> {
-        // One message with an id is enough. The others are its copies.
-        let limit = if query.unique { KeyLimit::Chosen } else { KeyLimit::Own };
-        self.messages_by_key_within(query, limit).await
-    }
-
-    /// Like [`Admin::messages_by_key`]. `limit` says who has set the limit of `query`.
-    #[doc(hidden)]
-    pub async fn messages_by_key_within(
-        &self,
-        query: &KeyQuery,
-        limit: KeyLimit,
-    ) -> Result<Vec<ReceivedMessage>> {
-        let is_wanted = |message: &ReceivedMessage| {
-            if query.unique {
-                message.message_id() == query.key
-            } else {
-                message.keys().any(|key| key == query.key)
-            }
-        };
-        self.search_index(query, limit, is_wanted).await
+        self.whole(|admin| async move {
+            let is_wanted = |message: &ReceivedMessage| {
+                if query.unique {
+                    message.message_id() == query.key
+                } else {
+                    message.keys().any(|key| key == query.key)
+                }
+            };
+            admin.search_index(query, is_wanted).await
+        })
+        .await
     }
 
     /// Like [`Admin::messages_by_key`], but `is_wanted` selects among the messages that the index
     /// contains under this key.
+    #[doc(hidden)]
     pub async fn indexed_messages(
         &self,
         query: &KeyQuery,
         is_wanted: impl Fn(&ReceivedMessage) -> bool,
     ) -> Result<Vec<ReceivedMessage>> {
-        self.search_index(query, KeyLimit::Own, is_wanted).await
+        self.search_index(query, is_wanted).await
     }
 
     /// Searches the index on each broker of the topic, and returns the messages that `is_wanted`
@@ -129,20 +121,19 @@ impl Admin {
     async fn search_index(
         &self,
         query: &KeyQuery,
-        limit: KeyLimit,
         is_wanted: impl Fn(&ReceivedMessage) -> bool,
     ) -> Result<Vec<ReceivedMessage>> {
         // Every broker has the topics for waiting messages, but does not register all of them.
         let brokers = if hides_messages(&query.topic) {
             self.view().await?.or_slaves().present_by_name()
         } else {
-            self.route(&query.topic).await?.broker_datas
+            self.topic_route(&query.topic).await?.broker_datas
         };
 
         let parts = for_all(brokers, |broker| {
             let admin = self.clone();
             let query = query.clone();
-            async move { admin.messages_by_key_of(&broker, &query, limit).await }
+            async move { admin.messages_by_key_of(&broker, &query).await }
         });
 
         let mut messages = Vec::new();
@@ -177,9 +168,8 @@ impl Admin {
         &self,
         broker: &BrokerData,
         query: &KeyQuery,
-        limit: KeyLimit,
     ) -> Result<Vec<ReceivedMessage>> {
-        let code = RequestKind::QueryMessage;
+        let code = RequestCode::QueryMessage;
         let Some(address) = broker.any_addr() else { return Ok(Vec::new()) };
         let header = QueryMessageHeader {
             topic: query.topic.clone(),
@@ -226,7 +216,7 @@ impl Admin {
             );
             let has_enough = query.unique || count as i64 >= query.max.into();
             match &self.gaps {
-                Some(gaps) if limit == KeyLimit::Chosen && has_enough => {
+                Some(gaps) if query.limit == KeyLimit::Chosen && has_enough => {
                     gaps.lock().warnings.insert(text);
                 }
                 _ => self.record_unread(Unread::BeyondLimit(text)),
@@ -256,6 +246,7 @@ impl Admin {
     ///
     /// # Errors
     /// No broker responds. If only some fail, the groups of the others are returned.
+    #[doc(hidden)]
     pub async fn groups_of(&self, topic: &TopicName) -> Result<Vec<GroupName>> {
         let (groups, known) = tokio::join!(self.readers_of(topic), self.known_groups());
         let mut groups = groups?;
@@ -265,7 +256,7 @@ impl Admin {
 
     /// Like [`Admin::groups_of`], with the deleted groups that have left offsets.
     pub(crate) async fn readers_of(&self, topic: &TopicName) -> Result<Vec<GroupName>> {
-        let route = self.route(topic).await?;
+        let route = self.topic_route(topic).await?;
         let responses = for_all(route.broker_datas, |broker| {
             let admin = self.clone();
             let topic = topic.clone();
@@ -294,26 +285,38 @@ impl Admin {
     /// Returns for each group that consumes the topic of `message` whether it has consumed the
     /// message.
     pub async fn message_tracks(&self, message: &ReceivedMessage) -> Result<Vec<MessageTrack>> {
-        let mut tracks = Vec::new();
-        for group in self.groups_of(&message.topic).await? {
-            let (track, remark) = match self.track(message, &group).await {
-                Ok(track) => (track, None),
-                Err(ClientError::Broker { code, remark, .. }) => {
-                    let track = match code {
-                        ResponseCode::ConsumerNotOnline => TrackType::NotOnline,
-                        _ => TrackType::Unknown,
-                    };
-                    (track, Some(format!("CODE:{} DESC:{remark}", code.code())))
-                }
-                Err(error) => (TrackType::Unknown, Some(error.to_string())),
-            };
-            tracks.push(MessageTrack { group, track, remark });
-        }
-        Ok(tracks)
+        self.whole(|admin| async move {
+            let mut tracks = Vec::new();
+            for group in admin.groups_of(&message.topic).await? {
+                let (track, remark) = match admin.track(message, &group).await {
+                    Ok(TrackType::NotOnline) => {
+                        // Apache's tool shows the refusal of the broker.
+                        let code = ResponseCode::ConsumerNotOnline.code();
+                        let remark =
+                            format!("CODE:{code} DESC:the consumer group[{group}] not online");
+                        (TrackType::NotOnline, Some(remark))
+                    }
+                    Ok(track) => (track, None),
+                    Err(ClientError::Broker { code, remark, .. }) => {
+                        let track = match code {
+                            ResponseCode::ConsumerNotOnline => TrackType::NotOnline,
+                            _ => TrackType::Unknown,
+                        };
+                        (track, Some(format!("CODE:{} DESC:{remark}", code.code())))
+                    }
+                    Err(error) => (TrackType::Unknown, Some(error.to_string())),
+                };
+                tracks.push(MessageTrack { group, track, remark });
+            }
+            Ok(tracks)
+        })
+        .await
     }
 
     async fn track(&self, message: &ReceivedMessage, group: &GroupName) -> Result<TrackType> {
-        let online = self.online_group(group).await?;
+        let Some(online) = self.group_connections(group).await? else {
+            return Ok(TrackType::NotOnline);
+        };
         if online.consume_type == ConsumeType::Actively {
             return Ok(TrackType::Pull);
         }
@@ -334,7 +337,7 @@ impl Admin {
         message: &ReceivedMessage,
         group: &GroupName,
     ) -> Result<Option<bool>> {
-        let progress = self.counted_progress(group, None, &Counting::Reported).await?;
+        let progress = self.with_reported_lag().group_progress(group, None).await?;
         let brokers = self.for_auxiliary_query().view().await?.present();
         let broker = StoreHosts::new(self, &brokers).await.find(message).await;
         let queue = progress.queues.iter().find(|queue| {
@@ -345,20 +348,8 @@ impl Admin {
         Ok(queue.map(|queue| queue.consumer_offset > message.queue_offset))
     }
 
-    /// Returns the online members of `group` and its subscriptions. If no member is online, returns
-    /// an error with response code 206.
-    async fn online_group(&self, group: &GroupName) -> Result<ConsumerConnection> {
-        let online = self.group_connections(group).await?;
-        online.ok_or_else(|| ClientError::Broker {
-            request: RequestKind::GetConsumerConnectionList.to_code(),
-            code: ResponseCode::ConsumerNotOnline,
-            remark: format!("the consumer group[{group}] not online"),
-            broker: None,
-            address: String::new(),
-        })
-    }
-
     /// Makes `client`, a member of `group`, consume `message` again (request code 309).
+    #[doc(hidden)]
     pub async fn consume_directly(
         &self,
         message: &ReceivedMessage,
@@ -371,7 +362,7 @@ impl Admin {
             msg_id: Some(message.offset_message_id()),
             broker_name: None,
         };
-        let request = Request::with_header(RequestKind::ConsumeMessageDirectly, &header);
+        let request = Request::with_header(RequestCode::ConsumeMessageDirectly, &header);
         let address = message.store_host.to_string();
         self.body_of(&address, None, &request, self.timeout() * 3).await
     }

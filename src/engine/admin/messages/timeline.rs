@@ -6,7 +6,7 @@ use super::by_id::is_expected;
 use super::by_id::waits_for;
 use crate::Admin;
 use crate::messages::fate::{StepKind, Verdict};
-use crate::messages::message::KeyQuery;
+use crate::messages::message::{KeyLimit, KeyQuery};
 use crate::topics::tables::is_user_group;
 use rmq_client::error::Result;
 use rmq_protocol::message::properties::property;
@@ -219,6 +219,7 @@ impl Admin {
             key: id.to_owned(),
             unique: false,
             max: 32,
+            limit: KeyLimit::Own,
             begin: TimestampMs(0),
             end: TimestampMs(i64::MAX),
         };

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use super::message::KeyQuery;
+use super::message::{KeyLimit, KeyQuery};
 use crate::Admin;
 use crate::view::{TraceKind, TraceRow, TraceStatus};
 use rmq_client::error::Result;
@@ -31,6 +31,7 @@ impl Admin {
             key: wanted.to_owned(),
             unique: false,
             max: MAX_PER_BROKER,
+            limit: KeyLimit::Own,
             begin: TimestampMs(0),
             end: TimestampMs::now(),
         };

@@ -16,7 +16,7 @@ use rmq_protocol::message::properties::property;
 use rmq_protocol::message::received::{ReceivedMessage, decode_records};
 use rmq_protocol::name_rules::{HALF_TOPIC, SCHEDULE_TOPIC};
 use rmq_protocol::names::{GroupName, MessageQueue, QueueId, QueueOffset, TopicName};
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_util::clock::TimestampMs;
 
 /// The consumer group of transaction checks (Apache's `TransactionalMessageUtil`).
@@ -50,6 +50,7 @@ pub struct Delay {
     pub due: Option<TimestampMs>,
 }
 
+#[doc(hidden)]
 impl Admin {
     /// Returns the half message that the broker at `address` checks next.
     pub async fn half_messages(&self, address: &str) -> Option<Half> {
@@ -74,7 +75,7 @@ impl Admin {
         queue: &MessageQueue,
         offset: QueueOffset,
     ) -> Option<ReceivedMessage> {
-        if self.session.check_support(address, RequestKind::QueryConsumeQueue).await.is_err() {
+        if self.session.check_support(address, RequestCode::QueryConsumeQueue).await.is_err() {
             let broker = BrokerAt { name: queue.broker_name.clone(), ..BrokerAt::at(address) };
             let record = self.or_gap(
                 ClusterHandle::of_broker(self.clone(), &broker).record_at(queue, offset).await,
@@ -139,7 +140,6 @@ impl Admin {
 
     /// Returns the number of waiting timer messages. `statistics` is the runtime information of the
     /// broker at `address`.
-    #[doc(hidden)]
     pub async fn timers(
         &self,
         address: &str,
@@ -151,12 +151,14 @@ impl Admin {
         if with_recalled.is_none() && self.abilities(address).await?.kind != ServerKind::Apache5 {
             return Ok(0);
         }
-        let request = Request::of(RequestKind::GetTimerMetrics);
+        let request = Request::of(RequestCode::GetTimerMetrics);
         match self.body_of::<TimerMetrics>(address, None, &request, self.timeout()).await {
             Ok(metrics) => Ok(metrics.of_producers()),
             Err(error) if error.is_refused() => with_recalled.ok_or(error),
             // The timers are off, or the broker does not know the request.
-            Err(ClientError::Broker { .. }) => Ok(with_recalled.unwrap_or(0)),
+            Err(ClientError::Broker { .. } | ClientError::Unsupported { .. }) => {
+                Ok(with_recalled.unwrap_or(0))
+            }
             Err(error) => Err(error),
         }
     }

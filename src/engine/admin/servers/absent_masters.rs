@@ -14,7 +14,7 @@ use rmq_protocol::bodies::absence::{ABSENT_MASTERS, Absence, AbsentMaster, UNKNO
 use rmq_protocol::bodies::route::ClusterInfo;
 use rmq_protocol::frame::Request;
 use rmq_protocol::names::BrokerName;
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_util::tasks::join_all;
 
 /// The responses of the name servers, with the masters that they lack.
@@ -43,9 +43,9 @@ impl Admin {
 
             // Only the list of all brokers shows which masters are registered.
             let of_all_brokers = match response.responses.request {
-                RequestKind::GetBrokerClusterInfo => None,
+                RequestCode::GetBrokerClusterInfo => None,
                 _ => Some(
-                    self.ask_name_servers(Request::of(RequestKind::GetBrokerClusterInfo)).await?,
+                    self.ask_name_servers(Request::of(RequestCode::GetBrokerClusterInfo)).await?,
                 ),
             };
             let broker_list = of_all_brokers.as_ref().unwrap_or(&response);
@@ -91,7 +91,7 @@ impl Admin {
     async fn ask_name_servers(&self, mut request: Request) -> Result<ResponsesWithAbsent> {
         request.fields.set(ABSENT_MASTERS, true.to_string());
         let responses = self.session.namesrv.call_all(&request).await?;
-        let lists = responses.each.iter().map(|response| self.absent_at(request.kind(), response));
+        let lists = responses.each.iter().map(|response| self.absent_at(request.code, response));
         let lists = join_all(lists).await.into_iter().collect::<Result<Vec<_>>>()?;
 
         let mut absent: Vec<AbsentMaster> = Vec::new();
@@ -115,7 +115,7 @@ impl Admin {
     /// The masters that one name server reports as absent; `None` if it remembers no brokers.
     async fn absent_at(
         &self,
-        request: RequestKind,
+        request: RequestCode,
         NamesrvResponse { address, frame }: &NamesrvResponse,
     ) -> Result<Option<Vec<AbsentMaster>>> {
         let list = frame.fields().get(ABSENT_MASTERS).map_err(unreadable(request, address))?;

@@ -10,16 +10,16 @@ use rmq_protocol::headers::five::{
     ControllersReply, ElectMasterHeader, ElectMasterReply, ForgetBrokersHeader,
 };
 use rmq_protocol::names::BrokerName;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::controller;
-use rmq_protocol::request::kinds::RequestKind;
 use rmq_util::properties;
 
-const ELECT_MASTER: RequestKind = RequestKind::Other(controller::ELECT_MASTER);
-const GET_CONTROLLERS: RequestKind = RequestKind::Other(controller::GET_CONTROLLERS);
-const GET_SYNC_STATES: RequestKind = RequestKind::Other(controller::GET_SYNC_STATES);
-const UPDATE_CONFIG: RequestKind = RequestKind::Other(controller::UPDATE_CONFIG);
-const GET_CONFIG: RequestKind = RequestKind::Other(controller::GET_CONFIG);
-const FORGET_BROKERS: RequestKind = RequestKind::Other(controller::FORGET_BROKERS);
+const ELECT_MASTER: RequestCode = RequestCode::Other(controller::ELECT_MASTER);
+const GET_CONTROLLERS: RequestCode = RequestCode::Other(controller::GET_CONTROLLERS);
+const GET_SYNC_STATES: RequestCode = RequestCode::Other(controller::GET_SYNC_STATES);
+const UPDATE_CONFIG: RequestCode = RequestCode::Other(controller::UPDATE_CONFIG);
+const GET_CONFIG: RequestCode = RequestCode::Other(controller::GET_CONFIG);
+const FORGET_BROKERS: RequestCode = RequestCode::Other(controller::FORGET_BROKERS);
 
 #[doc(hidden)]
 impl Admin {
@@ -88,6 +88,6 @@ impl Admin {
 
     /// Returns which master has written which part of the log of the broker at `address`.
     pub async fn epochs_at(&self, address: &str) -> Result<Epochs> {
-        self.body_of(address, None, &Request::of(RequestKind::GetEpochs), self.timeout()).await
+        self.body_of(address, None, &Request::of(RequestCode::GetEpochs), self.timeout()).await
     }
 }

@@ -3,7 +3,7 @@
 use crate::servers::BrokerAt;
 use crate::servers::outcome::{Failure, Outcome};
 use crate::{Admin, Gap, GapLog, ResultSummary};
-use rmq_client::error::{Result, none_on};
+use rmq_client::error::{ClientError, Result, none_if_unsupported};
 use rmq_client::session::config::ClientConfig;
 use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::absence::AbsentMaster;
@@ -12,18 +12,15 @@ use rmq_protocol::frame::Request;
 use rmq_protocol::headers::register::BrokerNameHeader;
 use rmq_protocol::headers::rmq_only::{IS_DRAINED, IS_RETIRED};
 use rmq_protocol::names::BrokerName;
-use rmq_protocol::request::kinds::RequestKind;
-use rmq_protocol::request::responses::ResponseCode;
-use rmq_remoting::dial::Dialer;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_util::tasks::join_all;
 
 #[doc(hidden)]
 impl Admin {
     /// Creates a client for one read-only examination of a cluster. It waits for the timeout of an
     /// unresponsive server only once.
-    pub fn for_examination(config: ClientConfig, dialer: Dialer) -> Self {
-        let admin =
-            Self::with_dialer(config, dialer).for_queries_only().reporting_to(GapLog::default());
+    pub fn for_examination(config: ClientConfig) -> Self {
+        let admin = Self::with_config(config).for_queries_only().reporting_to(GapLog::default());
         admin.session.client.skip_unresponsive_servers(admin.timeout());
         admin
     }
@@ -38,6 +35,36 @@ impl Admin {
     /// adopts them.
     pub fn for_auxiliary_query(&self) -> Self {
         Self { auxiliary_gaps: Some(GapLog::default()), ..self.clone() }
+    }
+
+    /// Runs `query`, and fails if its result lacks something that no [`GapLog`] collects. A command has
+    /// such a log, and reports the gaps beside the partial result. A program has none.
+    pub(crate) async fn whole<T, F>(&self, query: impl FnOnce(Self) -> F) -> Result<T>
+    where
+        F: Future<Output = Result<T>>,
+    {
+        let admin = match self.gap_log() {
+            Some(_) => self.clone(),
+            None => self.reporting_to(GapLog::default()),
+        };
+        let result = Box::pin(query(admin.clone())).await;
+        if self.gap_log().is_some() {
+            return result;
+        }
+
+        let summary = admin.take_gaps();
+        let causes = summary.causes();
+        for warning in summary.warnings {
+            self.warn(warning);
+        }
+        match result {
+            Ok(_) if !causes.is_empty() => Err(ClientError::Incomplete { causes }),
+            // Only an absent master may have the topic.
+            Err(ClientError::NoRoute { .. }) if !causes.is_empty() => {
+                Err(ClientError::Incomplete { causes })
+            }
+            result => result,
+        }
     }
 
     fn gap_log(&self) -> Option<&GapLog> {
@@ -141,7 +168,7 @@ impl Admin {
     /// The nodes that have vanished without unregistering, slaves included, as far as a name server remembers them.
     pub async fn vanished_nodes(&self) -> Result<Vec<AbsentBroker>> {
         let responses =
-            self.session.namesrv.call_all(&Request::of(RequestKind::GetNamesrvConfig)).await?;
+            self.session.namesrv.call_all(&Request::of(RequestCode::GetNamesrvConfig)).await?;
         let mut vanished: Vec<AbsentBroker> = Vec::new();
         for response in &responses.each {
             for node in
@@ -181,15 +208,15 @@ impl Admin {
         &self,
         address: &str,
     ) -> Result<Option<NamesrvSurvey>> {
-        let request = Request::of(RequestKind::SurveyNamesrv);
+        let request = Request::of(RequestCode::SurveyNamesrv);
         let snapshot = self.body_of(address, None, &request, self.timeout()).await;
-        none_on(ResponseCode::RequestCodeNotSupported, snapshot)
+        none_if_unsupported(snapshot)
     }
 
     /// Makes the name server at `address` forget the vanished broker with this [`AbsentBroker::label`].
     pub async fn forget_broker(&self, address: &str, label: &str) -> Outcome {
         let request = Request::with_header(
-            RequestKind::ForgetBroker,
+            RequestCode::ForgetBroker,
             &BrokerNameHeader { broker_name: label.into() },
         );
         self.change_on(&BrokerAt::at(address), vec![request]).await
@@ -209,7 +236,7 @@ impl Admin {
 
     async fn mark_broker(&self, name: &BrokerName, mark: &'static str) -> Vec<Outcome> {
         let mut request = Request::with_header(
-            RequestKind::ForgetBroker,
+            RequestCode::ForgetBroker,
             &BrokerNameHeader { broker_name: name.clone() },
         );
         request.fields.set(mark, true.to_string());
@@ -258,14 +285,12 @@ impl Admin {
         loop {
             let page =
                 self.body_of(&broker.address, Some(&broker.name), &request, self.timeout()).await;
-            let Some(SurveyPage { entries: more, next }) =
-                none_on(ResponseCode::RequestCodeNotSupported, page)?
-            else {
+            let Some(SurveyPage { entries: more, next }) = none_if_unsupported(page)? else {
                 return Ok(None);
             };
             entries.extend(more);
             // The snapshot of one group has one page. A cursor that does not advance would loop forever.
-            let has_pages = request.kind() != RequestKind::SurveyGroup;
+            let has_pages = request.code != RequestCode::SurveyGroup;
             match next {
                 Some(next) if has_pages && next > after => after = next,
                 _ => return Ok(Some(entries)),

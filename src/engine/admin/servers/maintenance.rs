@@ -12,8 +12,7 @@ use rmq_protocol::bodies::five::reports::QueueCheck;
 use rmq_protocol::bodies::json::fastjson::read;
 use rmq_protocol::frame::Request;
 use rmq_protocol::headers::five::{CheckQueuesHeader, RemoveBrokerHeader};
-use rmq_protocol::request::kinds::RequestKind;
-use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_util::properties;
 
 /// A change of a broker whose response has no content.
@@ -38,10 +37,10 @@ pub enum Maintenance<'m> {
 
 impl Maintenance<'_> {
     fn request(&self) -> Request {
-        let bare = |code| Request::of(RequestKind::from(code));
+        let bare = |code| Request::of(RequestCode::from(code));
         match self {
             Self::AddBroker(path) => with_field(bare(902), "configPath", path),
-            Self::RemoveBroker(header) => Request::with_header(RequestKind::from(903), header),
+            Self::RemoveBroker(header) => Request::with_header(RequestCode::from(903), header),
             Self::ResetMasterFlushOffset(offset) => {
                 with_field(bare(908), "masterFlushOffset", offset)
             }
@@ -76,13 +75,13 @@ impl Admin {
 
     /// Returns the state of the replication at the broker at `address`.
     pub async fn replication_at(&self, address: &str) -> Result<ReplicationStatus> {
-        let request = Request::of(RequestKind::GetReplicationStatus);
+        let request = Request::of(RequestCode::GetReplicationStatus);
         self.body_of(address, None, &request, self.timeout()).await
     }
 
     /// Returns the limits for cold reads and their use (request code 2003), if the broker has any.
     pub async fn cold_reads_at(&self, address: &str) -> Result<Option<Value>> {
-        let code = RequestKind::from(2003);
+        let code = RequestCode::from(2003);
         let response = self.session().ask(address, None, &Request::of(code)).await?;
         let body = Some(response.body()).filter(|body| !body.is_empty());
         body.map(read).transpose().map_err(|error| ClientError::bad_response(code, address, error))
@@ -90,7 +89,7 @@ impl Admin {
 
     /// Switches the read-ahead in the commit log on (`0`) or off (`1`). Returns the broker's remark.
     pub async fn set_read_ahead(&self, address: &str, mode: &str) -> Result<Option<String>> {
-        let request = with_field(Request::of(RequestKind::from(2004)), "READ_AHEAD_MODE", mode);
+        let request = with_field(Request::of(RequestCode::from(2004)), "READ_AHEAD_MODE", mode);
         let response = self.session().ask(address, None, &request).await?;
         Ok(response.remark.as_deref().map(str::to_owned))
     }
@@ -102,17 +101,12 @@ impl Admin {
         address: &str,
         header: &CheckQueuesHeader,
     ) -> Result<()> {
-        let request = Request::with_header(RequestKind::from(354), header);
+        let request = Request::with_header(RequestCode::from(354), header);
         let check: QueueCheck = self.body_of(address, None, &request, self.timeout()).await?;
         if !check.is_error() {
             return Ok(());
         }
-        Err(ClientError::Broker {
-            request: request.code,
-            code: ResponseCode::SystemError,
-            remark: check.check_result,
-            broker: None,
-            address: address.to_owned(),
-        })
+        let problem = format!("{address} cannot check its queues: {}", check.check_result);
+        Err(ClientError::ClusterState { problem })
     }
 }

@@ -96,15 +96,21 @@ pub(crate) fn one_of_each_name(mut brokers: Vec<BrokerAt>) -> Vec<BrokerAt> {
 }
 
 impl Admin {
+    /// Returns the brokers of `target`, including slaves, sorted by name and id.
+    pub async fn brokers_of(&self, target: &Target) -> Result<Vec<BrokerAt>> {
+        self.whole(|admin| async move { Ok(admin.view_of(target).await?.present()) }).await
+    }
+
     /// Returns the address of the first master in the route of `topic`.
+    #[doc(hidden)]
     pub async fn first_master_of(&self, topic: &TopicName) -> Result<String> {
         let masters = self.for_auxiliary_query().view_of_topic(topic).await?.masters().present();
-        let no_queue =
-            || ClientError::NoQueue { topic: topic.clone(), wanted: "readable".to_owned() };
+        let no_queue = || ClientError::no_readable_queue(topic);
         Ok(masters.into_iter().next().ok_or_else(no_queue)?.address)
     }
 
     /// Sends `request` to every name server. Returns their addresses and responses.
+    #[doc(hidden)]
     pub async fn ask_each_namesrv(&self, request: Request) -> Vec<(String, Result<Frame>)> {
         let addresses = match self.session().namesrv.addresses().await {
             Ok(addresses) => addresses,

@@ -20,13 +20,32 @@ pub struct Failure {
     pub unreachable: bool,
     /// Whether the server rejected the request because of a missing permission.
     pub refused: bool,
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub lack: Option<Lack>,
+}
+
+/// What a server lacks for a request. The response code does not tell: the request may not have been
+/// sent, or its code has several meanings.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Lack {
+    /// The server does not have the request.
+    Request,
+    /// The broker runs without access control, and so has no accounts.
+    AccessControl,
 }
 
 #[doc(hidden)]
 impl Failure {
     /// A failure that no error of a server explains.
     pub fn because(cause: impl std::fmt::Display) -> Self {
-        Self { message: cause.to_string(), code: None, unreachable: false, refused: false }
+        Self {
+            message: cause.to_string(),
+            code: None,
+            unreachable: false,
+            refused: false,
+            lack: None,
+        }
     }
 
     /// Whether the account lacks the permission for the request, or the server does not know the request.
@@ -35,7 +54,7 @@ impl Failure {
     }
 
     pub fn is_unsupported(&self) -> bool {
-        self.code == Some(ResponseCode::RequestCodeNotSupported.code())
+        self.lack == Some(Lack::Request)
     }
 
     /// Whether a restart, a failover or less load can end it.
@@ -47,11 +66,17 @@ impl Failure {
 
 impl From<&ClientError> for Failure {
     fn from(error: &ClientError) -> Self {
+        let lack = if error.is_unsupported() {
+            Some(Lack::Request)
+        } else {
+            error.is_access_control_off().then_some(Lack::AccessControl)
+        };
         Self {
             message: error.to_string(),
             code: error.response_code().map(|code| code.code()),
             unreachable: error.is_unreachable(),
             refused: error.is_refused(),
+            lack,
         }
     }
 }

@@ -9,7 +9,7 @@ use crate::Admin;
 use rmq_client::error::{ClientError, Result, unreadable};
 use rmq_protocol::bodies::json::fastjson;
 use rmq_protocol::frame::Request;
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 
 /// Entries that are requested at a time. A broker can return fewer.
 const PAGE_SIZE: usize = 2000;
@@ -18,7 +18,7 @@ const MAX_PAGES: usize = 1000;
 
 /// The field names with which a request and its response describe a page.
 pub(crate) struct Paging {
-    request: RequestKind,
+    request: RequestCode,
     start: &'static str,
     size: &'static str,
     total: &'static str,
@@ -26,16 +26,16 @@ pub(crate) struct Paging {
 }
 
 impl Paging {
-    pub(crate) fn of(request: RequestKind) -> Option<Self> {
+    pub(crate) fn of(request: RequestCode) -> Option<Self> {
         match request {
-            RequestKind::GetAllTopicConfig => Some(Self {
+            RequestCode::GetAllTopicConfig => Some(Self {
                 request,
                 start: "topicSeq",
                 size: "maxTopicNum",
                 total: "totalTopicNum",
                 table: "topicConfigTable",
             }),
-            RequestKind::GetAllSubscriptionGroupConfig => Some(Self {
+            RequestCode::GetAllSubscriptionGroupConfig => Some(Self {
                 request,
                 start: "groupSeq",
                 size: "maxGroupNum",

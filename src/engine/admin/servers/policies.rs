@@ -11,7 +11,7 @@ use rmq_protocol::bodies::policy::{Attributes, Owner, PoliciesOnBroker};
 use rmq_protocol::frame::Request;
 use rmq_protocol::headers::rmq_only::{PurgeHeader, SetPolicyHeader};
 use rmq_protocol::names::QueueOffset;
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_util::tasks::join_all;
 
 /// A purge reads all waiting messages of its broker.
@@ -37,14 +37,14 @@ pub(crate) fn policy_change(owner: &Owner, changes: &PolicyChanges) -> Request {
         name: owner.name.clone(),
         changes: Vec::from_iter(texts).join(","),
     };
-    Request::with_header(RequestKind::SetPolicy, &header)
+    Request::with_header(RequestCode::SetPolicy, &header)
 }
 
 #[doc(hidden)]
 impl Admin {
     /// `None` for a broker that has no policies, such as Apache's.
     pub async fn policies_on(&self, broker: &BrokerAt) -> Result<Option<Vec<PoliciesOnBroker>>> {
-        self.snapshot_of(broker, Request::of(RequestKind::SurveyPolicies)).await
+        self.snapshot_of(broker, Request::of(RequestCode::SurveyPolicies)).await
     }
 
     /// The policies on those of `brokers` that respond. The others are gaps.
@@ -76,7 +76,7 @@ impl Admin {
         broker: &BrokerAt,
         topic: Option<&str>,
     ) -> Result<Option<Vec<TopicSpace>>> {
-        let mut request = Request::of(RequestKind::SurveySpace);
+        let mut request = Request::of(RequestCode::SurveySpace);
         if let Some(topic) = topic {
             request.fields.set("topic", topic);
         }
@@ -89,7 +89,7 @@ impl Admin {
         master: &BrokerAt,
         header: &PurgeHeader,
     ) -> Result<PurgeEffect> {
-        self.ask_about_purge(master, RequestKind::PreviewPurge, header).await
+        self.ask_about_purge(master, RequestCode::PreviewPurge, header).await
     }
 
     /// Purges messages on `master`, and checks that they are gone.
@@ -106,7 +106,7 @@ impl Admin {
 
         // An error of this read counts only if the last check needs the offsets.
         let before = first_offsets().await;
-        let effect = self.ask_about_purge(master, RequestKind::PurgeTopic, header).await?;
+        let effect = self.ask_about_purge(master, RequestCode::PurgeTopic, header).await?;
         if effect.purged == 0 || self.preview_purge(master, header).await?.purged < effect.purged {
             return Ok(effect);
         }
@@ -125,7 +125,7 @@ impl Admin {
     async fn ask_about_purge(
         &self,
         master: &BrokerAt,
-        code: RequestKind,
+        code: RequestCode,
         header: &PurgeHeader,
     ) -> Result<PurgeEffect> {
         self.body_of(

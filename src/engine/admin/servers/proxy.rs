@@ -6,13 +6,12 @@
 use futures_util::future::try_join_all;
 
 use crate::Admin;
-use crate::servers::outcome::Failure;
+use crate::servers::outcome::{Failure, Lack};
 use rmq_client::error::{ClientError, Result};
 use rmq_client::session::abilities::Abilities;
-use rmq_protocol::bodies::five::reports::{GroupStats, QueueProgress, TopicStats};
+use rmq_protocol::bodies::stats::{ConsumeStats, QueueProgress, TopicStatsTable};
 use rmq_protocol::names::{BrokerName, GroupName, MessageQueue, TopicName, retry_topic};
-use rmq_protocol::request::kinds::RequestKind;
-use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::codes::RequestCode;
 
 #[doc(hidden)]
 impl Admin {
@@ -35,7 +34,7 @@ impl Admin {
                     "a proxy cannot list the topics of consumer group {group}; name them with --topic"
                 );
                 return Err(ClientError::unsupported(
-                    RequestKind::GetConsumeStats,
+                    RequestCode::GetConsumeStats,
                     address,
                     reason,
                 ));
@@ -51,9 +50,8 @@ impl Admin {
         if !self.abilities(address).await.is_ok_and(Abilities::is_proxy_of_apache) {
             return None;
         }
-        let code = Some(ResponseCode::RequestCodeNotSupported.code());
         Some(Failure {
-            code,
+            lack: Some(Lack::Request),
             ..Failure::because("a proxy does not see the members that connect to brokers directly")
         })
     }
@@ -72,8 +70,8 @@ impl Admin {
         &self,
         broker: &BrokerName,
         topic: &TopicName,
-    ) -> Result<TopicStats> {
-        let mut stats = TopicStats::default();
+    ) -> Result<TopicStatsTable> {
+        let mut stats = TopicStatsTable::default();
         stats.offset_table.extend(self.ends_of_queues(self.queues_on(broker, topic).await?).await?);
         Ok(stats)
     }
@@ -85,7 +83,7 @@ impl Admin {
         broker: &BrokerName,
         group: &GroupName,
         only: Option<&TopicName>,
-    ) -> Result<GroupStats> {
+    ) -> Result<ConsumeStats> {
         self.warn(
             "a proxy shows no rates, and no unacknowledged messages of gRPC consumers".to_owned(),
         );
@@ -95,7 +93,7 @@ impl Admin {
             None => self.topics_through_proxy(address, group).await?,
         };
 
-        let mut stats = GroupStats::default();
+        let mut stats = ConsumeStats::default();
         for topic in &topics {
             let queues = self.ends_through_proxy(broker, topic).await?.offset_table;
             let offsets = Vec::from_iter(

@@ -1,7 +1,7 @@
 //! Summarizes the responses of several servers: how many are complete, and what the others lack.
 //!
 //! A query collects its gaps in [`ResultSummary`] while it runs. The [`Outcome`] of a change, and a row
-//! with an error, are the frozen forms of one [`ResultRow`]. Commands derive their exit code from
+//! with an error, are each a [`ResultRow`]. Commands derive their exit code from
 //! [`ResultSummary`] alone.
 
 use std::collections::{BTreeMap, BTreeSet};

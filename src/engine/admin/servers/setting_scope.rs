@@ -62,9 +62,9 @@ pub struct SettingScope {
     pub incomplete: Vec<Outcome>,
 }
 
-#[doc(hidden)]
 impl Admin {
     /// The scope of a change of `key` that is meant for `masters` with their copies.
+    #[doc(hidden)]
     pub async fn setting_scope(
         &self,
         masters: Vec<BrokerAt>,
@@ -103,7 +103,7 @@ impl Admin {
         config: &BTreeMap<String, String>,
         registered: usize,
     ) -> Option<Outcome> {
-        let (_, statistics) = self.broker_figures(vec![leader.clone()]).await.pop()?;
+        let (_, statistics) = self.statistics_of_each(vec![leader.clone()], None).await.pop()?;
         let members = match statistics.ok().as_ref().and_then(group_place) {
             Some(place) => place.members.len(),
             // Apache has the members only in its configuration.

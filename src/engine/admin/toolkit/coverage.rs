@@ -12,7 +12,7 @@ use crate::{Admin, Gap};
 use rmq_client::error::ClientError;
 use rmq_protocol::bodies::absence::{Absence, AbsentMaster};
 use rmq_protocol::names::{BrokerName, ClusterName, TopicName};
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_util::text::INPUT_LOG;
 
 /// The part of a cluster that a job promises.
@@ -106,7 +106,7 @@ impl Coverage {
                           topic in --topic; otherwise use the address of a name server";
             let address = refusal.server().unwrap_or_default();
             return Err(ClientError::unsupported(
-                RequestKind::GetBrokerClusterInfo,
+                RequestCode::GetBrokerClusterInfo,
                 address,
                 reason.to_owned(),
             )

@@ -16,7 +16,7 @@ use rmq_protocol::bodies::snapshots::{GroupStatus, MessageFlow, TrafficOnBroker}
 use rmq_protocol::frame::Request;
 use rmq_protocol::headers::topics::TopicHeader;
 use rmq_protocol::names::{GroupName, TopicName, is_group_topic};
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_util::tasks::join_all;
 
 type ByTopic<T> = Vec<(TopicName, Result<T>)>;
@@ -70,7 +70,7 @@ impl Admin {
         topics: &[TopicName],
     ) -> Result<ByTopic<TrafficOnBroker>> {
         if let Some(mut all) = self
-            .optional_snapshot::<TrafficOnBroker>(broker, Request::of(RequestKind::SurveyTraffic))
+            .optional_snapshot::<TrafficOnBroker>(broker, Request::of(RequestCode::SurveyTraffic))
             .await?
         {
             all.retain(|traffic| topics.binary_search(&traffic.topic).is_ok());
@@ -100,7 +100,7 @@ impl Admin {
         topic: &TopicName,
     ) -> Result<TrafficOnBroker> {
         let header = TopicHeader { topic: topic.clone() };
-        let request = Request::with_header(RequestKind::QueryTopicConsumeByWho, &header);
+        let request = Request::with_header(RequestCode::QueryTopicConsumeByWho, &header);
         let (groups, stored) = tokio::try_join!(
             self.body_of::<GroupList>(
                 &broker.address,

@@ -18,7 +18,7 @@ use rmq_protocol::headers::route::DeleteTopicInNamesrvHeader;
 use rmq_protocol::headers::topics::{TopicHeader, UpdateTopicHeader};
 use rmq_protocol::name_rules::{AUTO_CREATE_TOPIC, check_topic};
 use rmq_protocol::names::{ClusterName, TopicName};
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_util::tasks::join_all;
 
 /// Maximum time to wait until the route shows a new or changed topic.
@@ -78,7 +78,7 @@ impl TopicSpec {
     }
 
     pub(crate) fn request(&self, filter: TopicFilterType) -> Request {
-        Request::with_header(RequestKind::UpdateAndCreateTopic, &self.header(filter))
+        Request::with_header(RequestCode::UpdateAndCreateTopic, &self.header(filter))
     }
 
     pub(crate) fn header(&self, filter: TopicFilterType) -> UpdateTopicHeader {
@@ -195,7 +195,7 @@ impl Admin {
         master: &BrokerAt,
         topic: &TopicName,
     ) -> Result<Option<TopicConfig>> {
-        let route = match self.for_auxiliary_query().route(topic).await {
+        let route = match self.for_auxiliary_query().topic_route(topic).await {
             Err(ClientError::NoRoute { .. }) => return Ok(None),
             route => route?,
         };
@@ -238,7 +238,7 @@ impl Admin {
     #[doc(hidden)]
     pub async fn topics_put(&self, target: &Target, list: &str) -> Result<Vec<Outcome>> {
         let body = format!(r#"{{"topicConfigList":{list}}}"#);
-        let request = Request::of(RequestKind::UpdateAndCreateTopicList).with_body(body);
+        let request = Request::of(RequestCode::UpdateAndCreateTopicList).with_body(body);
         Ok(self.change_all(self.view_of_masters(target).await?, request).await)
     }
 
@@ -304,7 +304,7 @@ impl Admin {
         let mut changes = Vec::new();
         for (topic, masters) in holders {
             let header = TopicHeader { topic: topic.clone() };
-            let request = Request::with_header(RequestKind::DeleteTopicInBroker, &header);
+            let request = Request::with_header(RequestCode::DeleteTopicInBroker, &header);
             changes.extend(masters.iter().map(|master| (master.clone(), vec![request.clone()])));
         }
         let mut outcomes = self.change_servers(changes).await.into_iter();
@@ -363,7 +363,7 @@ impl Admin {
         let is_one_cluster = masters.iter().all(|master| master.cluster == *cluster);
         let cluster_name = is_one_cluster.then(|| cluster.clone());
         let header = DeleteTopicInNamesrvHeader { topic: deleted.topic.clone(), cluster_name };
-        let request = Request::with_header(RequestKind::DeleteTopicInNamesrv, &header);
+        let request = Request::with_header(RequestCode::DeleteTopicInNamesrv, &header);
         Ok(Some(RouteRemoval { request, other_masters }))
     }
 
@@ -411,7 +411,7 @@ impl Admin {
         deadline: Instant,
     ) -> Result<bool> {
         loop {
-            match self.for_auxiliary_query().route(&spec.topic).await {
+            match self.for_auxiliary_query().topic_route(&spec.topic).await {
                 Ok(route) => {
                     if addresses.iter().all(|address| route_shows(&route, address, spec)) {
                         return Ok(true);

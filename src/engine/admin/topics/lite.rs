@@ -7,7 +7,7 @@ use rmq_protocol::bodies::five::lite::{LiteBroker, LiteClient, LiteGroup, LiteTo
 use rmq_protocol::frame::Request;
 use rmq_protocol::headers::five::LiteHeader;
 use rmq_protocol::names::TopicName;
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 
 /// The response to a request about lite topics.
 pub trait LiteReport: Body {
@@ -43,7 +43,7 @@ impl Admin {
         address: &str,
         header: &LiteHeader,
     ) -> Result<R> {
-        let request = Request::with_header(RequestKind::from(R::CODE), header);
+        let request = Request::with_header(RequestCode::from(R::CODE), header);
         self.body_of(address, None, &request, self.timeout()).await
     }
 
@@ -92,7 +92,7 @@ impl Admin {
     /// Makes the broker at `address` offer all waiting lite topics to a group, or to one of its members.
     pub async fn dispatch_lite_topics(&self, address: &str, header: &LiteHeader) -> Result<()> {
         self.session()
-            .ask(address, None, &Request::with_header(RequestKind::TriggerLiteDispatch, header))
+            .ask(address, None, &Request::with_header(RequestCode::TriggerLiteDispatch, header))
             .await
             .map(drop)
     }

@@ -8,15 +8,16 @@ use crate::servers::cluster_view::ClusterView;
 use crate::servers::maintenance::with_field;
 use crate::servers::outcome::Outcome;
 use rmq_client::error::{ClientError, Result};
-use rmq_protocol::bodies::five::reports::{FIELDS_OF_5, GroupStats, TopicStats};
+use rmq_protocol::bodies::five::reports::FIELDS_OF_5;
 use rmq_protocol::bodies::route::BrokerData;
+use rmq_protocol::bodies::stats::{ConsumeStats, TopicStatsTable};
 use rmq_protocol::frame::Request;
 use rmq_protocol::headers::groups::GetConsumeStatsHeader;
 use rmq_protocol::headers::topics::TopicHeader;
 use rmq_protocol::name_rules::LIGHT_QUEUE_PREFIX;
 use rmq_protocol::name_rules::hides_messages;
 use rmq_protocol::names::{BrokerName, GroupName, TopicName};
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_util::tasks::join_all;
 
 #[doc(hidden)]
@@ -41,7 +42,7 @@ impl Admin {
         &self,
         brokers: Vec<BrokerData>,
         topic: &TopicName,
-    ) -> (TopicStats, Vec<Outcome>) {
+    ) -> (TopicStatsTable, Vec<Outcome>) {
         let parts = parts_from(&brokers, |address, name| {
             Box::pin(async move {
                 match self
@@ -56,8 +57,10 @@ impl Admin {
             })
         })
         .await;
-        summed(parts, |sum: &mut TopicStats, part| {
-            sum.topic_put_tps += part.topic_put_tps;
+        summed(parts, |sum: &mut TopicStatsTable, part| {
+            if let Some(rate) = part.topic_put_tps {
+                *sum.topic_put_tps.get_or_insert(0.0) += rate;
+            }
             sum.offset_table.extend(part.offset_table);
         })
     }
@@ -82,7 +85,7 @@ impl Admin {
         broker: &BrokerName,
         group: &GroupName,
         topic: Option<&TopicName>,
-    ) -> Result<GroupStats> {
+    ) -> Result<ConsumeStats> {
         // The broker reads its commit log for the response. Apache's tools also wait three times as
         // long as usual.
         match self
@@ -118,10 +121,10 @@ async fn parts_from<'b, B: Send>(
 }
 
 /// The response of one broker, or its failure.
-pub(crate) type Part<B = GroupStats> = Result<B, Outcome>;
+pub(crate) type Part<B = ConsumeStats> = Result<B, Outcome>;
 
 /// The progress of a group on all brokers, and the brokers that failed.
-pub fn total(parts: Vec<Part>) -> (GroupStats, Vec<Outcome>) {
+pub fn total(parts: Vec<Part>) -> (ConsumeStats, Vec<Outcome>) {
     summed(parts, |sum, part| {
         sum.consume_tps += part.consume_tps;
         sum.offset_table.extend(part.offset_table);
@@ -142,10 +145,10 @@ fn summed<B: Default>(parts: Vec<Part<B>>, add: fn(&mut B, B)) -> (B, Vec<Outcom
 
 pub(crate) fn topic_stats_request(topic: &TopicName) -> Request {
     let header = TopicHeader { topic: topic.clone() };
-    with_field(Request::with_header(RequestKind::GetTopicStatsInfo, &header), FIELDS_OF_5, true)
+    with_field(Request::with_header(RequestCode::GetTopicStatsInfo, &header), FIELDS_OF_5, true)
 }
 
 pub(crate) fn group_stats_request(group: &GroupName, topic: Option<&TopicName>) -> Request {
     let header = GetConsumeStatsHeader { consumer_group: group.clone(), topic: topic.cloned() };
-    with_field(Request::with_header(RequestKind::GetConsumeStats, &header), FIELDS_OF_5, true)
+    with_field(Request::with_header(RequestCode::GetConsumeStats, &header), FIELDS_OF_5, true)
 }

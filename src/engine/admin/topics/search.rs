@@ -12,7 +12,7 @@ use rmq_protocol::message::received::{MAX_LISTED_LEN, ReceivedMessage, decode_so
 use rmq_protocol::name_rules::LIGHT_QUEUE_PREFIX;
 use rmq_protocol::name_rules::hides_messages;
 use rmq_protocol::names::TopicName;
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
 
 /// A search in the index of some brokers.
@@ -55,7 +55,7 @@ impl Search<'_> {
             end_timestamp: self.query.end,
             unique_key: Some(self.query.unique),
         };
-        let request = Request::with_header(RequestKind::QueryMessage, &header);
+        let request = Request::with_header(RequestCode::QueryMessage, &header);
         let request = with_field(request, "indexType", self.index_type());
         match self.last_key {
             Some(key) => with_field(request, "lastKey", key),
@@ -127,6 +127,6 @@ impl Admin {
             (_, None) => "the compressed bodies are too large; ask for fewer messages".to_owned(),
             (_, Some(error)) => error.to_string(),
         };
-        Err(ClientError::bad_response(request.kind(), address, problem))
+        Err(ClientError::bad_response(request.code, address, problem))
     }
 }

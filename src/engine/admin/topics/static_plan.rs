@@ -6,12 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use rmq_protocol::bodies::Body;
-use rmq_protocol::bodies::five::reports::QueueProgress;
 use rmq_protocol::bodies::five::static_topic::{
     ChangeKind, GLOBAL_SCOPE, MappedTopic, Mapping, Segment, UNDECIDED,
 };
 use rmq_protocol::bodies::json::queue_map::QueueMap;
-use rmq_protocol::bodies::stats::TopicOffset;
+use rmq_protocol::bodies::stats::{QueueProgress, TopicOffset};
 use rmq_protocol::bodies::topic_config::{MAX_QUEUES, TopicConfig};
 use rmq_protocol::names::{BrokerName, MessageQueue, QueueId, QueueOffset, TopicName};
 use rmq_util::clock::TimestampMs;
@@ -308,7 +307,8 @@ impl StaticTopic {
             let (last, end) = newest_first().find(|(segment, _)| segment.logic_offset >= 0)?;
             let (_, read) = newest_first().find(|(_, read)| read.consumer_offset.0 >= 0)?;
             let broker_offset = last.logical(end.broker_offset);
-            let row = QueueProgress { broker_offset, pull_offset: read.consumer_offset, ..*read };
+            let row =
+                QueueProgress { broker_offset, pull_offset: Some(read.consumer_offset), ..*read };
             Some((self.logical_queue(id), row))
         };
         self.chains().filter_map(of_chain).collect()

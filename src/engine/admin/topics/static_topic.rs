@@ -12,7 +12,7 @@ use rmq_protocol::bodies::five::static_topic::MappedTopic;
 use rmq_protocol::frame::Request;
 use rmq_protocol::headers::topics::TopicHeader;
 use rmq_protocol::names::{BrokerName, TopicName};
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
 
 #[doc(hidden)]
@@ -21,7 +21,7 @@ impl Admin {
     pub async fn static_topic(&self, topic: &TopicName) -> Result<StaticTopic> {
         let header = TopicHeader { topic: topic.clone() };
         let request =
-            with_field(Request::with_header(RequestKind::GetTopicConfig, &header), "lo", true);
+            with_field(Request::with_header(RequestCode::GetTopicConfig, &header), "lo", true);
         let mut found = StaticTopic { topic: topic.clone(), ..StaticTopic::default() };
         for master in self.view().await?.masters().present() {
             let response = self.body_of(&master.address, None, &request, self.timeout()).await;
@@ -36,7 +36,7 @@ impl Admin {
     /// Like [`Admin::static_topic`]; `None` if the route is not that of a static topic.
     pub async fn topic_if_static(&self, topic: &TopicName) -> Result<Option<StaticTopic>> {
         let mappings =
-            self.full_route(topic).await.map(|route| route.topic_queue_mapping_by_broker);
+            self.topic_route(topic).await.map(|route| route.topic_queue_mapping_by_broker);
         match mappings {
             Ok(Some(mappings)) if !mappings.is_empty() => self.static_topic(topic).await.map(Some),
             _ => Ok(None),
@@ -95,7 +95,7 @@ impl Admin {
 
             let lacks = || {
                 let problem = format!("it lacks queue {}", old.queue_id);
-                ClientError::bad_response(RequestKind::GetTopicStatsInfo, address, problem)
+                ClientError::bad_response(RequestCode::GetTopicStatsInfo, address, problem)
             };
             plan.finish_move(id, old.logical(ends.get(&queue).ok_or_else(lacks)?.max_offset));
         }
@@ -114,7 +114,7 @@ impl Admin {
             found.ok_or_else(|| ClientError::NoBroker { broker: name.clone() })?;
         let header = TopicSpec::of(&hosted.config).header(hosted.config.topic_filter_type);
         let request = with_field(
-            Request::with_header(RequestKind::UpdateStaticTopic, &header),
+            Request::with_header(RequestCode::UpdateStaticTopic, &header),
             "force",
             force,
         );

@@ -11,7 +11,7 @@ use rmq_protocol::bodies::topic_config::TopicConfigTable;
 use rmq_protocol::frame::Request;
 use rmq_protocol::name_rules::{BUILT_IN_GROUPS, is_system_group};
 use rmq_protocol::names::TopicName;
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 
 /// Maximum time to wait for a whole table (`ExportMetadataCommand`).
 pub(crate) const TABLE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -26,11 +26,12 @@ const GROUPS_OF_CLIENTS: [&str; 6] = [
     "SCHEDULE_CONSUMER",
 ];
 
+#[doc(hidden)]
 impl Admin {
     /// Returns the topics of the broker at `address` (request code 21) without those of the system
     /// (request code 305). `with_retries` adds retry and dead-letter topics.
     pub async fn user_topics(&self, address: &str, with_retries: bool) -> Result<TopicConfigTable> {
-        let request = Request::of(RequestKind::GetAllTopicConfig);
+        let request = Request::of(RequestCode::GetAllTopicConfig);
         let mut table: TopicConfigTable =
             self.body_of(address, None, &request, TABLE_TIMEOUT).await?;
         let system = self.system_topics(address).await?;
@@ -46,7 +47,7 @@ impl Admin {
 
     /// Returns the topics that the broker at `address` reserves (request code 305).
     pub(crate) async fn system_topics(&self, address: &str) -> Result<Vec<TopicName>> {
-        let request = Request::of(RequestKind::GetSystemTopicListFromBroker);
+        let request = Request::of(RequestCode::GetSystemTopicListFromBroker);
         let system: TopicList = self.body_of(address, None, &request, TABLE_TIMEOUT).await?;
         Ok(system.topic_list)
     }
@@ -54,7 +55,7 @@ impl Admin {
     /// Returns the consumer groups of the broker at `address` (request code 201) without those of
     /// the system.
     pub async fn user_groups(&self, address: &str) -> Result<SubscriptionGroupTable> {
-        let request = Request::of(RequestKind::GetAllSubscriptionGroupConfig);
+        let request = Request::of(RequestCode::GetAllSubscriptionGroupConfig);
         let mut table: SubscriptionGroupTable =
             self.body_of(address, None, &request, TABLE_TIMEOUT).await?;
         table.subscription_group_table.retain(|group, _| is_user_group(group));

@@ -18,12 +18,13 @@ use rmq_protocol::headers::messages::query::QueryConsumeQueueHeader;
 use rmq_protocol::headers::route::GetTopicsByClusterHeader;
 use rmq_protocol::headers::topics::TopicHeader;
 use rmq_protocol::names::{ClusterName, GroupName, MessageQueue, TopicName, is_group_topic};
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
 
 impl Admin {
     /// Returns the type of the messages that `topic` accepts on the broker at `address`; `None` if it
     /// accepts all, or if the broker knows no types.
+    #[doc(hidden)]
     pub async fn topic_type(&self, topic: &TopicName, address: &str) -> Option<TopicType> {
         self.topic_with_attributes(address, topic).await?.message_type()
     }
@@ -49,7 +50,7 @@ impl Admin {
             && self.abilities(address).await?.shows_single_topics()
         {
             let request = Request::with_header(
-                RequestKind::GetTopicConfig,
+                RequestCode::GetTopicConfig,
                 &TopicHeader { topic: topic.clone() },
             );
             match self.body_of(address, None, &request, self.timeout()).await {
@@ -57,14 +58,12 @@ impl Admin {
                 Err(ClientError::Broker { code: ResponseCode::TopicNotExist, .. }) => {
                     return Ok(BTreeMap::new());
                 }
-                Err(ClientError::Broker {
-                    code: ResponseCode::RequestCodeNotSupported, ..
-                }) => {}
+                Err(error) if error.is_unsupported() => {}
                 Err(error) => return Err(error),
             }
         }
 
-        let request = Request::of(RequestKind::GetAllTopicConfig);
+        let request = Request::of(RequestCode::GetAllTopicConfig);
         let table: TopicConfigTable = self.body_of(address, None, &request, TABLE_TIMEOUT).await?;
         Ok(table.topic_config_table)
     }
@@ -85,26 +84,29 @@ impl Admin {
     /// Returns all topics that the name server knows, sorted, including retry and dead-letter
     /// topics.
     pub async fn topic_names(&self) -> Result<Vec<TopicName>> {
-        let request = Request::of(RequestKind::GetAllTopicListFromNameserver);
-        let response = self.ask_with_absent(request).await?;
-        let mut topics = response.responses.body::<TopicList>()?.topic_list;
-        topics.sort();
-        topics.dedup();
+        self.whole(|admin| async move {
+            let request = Request::of(RequestCode::GetAllTopicListFromNameserver);
+            let response = admin.ask_with_absent(request).await?;
+            let mut topics = response.responses.body::<TopicList>()?.topic_list;
+            topics.sort();
+            topics.dedup();
 
-        let is_listed =
-            |topic: &str| topics.binary_search_by(|listed| listed.as_str().cmp(topic)).is_ok();
-        // A broker has a topic with its own name, which stays in the list while a slave is left.
-        for master in response.absent.iter().filter(|master| !is_listed(&master.name)) {
-            self.record_absent(master);
-        }
-        Ok(topics)
+            let is_listed =
+                |topic: &str| topics.binary_search_by(|listed| listed.as_str().cmp(topic)).is_ok();
+            // A broker has a topic with its own name, which stays in the list while a slave is left.
+            for master in response.absent.iter().filter(|master| !is_listed(&master.name)) {
+                admin.record_absent(master);
+            }
+            Ok(topics)
+        })
+        .await
     }
 
     /// Returns the topics of the registered brokers of `cluster`.
     #[doc(hidden)]
     pub async fn topics_in(&self, cluster: &str) -> Result<Vec<TopicName>> {
         let request = Request::with_header(
-            RequestKind::GetTopicsByCluster,
+            RequestCode::GetTopicsByCluster,
             &GetTopicsByClusterHeader { cluster: cluster.into() },
         );
         Ok(self.body_of_name_servers::<TopicList>(&request).await?.topic_list)
@@ -113,35 +115,42 @@ impl Admin {
     /// Returns all topics with their clusters and consumer groups. Retry and dead-letter topics are
     /// left out, as in `mqadmin topicList -c`.
     pub async fn topic_list_with_groups(&self) -> Result<Vec<TopicRow>> {
-        let topics: Vec<TopicName> =
-            self.topic_names().await?.into_iter().filter(|topic| !is_group_topic(topic)).collect();
-        let rows = for_all(topics, |topic| {
-            let admin = self.clone();
-            async move {
-                let mut row = TopicRow {
-                    topic,
-                    message_type: None,
-                    clusters: vec![],
-                    groups: vec![],
-                    error: None,
-                };
-                if let Err(error) = admin.fill_topic_row(&mut row).await {
-                    row.error = Some(Failure::from(&error));
+        self.whole(|admin| async move {
+            let topics: Vec<TopicName> = admin
+                .topic_names()
+                .await?
+                .into_iter()
+                .filter(|topic| !is_group_topic(topic))
+                .collect();
+            let rows = for_all(topics, |topic| {
+                let admin = admin.clone();
+                async move {
+                    let mut row = TopicRow {
+                        topic,
+                        message_type: None,
+                        clusters: vec![],
+                        groups: vec![],
+                        error: None,
+                    };
+                    if let Err(error) = admin.fill_topic_row(&mut row).await {
+                        row.error = Some(Failure::from(&error));
+                    }
+                    row
                 }
-                row
-            }
-        });
+            });
 
-        let (mut rows, known) = tokio::join!(rows, self.known_groups());
-        // Brokers also list deleted groups that have left offsets.
-        for row in &mut rows {
-            row.groups.retain(|group| known.has(group));
-        }
-        Ok(rows)
+            let (mut rows, known) = tokio::join!(rows, admin.known_groups());
+            // Brokers also list deleted groups that have left offsets.
+            for row in &mut rows {
+                row.groups.retain(|group| known.has(group));
+            }
+            Ok(rows)
+        })
+        .await
     }
 
     async fn fill_topic_row(&self, row: &mut TopicRow) -> Result<()> {
-        let route = self.route(&row.topic).await?;
+        let route = self.topic_route(&row.topic).await?;
         row.clusters = clusters(&route);
         if let Some(address) = route.broker_datas.first().and_then(BrokerData::any_addr) {
             row.message_type = self
@@ -164,6 +173,7 @@ impl Admin {
 
     /// Returns the groups of `topic` on `broker`: those with a stored offset and those that are
     /// online (request code 300).
+    #[doc(hidden)]
     pub async fn groups_of_topic(
         &self,
         broker: &BrokerData,
@@ -171,7 +181,7 @@ impl Admin {
     ) -> Result<Vec<GroupName>> {
         let Some(address) = broker.any_addr() else { return Ok(Vec::new()) };
         let header = TopicHeader { topic: topic.clone() };
-        let request = Request::with_header(RequestKind::QueryTopicConsumeByWho, &header);
+        let request = Request::with_header(RequestCode::QueryTopicConsumeByWho, &header);
         let list: GroupList =
             self.body_of(address, Some(&broker.broker_name), &request, self.timeout()).await?;
         Ok(list.group_list)
@@ -179,7 +189,7 @@ impl Admin {
 
     /// Returns the clusters that have `topic`, sorted.
     pub async fn topic_clusters(&self, topic: &TopicName) -> Result<Vec<ClusterName>> {
-        Ok(clusters(&self.route(topic).await?))
+        self.whole(|admin| async move { Ok(clusters(&admin.topic_route(topic).await?)) }).await
     }
 
     /// Returns the first and last offset of every queue of `topic`, from every broker in its route.
@@ -253,12 +263,13 @@ impl Admin {
 
     /// Returns entries of a consume queue on the broker at `address` (request code 321), or `None`
     /// if there are none.
+    #[doc(hidden)]
     pub async fn consume_queue_units(
         &self,
         address: &str,
         header: &QueryConsumeQueueHeader,
     ) -> Result<Option<ConsumeQueueBody>> {
-        let code = RequestKind::QueryConsumeQueue;
+        let code = RequestCode::QueryConsumeQueue;
         let request = Request::with_header(code, header);
         let response = self.session().ask(address, None, &request).await?;
         if response.body().is_empty() {

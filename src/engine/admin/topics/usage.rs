@@ -16,7 +16,7 @@ use rmq_client::error::Result;
 use rmq_protocol::bodies::snapshots::{ConsumedQueue, TopicOnBroker};
 use rmq_protocol::frame::Request;
 use rmq_protocol::names::{GroupName, TopicName};
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_util::tasks::join_all;
 
 /// Size, rate and lag of a topic.
@@ -118,7 +118,7 @@ impl Admin {
         wanted: &[TopicName],
     ) -> Result<Vec<TopicOnBroker>> {
         if let Some(topics) =
-            self.snapshot_of(broker, Request::of(RequestKind::SurveyTopics)).await?
+            self.snapshot_of(broker, Request::of(RequestCode::SurveyTopics)).await?
         {
             return Ok(topics);
         }

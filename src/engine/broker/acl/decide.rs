@@ -14,7 +14,7 @@ use super::{Acl, Rules};
 use rmq_protocol::frame::Frame;
 use rmq_protocol::name_rules::TRACE_TOPIC;
 use rmq_protocol::names::RETRY_TOPIC_PREFIX;
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::signature::{ACCESS_KEY, BROWSER, Credentials, SIGNATURE};
 
 /// Header field that marks a query by unique key.
@@ -194,7 +194,7 @@ impl Acl {
         }
         let Some(user_auth) = &self.user_auth else { return Ok(()) };
         // A user who can read or change the secrets of accounts can act as an administrator.
-        if request.request_kind().is_about_accounts() && !user.clone()?.is_super {
+        if request.request_code().is_about_accounts() && !user.clone()?.is_super {
             return Err("only a super user may read or change accounts".to_owned());
         }
         for_each_need(request, fields, &user_auth.cluster, self.is_strict, &|need| {
@@ -282,7 +282,7 @@ fn is_signed(credentials: &Credentials, request: &Frame, fields: &Fields<'_>) ->
         let signed = signed.filter(|(name, _)| Some(*name) != without);
         credentials.verify(signed, request.body(), signature)
     };
-    let is_query = request.request_kind() == RequestKind::QueryMessage;
+    let is_query = request.request_code() == RequestCode::QueryMessage;
     verify(None) || (is_query && verify(Some(UNIQUE_KEY_QUERY)))
 }
 
@@ -293,7 +293,7 @@ fn authorize_account(
     is_strict: bool,
 ) -> Result<(), String> {
     let needs = Needs::of(request, fields)?;
-    let needs_admin = needs.admin || (is_strict && is_about_others(request.request_kind()));
+    let needs_admin = needs.admin || (is_strict && is_about_others(request.request_code()));
     if needs_admin && !account.admin {
         let code = request.code;
         let name = &account.credentials.access_key;

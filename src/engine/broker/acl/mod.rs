@@ -152,7 +152,6 @@ impl Acl {
     }
 
     /// Checks the text of one account file, as a start does.
-    #[doc(hidden)]
     pub fn check_file(path: &Path, text: &str) -> Result<(), AclError> {
         Rules::new(vec![(path.to_owned(), text.to_owned())]).map(drop)
     }

@@ -15,7 +15,7 @@ use rmq_protocol::light::lite_parent;
 use rmq_protocol::name_rules::is_reply_topic;
 use rmq_protocol::names::{RETRY_TOPIC_PREFIX, retry_topic, topic_of_pop_retries};
 use rmq_protocol::request::acl_rule::AclRule;
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 
 /// Header fields of a request. If a field is repeated, the last one counts, as in the handlers.
 pub(super) type Fields<'f> = HashMap<String, Cow<'f, str>>;
@@ -34,7 +34,7 @@ impl Needs {
     pub(super) fn of(request: &Frame, fields: &Fields<'_>) -> Result<Self, String> {
         let field = |name: &str| fields.get(name).map(|value| &**value);
         let mut needs = Self::default();
-        match request.request_kind().acl_rule() {
+        match request.request_code().acl_rule() {
             AclRule::Signed => {}
             AclRule::Admin => needs.admin = true,
             rule @ (AclRule::Publish | AclRule::Reply) => {
@@ -99,9 +99,9 @@ pub(super) fn topic_behind<'t>(
     if let Some(parent) = topic.and_then(lite_parent) {
         return Some(parent);
     }
-    let code = request.request_kind();
+    let code = request.request_code();
     let is_about_delivery =
-        matches!(code, RequestKind::AckMessage | RequestKind::ChangeInvisibleTime);
+        matches!(code, RequestCode::AckMessage | RequestCode::ChangeInvisibleTime);
     if !is_about_delivery {
         return None;
     }

@@ -95,19 +95,19 @@ pub enum ChangeError {
 }
 
 impl LiveConfig {
-    pub(crate) fn of(config: BrokerConfig, file: Option<PathBuf>, main_port: MainPort) -> Self {
+    pub(crate) fn new(config: BrokerConfig, file: Option<PathBuf>, main_port: MainPort) -> Self {
         let version = watch::Sender::new(DataVersion::start());
         Self { config: RunningConfig::new(config), version, file, main_port }
     }
 
     /// The current configuration.
-    pub(crate) fn in_use(&self) -> Current<BrokerConfig> {
+    pub(crate) fn current(&self) -> Current<BrokerConfig> {
         self.config.current()
     }
 
     /// `optionalGrpcPort`, unless it is 0 or the broker needs this port for something else.
     pub(crate) fn optional_grpc_port(&self) -> Result<Option<u16>, StartError> {
-        let config = self.in_use();
+        let config = self.current();
         let needed = NeededPorts::of(&config, self.main_port)?;
         Ok(Some(config.optional_grpc_port).filter(|port| *port != 0 && !needed.contains(*port)))
     }
@@ -128,7 +128,7 @@ impl LiveConfig {
     ///
     /// `check_start` checks whether a broker could start with a configuration. `apply` receives the
     /// new configuration before another change can be made.
-    pub(crate) fn update(
+    pub fn update(
         &self,
         given: &[Property],
         check_start: impl Fn(&BrokerConfig) -> Result<(), StartError>,
@@ -212,7 +212,7 @@ impl LiveConfig {
         const HOST: &str = "brokerIP1";
         const PORT: &str = "listenPort";
         self.refuse_fixed(given)?;
-        let config = self.in_use();
+        let config = self.current();
         let address = config.broker_address();
         // If `advertise` differs from the announced address, it has rules that must not be
         // replaced.
@@ -253,13 +253,13 @@ impl LiveConfig {
 
     /// All keys in use with their values, as operators see them.
     pub(crate) fn to_text(&self) -> String {
-        let mut config = BrokerConfig::clone(&self.in_use());
+        let mut config = BrokerConfig::clone(&self.current());
         config.enable_dleger_commit_log &= !config.enable_controller_mode;
         config.to_text()
     }
 
     fn refuse_fixed(&self, given: &[Property]) -> Result<(), ChangeError> {
-        let config = self.in_use();
+        let config = self.current();
         let listed = config.config_black_list.as_deref().unwrap_or_default();
         let fixed: Vec<&str> =
             listed.split(';').map(str::trim).chain(FIXED_KEYS.iter().copied()).collect();

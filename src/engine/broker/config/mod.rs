@@ -3,7 +3,6 @@
 
 mod controller_mode;
 pub(crate) mod drained;
-pub mod frozen;
 pub mod keys;
 pub mod live;
 pub mod ports;
@@ -13,8 +12,6 @@ pub mod startable;
 
 use rmq_util::config_keys::ConfigValue;
 use rmq_util::config_keys::values::named_value;
-
-pub use self::frozen::{BrokerConfig, added};
 
 named_value! {
     /// Role of a broker in replication.

@@ -90,11 +90,7 @@ pub fn compile(kind: &str, text: &str) -> Result<Arc<Expression>, FilterError> {
 impl Filters {
     /// Loads the saved filters. All of them count as unused until a heartbeat names them again. If
     /// one was saved with other sizes of bit maps, none is loaded.
-    pub(crate) fn open_in(
-        folder: &TableFolder,
-        config: &BrokerConfig,
-        now: TimestampMs,
-    ) -> io::Result<Self> {
+    pub fn open(folder: &TableFolder, config: &BrokerConfig, now: TimestampMs) -> io::Result<Self> {
         let mut file = folder.file("consumerFilter.json");
         let (saved, unknown_keys) = file.load_json::<ConsumerFilterFile>()?;
         let bloom = Bloom::new(config);

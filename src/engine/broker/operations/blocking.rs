@@ -32,7 +32,7 @@ pub fn run_blocking_group(
 ) {
     let owner = broker.clone();
     let job = move |connection: &Arc<Connection>, requests| job(&owner, connection, requests);
-    broker.blocking.run(&broker.settings(), connection, requests, Box::new(job));
+    broker.blocking.run(&broker.config(), connection, requests, Box::new(job));
 }
 
 /// Runs `operation` on a blocking thread, and waits for its result.

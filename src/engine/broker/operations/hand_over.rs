@@ -31,7 +31,7 @@ use rmq_store::AppendStatus;
 pub fn reader(broker: &Broker, group: &GroupName, topic: &TopicName) -> Reader {
     let ids = broker.store.queue_ids(topic);
     let is_locked = |id: &QueueId| {
-        let broker_name = broker.settings().broker_name.as_str().into();
+        let broker_name = broker.config().broker_name.as_str().into();
         let queue = MessageQueue { topic: topic.clone(), broker_name, queue_id: *id };
         broker.order_locks.owner(group, &queue, Instant::now()).is_some()
     };
@@ -106,7 +106,7 @@ pub fn unread(
 /// Lets consumers return to the messages that were handed over, because the retirement is cancelled.
 /// Slaves and followers copy the change from their master.
 pub fn cancel(broker: &Broker) -> Result<(), Reply> {
-    if broker.settings().is_slave() {
+    if broker.config().is_slave() {
         return Ok(());
     }
     let mut topics_by_group = BTreeMap::<GroupName, BTreeSet<TopicName>>::new();

@@ -166,7 +166,7 @@ impl<'b> LossCounter<'b> {
     }
 
     fn counts_losses_of(self, group: &str) -> bool {
-        let is_master = !self.0.settings().is_slave() || *self.0.pops.is_ready.borrow();
+        let is_master = !self.0.config().is_slave() || *self.0.pops.is_ready.borrow();
         is_master && is_of_users(&self.0.groups, group)
     }
 
@@ -183,7 +183,7 @@ impl<'b> LossCounter<'b> {
     /// deleted, because consumers skip them at once afterwards. Blocks.
     pub fn before_cleaning(self, end: PhysicalOffset) {
         let Broker { offsets, store, .. } = self.0;
-        if self.0.settings().is_slave() {
+        if self.0.config().is_slave() {
             self.begin_unknown_queues();
         }
         self.for_each_queue(|place @ (_, topic, queue)| {

@@ -115,7 +115,7 @@ fn was_deleted(broker: &Broker, topic: &str) -> bool {
 
 /// A follower learns of members late, so it assumes that every group has some.
 fn may_have_members(broker: &Broker, group: &GroupName) -> bool {
-    broker.consumers.is_online(group) || broker.settings().is_slave()
+    broker.consumers.is_online(group) || broker.config().is_slave()
 }
 
 /// Checks the offset of a pull. Returns `None` if the pull may read there. `was_held` says whether
@@ -272,7 +272,7 @@ pub fn check_light_pull(
 
 /// Records the offsets that a pull has read.
 pub fn record_read(broker: &Broker, place: GroupQueue<'_>, read: Range<QueueOffset>) {
-    if broker.settings().is_slave() {
+    if broker.config().is_slave() {
         broker.offsets.record_pull_on_slave(place, read.start);
     }
     broker.offsets.positions.record_read(place, read.clone());
@@ -342,7 +342,7 @@ pub fn check_against_log(
 /// Records that a client has asked for an offset of a queue, and may now pull or commit anywhere in
 /// it.
 pub fn record_lookup(broker: &Broker, connection: &Connection, topic: &str, queue: QueueId) {
-    let asker = if i32::from(connection.local().port()) == broker.settings().vip_port() {
+    let asker = if i32::from(connection.local().port()) == broker.config().vip_port() {
         LookupClient::Host(connection.peer().ip())
     } else {
         LookupClient::Connection(connection.id())

@@ -36,7 +36,7 @@ pub fn join(
     producers: &[ProducerData],
 ) -> Result<(), Refusal> {
     let budget = &broker.consumers.room_for(&groups).ok_or_else(|| busy(OVERLOAD))?;
-    let config = broker.settings();
+    let config = broker.config();
     let names: Vec<&str> = groups.iter().map(|group| group.group_name.as_str()).collect();
     let settings = broker.groups.get_or_create_all(&config, &names);
 
@@ -119,7 +119,7 @@ pub fn adopt_modes(broker: &Broker, modes: &GroupModes) {
 /// (`broker.md` 5.6).
 pub fn leave(broker: &Broker, connection: &Connection) {
     broker.producers.closed(connection.id());
-    let notify = broker.settings().notify_consumer_ids_changed_enable;
+    let notify = broker.config().notify_consumer_ids_changed_enable;
     let ended = broker.consumers.closed(connection.id(), notify);
     for group in ended {
         broker.filters.unregister(&group, TimestampMs::now());

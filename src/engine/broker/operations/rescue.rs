@@ -147,7 +147,7 @@ impl Broker {
 
     /// Loads the progress of timer messages. Blocks.
     pub(crate) fn load_timers(&self) -> State {
-        State::load(&self.store, &self.delay, self.settings().root())
+        State::load(&self.store, &self.delay, self.config().root())
     }
 }
 

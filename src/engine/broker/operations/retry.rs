@@ -128,7 +128,7 @@ pub fn put_again(
     };
 
     let puts = broker.appender.flushed().with_reserve(may_use_reserve(&broker.store, target_topic));
-    let mut puts = puts.for_client(Class::Send.queue_timeout(&broker.settings()));
+    let mut puts = puts.for_client(Class::Send.queue_timeout(&broker.config()));
     puts.add(&Record {
         topic,
         queue_id,

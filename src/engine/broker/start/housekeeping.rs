@@ -65,7 +65,7 @@ pub(super) async fn run(broker: Arc<Broker>, mut stop: watch::Receiver<bool>) {
         }
 
         unsaved += SECOND;
-        let period = broker.settings().flush_consumer_offset_interval.max(1).unsigned_abs();
+        let period = broker.config().flush_consumer_offset_interval.max(1).unsigned_abs();
         if unsaved >= Duration::from_millis(period.into()) {
             unsaved = Duration::ZERO;
             let saver = broker.clone();
@@ -106,7 +106,7 @@ pub(super) async fn purge_regularly(broker: Arc<Broker>) {
 
 /// Updates the statistics of progress and the ledger of losses, and writes the audit log. Blocks.
 fn update_progress_and_losses(broker: &Broker, now: Instant) {
-    if broker.settings().is_slave() {
+    if broker.config().is_slave() {
         broker.paces.forget_older(now);
         state_logs::marks::follow_or_log(broker);
     } else {

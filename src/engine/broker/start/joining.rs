@@ -12,18 +12,17 @@ use rmq_util::tasks::spawn_blocking;
 /// other masters anyway, so a join that cannot end yet must not keep it from serving.
 const WITHOUT_PRODUCERS: Duration = Duration::from_secs(10);
 
-#[doc(hidden)]
 impl Broker {
     /// Call it at the start, with whether a broker has served with this store before. Blocks.
     pub(super) fn begin_join(&self, was_used: bool) {
-        let config = self.settings();
+        let config = self.config();
         let may_lead = !config.is_slave() || config.enable_dleger_commit_log;
         let is_new = !was_used && self.topics.table().file.was_absent();
         self.topics.complete_ages(is_new);
         if !is_new {
             presence::await_members(self);
         }
-        if is_new && may_lead && self.settings().auto_join_cluster {
+        if is_new && may_lead && self.config().auto_join_cluster {
             self.topics.set_joining(true);
         }
         self.topics.close_while_joining();

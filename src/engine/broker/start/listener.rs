@@ -64,7 +64,7 @@ impl ArrivalListener for Listener {
     fn removing(&self, end: PhysicalOffset) -> bool {
         // Cleaning can begin while the broker starts.
         let Some(broker) = self.broker.get().and_then(Weak::upgrade) else { return false };
-        if broker.settings().is_slave() {
+        if broker.config().is_slave() {
             state_logs::follow(&broker);
         }
         // The file may have the state record that purges a rescued message. A damaged state record

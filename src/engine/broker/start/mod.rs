@@ -138,8 +138,7 @@ impl Broker {
     /// `on_wait` is notified if a new broker in controller mode has to wait for its group.
     ///
     /// The future is boxed, so that the tasks of the broker are compiled in this optimised crate.
-    #[doc(hidden)]
-    pub fn launch(
+    pub fn start(
         disk: Arc<dyn Disk>,
         mut config: BrokerConfig,
         config_file: Option<PathBuf>,
@@ -167,7 +166,7 @@ impl Broker {
             let was_master = !config.is_slave();
             let main_port = if share.is_some() { MainPort::Shared } else { MainPort::Own };
             NeededPorts::of(&config, main_port)?.check_distinct()?;
-            let live_config = LiveConfig::of(config, config_file, main_port);
+            let live_config = LiveConfig::new(config, config_file, main_port);
             // A member of a failover group is a slave until it is elected.
             if has_controller {
                 live_config.enter_controller_mode();
@@ -180,7 +179,7 @@ impl Broker {
             let join_plan = if has_controller {
                 Some(JoinPlan::by_controllers(&broker, was_master, on_wait).await?)
             } else if let Some(group) = group {
-                Some(JoinPlan::listed(&broker.settings(), group)?)
+                Some(JoinPlan::listed(&broker.config(), group)?)
             } else {
                 None
             };
@@ -205,7 +204,7 @@ impl Broker {
         long_polls: Arc<LongPolls>,
         server_tls: Arc<ServerTls>,
     ) -> Result<Arc<Self>, StartError> {
-        let config = live_config.in_use();
+        let config = live_config.current();
         let store_host = advertised(&config)?;
         let tls = if config.use_tls { Some(ClientTls::open(&config.tls)?) } else { None };
         let wake = Wake::default();
@@ -282,7 +281,7 @@ impl Broker {
     ) -> Result<(), StartError> {
         let unstarted = Unstarted(self);
         light::index::begin(self, wakeups);
-        let config = self.settings();
+        let config = self.config();
         // A store that was used must have tables, so missing ones count as lost.
         let was_used = if config.enable_dleger_commit_log {
             config.root().join(GROUP_DIR).join("state.json").exists()
@@ -312,7 +311,7 @@ impl Broker {
         share: Option<SharePort<'_>>,
         join_plan: Option<JoinPlan>,
     ) -> Result<(), StartError> {
-        let config = self.settings();
+        let config = self.config();
         let idle_limit = idle_limit(config.server_channel_max_idle_time_seconds);
         let balancers = config.trusted_balancers.clone().map(Arc::new);
         let admission =
@@ -464,7 +463,7 @@ impl Broker {
         while tasks.join_next().await.is_some() {}
         while finishing.join_next().await.is_some() {}
         let member = role.stop().await;
-        self.registration.unregister_all(&self.settings()).await;
+        self.registration.unregister_all(&self.config()).await;
 
         // The ports close only after the broker has left the routes.
         let has_clients = servers.iter().any(|server| server.connections() > 0);
@@ -487,7 +486,7 @@ impl Broker {
         self.save_filters();
         self.tables().save_all();
         // Writes the files that Apache needs to continue with this store.
-        receive_modes::hand_over(&self.groups, &self.settings());
+        receive_modes::hand_over(&self.groups, &self.config());
         timers::apache::hand_over(&self);
         light::apache::save_offsets(&self);
         // Both steps need all data of the store on disk.
@@ -501,7 +500,7 @@ impl Broker {
 
     /// Removes outdated filters of consumer groups, and saves the others.
     pub fn save_filters(&self) {
-        let keep = self.settings().filter_data_clean_time_span.max(0).unsigned_abs();
+        let keep = self.config().filter_data_clean_time_span.max(0).unsigned_abs();
         self.filters.save(Duration::from_millis(keep), TimestampMs::now());
     }
 
@@ -520,7 +519,7 @@ fn open_store(
     live_config: &LiveConfig,
     listener: Listener,
 ) -> Result<Arc<Store>, StartError> {
-    let config = live_config.in_use();
+    let config = live_config.current();
     let enough_bytes = NonZeroU64::new(config.disk_space_enough_bytes);
     let store_config = config.store_config();
     if let Some(log) = unconverted_log(&store_config) {
@@ -537,7 +536,7 @@ fn open_http_ports(
     admission: &Admission,
     servers: &mut Vec<Server>,
 ) -> Result<(), StartError> {
-    let config = &broker.settings();
+    let config = &broker.config();
     if let Some(address) = exporter_address(config)? {
         let bound = exporter::listen(broker, address);
         servers

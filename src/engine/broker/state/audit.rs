@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use serde_json::{Map, Value, json};
 
 use rmq_protocol::frame::Frame;
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_protocol::request::signature::{ACCESS_KEY, BROWSER};
 use rmq_remoting::connection::Connection;
@@ -37,8 +37,8 @@ const AUDITED_FIELDS: &str = "topic topicName topicList group groupName groupNam
     globalWhiteAddrs username userType subject resource transfereeId add remove lost ownerKind owner attributes";
 
 /// Whether only operators send this request, and it changes something.
-pub fn is_change(code: RequestKind) -> bool {
-    use RequestKind as R;
+pub fn is_change(code: RequestCode) -> bool {
+    use RequestCode as R;
     matches!(
         code,
         R::UpdateAndCreateTopic
@@ -125,7 +125,7 @@ impl Audit {
             |name| if has_accounts { request.fields().get(name).ok().flatten() } else { None };
         // The result stays `UNKNOWN` unless `answered` replaces it.
         let mut line = line(
-            request.request_kind().name(),
+            request.request_code().name(),
             field(ACCESS_KEY).as_deref(),
             connection.peer(),
             "UNKNOWN",
@@ -241,7 +241,7 @@ fn subject(request: &Frame) -> Map<String, Value> {
 
     let body = String::from_utf8_lossy(&request.body()[..request.body().len().min(1 << 20)]);
     let mut names = Vec::new();
-    if request.request_kind() == RequestKind::UpdateBrokerConfig {
+    if request.request_code() == RequestCode::UpdateBrokerConfig {
         names.extend(properties::parse(&body).iter().take(MAX_NAMES).map(|setting| {
             // Only numbers and booleans are copied, because other values can be secrets.
             let is_plain = !setting.key.starts_with("tls.")

@@ -5,7 +5,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use rmq_protocol::grpc::shared::Code;
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_util::monitor::histogram::Histogram;
 
@@ -15,7 +15,7 @@ pub const BOUNDS_MS: [f64; 9] = [1.0, 3.0, 5.0, 7.0, 10.0, 100.0, 1000.0, 2000.0
 /// A kind of request with a kind of response. Clients cannot invent further kinds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Exchange {
-    Remoting(RequestKind, ResponseCode),
+    Remoting(RequestCode, ResponseCode),
     /// With the name of the call.
     Grpc(&'static str, Code),
 }
@@ -29,7 +29,7 @@ impl RequestTimes {
     pub fn add(&self, exchange: Exchange, took: Duration, times: u64) {
         let exchange = match exchange {
             Exchange::Remoting(request, _) if !request.is_known() => {
-                Exchange::Remoting(RequestKind::Other(0), ResponseCode::RequestCodeNotSupported)
+                Exchange::Remoting(RequestCode::Other(0), ResponseCode::RequestCodeNotSupported)
             }
             Exchange::Remoting(request, ResponseCode::Unknown(_)) => {
                 Exchange::Remoting(request, ResponseCode::Unknown(0))

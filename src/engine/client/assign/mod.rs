@@ -42,6 +42,7 @@ pub enum Strategy {
 impl Strategy {
     /// Returns the queues assigned to member `me`. `queues` and `members` must be sorted. Returns
     /// no queues if `me` is not a member.
+    #[doc(hidden)]
     pub fn assign(
         &self,
         queues: &[MessageQueue],

@@ -12,7 +12,6 @@ use crate::produce::producer::{Producer, ProducerConfig, QueueChoice};
 use crate::produce::transaction::{LocalState, TransactionProducer};
 use crate::session::config::ClientConfig;
 use rmq_protocol::names::TopicName;
-use rmq_remoting::dial::Dialer;
 
 /// Template of all messages.
 #[derive(Clone, Debug)]
@@ -143,17 +142,6 @@ impl Senders {
     /// Starts producers that send messages from `template`. They neither retry nor compress, so
     /// that the measurement shows the broker only.
     pub fn start(client: &ClientConfig, producers: &Producers, template: Template) -> Self {
-        Self::start_with(client, producers, template, &Dialer::default())
-    }
-
-    /// Like [`Senders::start`], with the connections of `dialer`.
-    #[doc(hidden)]
-    pub fn start_with(
-        client: &ClientConfig,
-        producers: &Producers,
-        template: Template,
-        dialer: &Dialer,
-    ) -> Self {
         let way = producers.way;
         let mut config = ProducerConfig::new(client.clone(), producers.group.as_str());
         config.send_timeout = client.call_timeout;
@@ -166,7 +154,7 @@ impl Senders {
             // Each producer needs a client id of its own.
             config.client.instance_name =
                 Some(format!("{}-{number}-{}", std::process::id(), rand::random::<u32>()));
-            let producer = Producer::start_with(config, dialer.clone());
+            let producer = Producer::start(config);
             match way {
                 Way::Transaction => {
                     // The closure responds when a broker asks for the state of a transaction.

@@ -10,7 +10,7 @@ use rmq_protocol::bodies::route::MASTER_ID;
 use rmq_protocol::frame::Request;
 use rmq_protocol::headers::clients::ConsumerGroupHeader;
 use rmq_protocol::names::{GroupName, TopicName};
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
 
 /// Whether any broker of `topics` lists a member of `group`. Uses a request that every consumer may
@@ -31,7 +31,7 @@ pub async fn has_members(
     }
 
     let header = ConsumerGroupHeader { consumer_group: group.clone() };
-    let request = Request::with_header(RequestKind::GetConsumerListByGroup, &header);
+    let request = Request::with_header(RequestCode::GetConsumerListByGroup, &header);
     for broker in &brokers {
         // If the route has no master, this is the address of a slave.
         let (address, _) = session.routes.reading_address(broker, MASTER_ID)?;

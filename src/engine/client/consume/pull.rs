@@ -32,10 +32,9 @@ use rmq_protocol::name_rules::TOOLS_GROUP;
 use rmq_protocol::names::{
     DEAD_LETTER_TOPIC_PREFIX, GroupName, MessageQueue, QueueOffset, TopicName,
 };
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_remoting::connection::CallError;
-use rmq_remoting::dial::Dialer;
 use rmq_util::clock::TimestampMs;
 
 /// A pull result ends after the message with which decompression has added this many bytes.
@@ -120,7 +119,7 @@ impl From<PulledPart> for Fetched {
 
 /// Sends the pull request, and checks the response. Does not decode the records.
 async fn fetch(session: &Session, pull: &Pull<'_>) -> Result<Fetched> {
-    let code = RequestKind::PullMessage;
+    let code = RequestCode::PullMessage;
     let Session { routes, namesrv, .. } = session;
     let broker = &pull.queue.broker_name;
     let (address, id) = match routes.reading_address(broker, pull.broker_id) {
@@ -380,15 +379,10 @@ pub struct PullConsumer {
 impl PullConsumer {
     /// Creates a consumer that pulls messages and commits offsets for `group`.
     pub fn start(config: ClientConfig, group: impl Into<GroupName>) -> Self {
-        Self::start_with(config, group.into(), Dialer::default())
-    }
-
-    /// Like [`PullConsumer::start`], with the connections of `dialer`.
-    #[doc(hidden)]
-    pub fn start_with(config: ClientConfig, group: GroupName, dialer: Dialer) -> Self {
+        let group: GroupName = group.into();
         let pulls_as_tools = AtomicBool::new(*group == *TOOLS_GROUP && config.namespace.is_some());
         let group = with_namespace(config.namespace.as_deref(), &group).into();
-        let session = Session::with_dialer(config, dialer);
+        let session = Session::new(config);
         session.client.wait_while_receiving();
         let broker_ids = Mutex::default();
         let unreadable = AtomicU64::new(0);
@@ -624,6 +618,7 @@ impl PullConsumer {
     }
 
     /// The session of this consumer.
+    #[doc(hidden)]
     pub fn session(&self) -> &Arc<Session> {
         &self.session
     }

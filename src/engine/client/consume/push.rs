@@ -39,7 +39,6 @@ use rmq_protocol::bodies::groups::heartbeat::MessageModel;
 use rmq_protocol::message::received::ReceivedMessage;
 use rmq_protocol::name_rules::{check_group, check_topic};
 use rmq_protocol::names::{ClientId, MessageQueue, TopicName, retry_topic};
-use rmq_remoting::dial::Dialer;
 use rmq_util::clock::TimestampMs;
 use rmq_util::tasks::boxed;
 
@@ -72,12 +71,6 @@ impl PushConsumer {
     /// The configuration has no subscription, a name or filter is invalid, or no name server
     /// responds. A topic without a route is no error: every rebalance requests the route again.
     pub async fn start(config: PushConfig) -> Result<Self> {
-        Self::start_with(config, Dialer::default()).await
-    }
-
-    /// Like [`PushConsumer::start`], with the connections of `dialer`.
-    #[doc(hidden)]
-    pub async fn start_with(config: PushConfig, dialer: Dialer) -> Result<Self> {
         let config = config.in_namespace();
         check_group(&config.group)?;
         let mut client = config.client.clone();
@@ -85,7 +78,7 @@ impl PushConsumer {
             client.instance_name = Some(BROADCAST_INSTANCE.to_owned());
         }
 
-        let session = Session::with_dialer(client, dialer);
+        let session = Session::new(client);
         let subscriptions = subscriptions(&config, &session).await?;
         let data = subscriptions.values().map(|subscription| subscription.data.clone());
         session.heartbeats.join_as_consumer(config.consumer_data(data.collect()));

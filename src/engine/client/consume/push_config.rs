@@ -95,17 +95,20 @@ impl PushConfig {
     }
 
     /// Maximum number of retries before a message becomes a dead letter.
+    #[doc(hidden)]
     pub fn max_attempts(&self) -> i32 {
         self.max_reconsume_times.unwrap_or(if self.orderly { i32::MAX } else { 16 })
     }
 
     /// Whether the consumer locks its queues at the brokers: only if it is orderly and shares the
     /// messages with other members.
+    #[doc(hidden)]
     pub fn locks_queues(&self) -> bool {
         self.orderly && self.model == MessageModel::Clustering
     }
 
     /// Adds the namespace to the names of the group and the topics.
+    #[doc(hidden)]
     pub fn in_namespace(mut self) -> Self {
         let namespace = self.client.namespace.as_deref();
         self.group = with_namespace(namespace, &self.group).into();
@@ -116,11 +119,13 @@ impl PushConfig {
     }
 
     /// Whether offsets are committed to the brokers.
+    #[doc(hidden)]
     pub fn stores_offsets_at_brokers(&self) -> bool {
         self.commit && self.model == MessageModel::Clustering
     }
 
     /// Returns where the client `id` persists its offsets.
+    #[doc(hidden)]
     pub fn offsets_place(&self, id: &ClientId) -> OffsetLocation {
         if self.stores_offsets_at_brokers() {
             return OffsetLocation::Brokers;
@@ -137,6 +142,7 @@ impl PushConfig {
         OffsetLocation::File(platform::folder_for(&client_folder, &self.group).join("offsets.json"))
     }
 
+    #[doc(hidden)]
     pub fn consumer_data(&self, subscriptions: Vec<SubscriptionData>) -> ConsumerData {
         ConsumerData {
             consume_from_where: match self.start_at {

@@ -22,7 +22,7 @@ use rmq_protocol::bodies::lists::ConsumerList;
 use rmq_protocol::frame::Request;
 use rmq_protocol::headers::clients::ConsumerGroupHeader;
 use rmq_protocol::names::{BrokerName, ClientId, MessageQueue, TopicName};
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 
 /// An incomplete rebalance is repeated after a pause. The first pause is twice this value. Each
 /// further pause is twice as long as the previous one, but not longer than the rebalance interval.
@@ -167,11 +167,10 @@ impl Rebalance {
     /// queues.
     async fn members(&self, topic: &TopicName, route: &TopicRoute) -> Result<Vec<ClientId>> {
         let session = &self.session;
-        let code = RequestKind::GetConsumerListByGroup;
+        let code = RequestCode::GetConsumerListByGroup;
         let header = ConsumerGroupHeader { consumer_group: self.queues.group.clone() };
         let request = Request::with_header(code, &header);
-        let mut last_error =
-            ClientError::NoQueue { topic: topic.clone(), wanted: "readable".to_owned() };
+        let mut last_error = ClientError::no_readable_queue(topic);
 
         // Slaves know the members too, in case the master is down.
         let mut addresses: Vec<(&BrokerName, &str)> = Vec::new();

@@ -11,7 +11,7 @@ use rmq_protocol::bodies::route::MASTER_ID;
 use rmq_protocol::frame::Request;
 use rmq_protocol::message::received::ReceivedMessage;
 use rmq_protocol::names::{GroupName, TopicName};
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_util::clock::TimestampMs;
 
 /// Subscription to one topic: the filter for this client and the data for brokers.
@@ -61,6 +61,7 @@ impl Filter {
     }
 
     /// Type and text of the filter expression, as sent to brokers.
+    #[doc(hidden)]
     pub fn expression(&self) -> (&'static str, String) {
         match self {
             Self::All => (EXPRESSION_TAG, SUBSCRIBE_ALL.to_owned()),
@@ -70,6 +71,7 @@ impl Filter {
     }
 
     /// Creates the subscription to `topic` with this filter. Its version is the current time.
+    #[doc(hidden)]
     pub fn subscription(&self, topic: &TopicName) -> SubscriptionData {
         let (kind, text) = self.expression();
         let version = TimestampMs::now().0;
@@ -93,6 +95,7 @@ impl Filter {
     ///
     /// # Errors
     /// The expression is invalid (code 23), or the broker does not support SQL92 (code 1).
+    #[doc(hidden)]
     pub async fn check(
         &self,
         session: &Session,
@@ -112,12 +115,13 @@ impl Filter {
             group: group.clone(),
             subscription_data: self.subscription(topic),
         };
-        let request = Request::of(RequestKind::CheckClientConfig).with_body(body.encode());
+        let request = Request::of(RequestCode::CheckClientConfig).with_body(body.encode());
         session.ask(&address, Some(&queue.broker_name), &request).await.map(drop)
     }
 
     /// Whether the filter selects `message`. Brokers compare only the hashes of tags, so the client
     /// removes messages with another tag of the same hash. Only brokers evaluate SQL92 expressions.
+    #[doc(hidden)]
     pub fn wants(&self, message: &ReceivedMessage) -> bool {
         match self {
             Self::Tags(tags) => {

@@ -77,6 +77,7 @@ impl Message {
     }
 
     /// Sets a property without checks; an empty value removes it.
+    #[doc(hidden)]
     pub fn with_system(mut self, name: &str, value: &str) -> Self {
         self.properties.retain(|(key, _)| key != name);
         if !value.is_empty() {
@@ -96,6 +97,7 @@ impl Message {
     }
 
     /// Encodes the properties for the wire.
+    #[doc(hidden)]
     pub fn properties_text(&self) -> String {
         let mut text = String::with_capacity(self.properties_len());
         for (name, value) in &self.properties {
@@ -146,6 +148,7 @@ impl Message {
     }
 
     /// Returns why the message cannot be part of a batch, or `None` if it can.
+    #[doc(hidden)]
     pub fn batch_obstacle(&self) -> Option<&'static str> {
         if self.property(property::DELAY).is_some() {
             return Some("a batch cannot be delayed");

@@ -13,7 +13,6 @@ use tokio::task::JoinSet;
 use super::outgoing::Message;
 use super::producer::{Producer, QueueChoice, SendResult};
 use crate::error::{ClientError, Result};
-use rmq_protocol::bodies::policy::RATE_LIMIT;
 use rmq_protocol::message::compression::COMPRESS_FROM_LEN;
 use rmq_protocol::message::properties::property;
 use rmq_protocol::names::{MessageQueue, RETRY_TOPIC_PREFIX};
@@ -227,9 +226,7 @@ async fn retry_while_busy<F: Future<Output = Result<SendResult>>>(
     let mut pauses = BUSY_PAUSES_MS.into_iter().map(Duration::from_millis);
     loop {
         match attempt().await {
-            Err(error) if error.to_string().contains(RATE_LIMIT) => {
-                tokio::time::sleep(LIMIT_PAUSE).await
-            }
+            Err(error) if error.is_rate_limited() => tokio::time::sleep(LIMIT_PAUSE).await,
             Err(error) if error.response_code() == Some(ResponseCode::SystemBusy) => {
                 let Some(pause) = pauses.next() else { return Err(error) };
                 tracing::debug!(%error, ?pause, "the broker is busy");
@@ -288,7 +285,12 @@ fn results<'r>(
 
 /// Whether another queue may accept a message that failed with `error`.
 fn is_queue_failure(error: &ClientError) -> bool {
-    matches!(error, ClientError::SendFailed { .. } | ClientError::NoQueue { .. })
+    matches!(
+        error,
+        ClientError::SendFailed { .. }
+            | ClientError::NoQueue { .. }
+            | ClientError::NoSuchQueue { .. }
+    )
 }
 
 /// Whether the messages of a batch that failed with `error` may be accepted one by one.
@@ -302,8 +304,9 @@ fn is_batch_rejection(error: &ClientError) -> bool {
 mod tests {
     use std::cell::Cell;
 
-    use super::{BUSY_PAUSES_MS, ClientError, RATE_LIMIT, ResponseCode, retry_while_busy};
-    use rmq_protocol::request::kinds::RequestKind;
+    use super::{BUSY_PAUSES_MS, ClientError, ResponseCode, retry_while_busy};
+    use rmq_protocol::bodies::policy::RATE_LIMIT;
+    use rmq_protocol::request::codes::RequestCode;
 
     #[tokio::test(start_paused = true)]
     async fn refusals_by_a_limit_leave_all_attempts_for_a_busy_broker() {
@@ -312,7 +315,7 @@ mod tests {
         let refuse = || async {
             attempts.set(attempts.get() + 1);
             Err(ClientError::Broker {
-                request: RequestKind::SendMessage.to_code(),
+                request: RequestCode::SendMessage,
                 code: ResponseCode::SystemBusy,
                 remark: if attempts.get() <= limited { RATE_LIMIT } else { "busy" }.to_owned(),
                 broker: None,

@@ -15,7 +15,7 @@ use rmq_protocol::message::properties::{property, property_value, push_property}
 use rmq_protocol::message::sys_flag;
 use rmq_protocol::name_rules::AUTO_CREATE_TOPIC;
 use rmq_protocol::names::{GroupName, MessageQueue, RETRY_TOPIC_PREFIX, TopicName};
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_util::clock::TimestampMs;
 
 /// Value of the property `MSG_TYPE` in replies.
@@ -26,7 +26,7 @@ pub struct Prepared {
     pub topic: TopicName,
     /// Unique id. For a batch, all ids joined by commas.
     pub msg_id: String,
-    code: RequestKind,
+    code: RequestCode,
     body: Bytes,
     flag: i32,
     sys_flag: i32,
@@ -61,8 +61,8 @@ impl Prepared {
             message.property(name)?.parse().ok()
         };
         let code = match message.property(property::MESSAGE_TYPE) {
-            Some(REPLY) => RequestKind::SendReplyMessageV2,
-            _ => RequestKind::SendMessageV2,
+            Some(REPLY) => RequestCode::SendReplyMessageV2,
+            _ => RequestCode::SendMessageV2,
         };
 
         Self {
@@ -148,7 +148,7 @@ impl Prepared {
         Ok(Self {
             topic: topic_in(namespace, &first.topic),
             msg_id: ids.join(","),
-            code: RequestKind::SendBatchMessage,
+            code: RequestCode::SendBatchMessage,
             body: body.into(),
             flag: 0,
             sys_flag: 0,
@@ -167,7 +167,7 @@ impl Prepared {
     pub(super) fn messages(&self) -> Vec<BatchMessage<'_>> {
         match self.code {
             // This process has encoded the batch, so it is valid.
-            RequestKind::SendBatchMessage => decode_batch(&self.body).flatten().collect(),
+            RequestCode::SendBatchMessage => decode_batch(&self.body).flatten().collect(),
             _ => vec![BatchMessage {
                 flag: self.flag,
                 body: &self.body,
@@ -203,7 +203,7 @@ impl Prepared {
         &'p self,
         group: &'p GroupName,
         queue: &'p MessageQueue,
-    ) -> (RequestKind, SendMessageHeader<'p>, &'p Bytes) {
+    ) -> (RequestCode, SendMessageHeader<'p>, &'p Bytes) {
         let mut max_reconsume_times = self.max_reconsume_times;
         if self.reconsume_times == 0 && self.topic.starts_with(RETRY_TOPIC_PREFIX) {
             // Old brokers need the field in a retry topic. A first attempt is below every limit.
@@ -225,7 +225,7 @@ impl Prepared {
             // This client does not use the deployment units of Apache.
             unit_mode: false,
             max_reconsume_times,
-            batch: self.code == RequestKind::SendBatchMessage,
+            batch: self.code == RequestCode::SendBatchMessage,
             // A proxy forwards the request by this name.
             broker_name: Some(Cow::Borrowed(&queue.broker_name)),
         };

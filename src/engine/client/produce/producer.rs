@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use super::outgoing::Message;
 use super::prepared::Prepared;
 use super::slow_brokers::SlowBrokers;
-use crate::error::{ClientError, Result, SendAttempt, unreadable};
+use crate::error::{ClientError, QueueAccess, Result, SendAttempt, unreadable};
 use crate::produce::prepared::topic_in;
 use crate::session::Session;
 use crate::session::config::ClientConfig;
@@ -20,9 +20,8 @@ use rmq_protocol::frame::Frame;
 use rmq_protocol::headers::messages::send::SendMessageReply;
 use rmq_protocol::message::properties::{property, property_values};
 use rmq_protocol::names::{BrokerName, GroupName, MessageQueue, QueueId, QueueOffset, TopicName};
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_remoting::dial::Dialer;
 use rmq_util::java_hash::string_hash;
 use rmq_util::text::INPUT_LOG;
 
@@ -137,21 +136,16 @@ pub struct Producer {
 
 impl Producer {
     /// Joins the group until [`Producer::shutdown`]. Connects on the first send.
-    pub fn start(config: ProducerConfig) -> Self {
-        Self::start_with(config, Dialer::default())
-    }
-
-    /// Like [`Producer::start`], with the connections of `dialer`.
-    #[doc(hidden)]
-    pub fn start_with(mut config: ProducerConfig, dialer: Dialer) -> Self {
+    pub fn start(mut config: ProducerConfig) -> Self {
         config.group = with_namespace(config.client.namespace.as_deref(), &config.group).into();
-        let session = Session::with_dialer(config.client.clone(), dialer);
+        let session = Session::new(config.client.clone());
         session.heartbeats.join_as_producer(&config.group);
         session.start_background();
         Self::within(session, config)
     }
 
     /// Creates a producer that uses the session of another client.
+    #[doc(hidden)]
     pub fn within(session: Arc<Session>, config: ProducerConfig) -> Self {
         let trace = config.trace.clone();
         let tracer = trace.map(|topic| start_tracer(&session, topic, &config.group, "PRODUCE"));
@@ -171,6 +165,7 @@ impl Producer {
     }
 
     /// Recorder of message traces, if traces are enabled.
+    #[doc(hidden)]
     pub fn tracer(&self) -> Option<&Arc<Tracer>> {
         self.inner.tracer.as_ref()
     }
@@ -256,6 +251,7 @@ impl Producer {
     }
 
     /// The session of this producer, for requests about single queues.
+    #[doc(hidden)]
     pub fn session(&self) -> &Arc<Session> {
         &self.inner.session
     }
@@ -288,6 +284,7 @@ impl Producer {
     }
 
     /// Returns the route for sending, also if the first message will create the topic.
+    #[doc(hidden)]
     pub async fn route_for_sending(&self, topic: &TopicName) -> Result<Arc<TopicRoute>> {
         let session = &self.inner.session;
         let topic = &topic_in(self.namespace(), topic);
@@ -297,6 +294,7 @@ impl Producer {
     /// Sends an encoded message or batch, and waits until it is stored. With [`QueueChoice::Any`],
     /// retries within `send_timeout`, on another broker if possible. An error that a retry cannot
     /// solve is returned as it is; otherwise the error is [`ClientError::SendFailed`].
+    #[doc(hidden)]
     pub async fn send_prepared(
         &self,
         prepared: &Prepared,
@@ -435,7 +433,7 @@ pub fn start_tracer(
 
 fn decode_response(
     response: &Frame,
-    request: RequestKind,
+    request: RequestCode,
     prepared: &Prepared,
     queue: &MessageQueue,
     address: &str,
@@ -499,14 +497,20 @@ pub fn choose(
         QueueChoice::HashKey(key) => by_hash(&route.writable, key),
     };
 
-    let wanted = || match choice {
-        QueueChoice::Any | QueueChoice::HashKey(_) => "writable".to_owned(),
-        QueueChoice::Id(id) => format!("writable number {id}"),
-        QueueChoice::Queue(queue) => {
-            format!("writable number {} on {}", queue.queue_id, queue.broker_name)
+    found.cloned().ok_or_else(|| {
+        let topic = topic.clone();
+        let access = QueueAccess::Write;
+        match choice {
+            QueueChoice::Any | QueueChoice::HashKey(_) => ClientError::NoQueue { topic, access },
+            QueueChoice::Id(id) => {
+                ClientError::NoSuchQueue { topic, access, queue_id: *id, broker: None }
+            }
+            QueueChoice::Queue(queue) => {
+                let broker = Some(queue.broker_name.clone());
+                ClientError::NoSuchQueue { topic, access, queue_id: queue.queue_id, broker }
+            }
         }
-    };
-    found.cloned().ok_or_else(|| ClientError::NoQueue { topic: topic.clone(), wanted: wanted() })
+    })
 }
 
 /// Selects a queue as Java does: the key's hash code modulo the number of queues, without its sign.

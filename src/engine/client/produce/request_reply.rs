@@ -15,7 +15,7 @@ use rmq_protocol::message::properties::property;
 use rmq_protocol::message::received::ReceivedMessage;
 use rmq_protocol::name_rules::reply_topic;
 use rmq_protocol::names::TopicName;
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 
 impl Producer {
     /// Sends `message` and waits for the reply.
@@ -89,7 +89,7 @@ impl Producer {
                 && let Some(address) = broker.master_addr()
             {
                 // Old brokers store the request, and cannot pass on its reply.
-                session.check_support(address, RequestKind::SendReplyMessageV2).await?;
+                session.check_support(address, RequestCode::SendReplyMessageV2).await?;
             }
 
             let others = reply_route.iter().flat_map(|route| &route.data.broker_datas);

@@ -7,7 +7,6 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::error::ClientError;
-use rmq_protocol::bodies::policy::RATE_LIMIT;
 use rmq_protocol::names::BrokerName;
 use rmq_protocol::request::responses::ResponseCode;
 
@@ -29,8 +28,8 @@ impl SlowBrokers {
     ) {
         let pause = match error {
             ClientError::Remoting(_) => waited * PAUSE_FACTOR,
-            ClientError::Broker { code: ResponseCode::SystemBusy, remark, .. }
-                if !remark.contains(RATE_LIMIT) =>
+            ClientError::Broker { code: ResponseCode::SystemBusy, .. }
+                if !error.is_rate_limited() =>
             {
                 BUSY_PAUSE.max(waited * PAUSE_FACTOR)
             }

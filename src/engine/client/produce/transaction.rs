@@ -22,7 +22,7 @@ use rmq_protocol::message::received::ReceivedMessage;
 use rmq_protocol::message::record::parse_offset_message_id;
 use rmq_protocol::message::sys_flag;
 use rmq_protocol::names::{GroupName, PhysicalOffset};
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_util::tasks::spawn;
 
 /// State of a local transaction.
@@ -113,7 +113,7 @@ impl TransactionChecks {
             msg_id: id.clone(),
             transaction_id: request_header.transaction_id,
         };
-        let request = Request::with_header(RequestKind::EndTransaction, &header);
+        let request = Request::with_header(RequestCode::EndTransaction, &header);
         let timeout = session.config.call_timeout;
         if let Err(error) = session.client.oneway(&address, &request, timeout).await {
             tracing::warn!(id, %error, "the broker asks again");
@@ -228,7 +228,7 @@ impl TransactionProducer {
             transaction_id: Some(half.msg_id.clone()),
         };
         let request =
-            for_broker(Request::with_header(RequestKind::EndTransaction, &header), broker);
+            for_broker(Request::with_header(RequestCode::EndTransaction, &header), broker);
 
         if let Some(tracer) = self.producer.tracer() {
             tracer.ended(&Ended {
@@ -268,6 +268,6 @@ impl TransactionProducer {
 fn physical_offset(half: &SendResult, address: &str) -> Result<PhysicalOffset> {
     parse_offset_message_id(&half.offset_msg_id).map(|(_, offset)| offset).ok_or_else(|| {
         let problem = format!("`{}` is no message id", half.offset_msg_id);
-        ClientError::bad_response(RequestKind::SendMessageV2, address, problem)
+        ClientError::bad_response(RequestCode::SendMessageV2, address, problem)
     })
 }

@@ -17,7 +17,7 @@ use rmq_protocol::request::availability::{
     ABILITIES, Availability, RELEASE_MESSAGES, REPORT_LIGHT_QUEUES, RESEND_LITE, Release,
     USE_NAME_SERVER,
 };
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_protocol::version::CURRENT_VERSION;
 use rmq_util::properties;
@@ -60,7 +60,7 @@ pub struct Abilities {
 impl Abilities {
     /// Derives the abilities of a server from its `response` to the `request` for its settings. The response
     /// can be an error.
-    pub(super) fn of(request: RequestKind, response: &Frame) -> Self {
+    pub(super) fn of(request: RequestCode, response: &Frame) -> Self {
         let list = properties::parse(&String::from_utf8_lossy(response.body()));
         let keys = Vec::from_iter(list.iter().map(|setting| setting.key.as_str()));
         let settings: BTreeMap<&str, &str> =
@@ -133,7 +133,7 @@ impl Abilities {
 
     /// Returns why the request `code` must not be sent to the server: the server would not respond, or would
     /// log an exception. All other requests are sent, so that a newer release or a fork can accept them.
-    pub(super) fn reason_not_to_send(self, code: RequestKind) -> Option<String> {
+    pub(super) fn reason_not_to_send(self, code: RequestCode) -> Option<String> {
         if self.kind == ServerKind::Proxy && code.is_for_name_servers() {
             return Some(self.explain_unsupported(code));
         }
@@ -152,7 +152,7 @@ impl Abilities {
         }
 
         let needs_accounts =
-            code.is_about_accounts() || code == RequestKind::GetBrokerClusterAclInfo;
+            code.is_about_accounts() || code == RequestCode::GetBrokerClusterAclInfo;
         // With ACL 2.0, an unknown request is denied like a forbidden one.
         if needs_accounts && self.release >= Release::new(5, 3, 3) {
             return Some(self.explain_unsupported(code));
@@ -171,7 +171,7 @@ impl Abilities {
     }
 
     /// Explains that the server does not support the request `code`, and what to do instead.
-    pub(super) fn explain_unsupported(self, code: RequestKind) -> String {
+    pub(super) fn explain_unsupported(self, code: RequestCode) -> String {
         match self.kind {
             ServerKind::Proxy => USE_NAME_SERVER.to_owned(),
             _ => format!("{self} does not have this request; {}", code.advice()),
@@ -270,13 +270,13 @@ impl fmt::Display for Abilities {
 
 /// The abilities by the address of a server and the request for its settings.
 #[derive(Default)]
-pub(super) struct KnownAbilities(Mutex<HashMap<(String, RequestKind), Entry>>);
+pub(super) struct KnownAbilities(Mutex<HashMap<(String, RequestCode), Entry>>);
 
 /// Callers that need the abilities of one server at the same time share a request.
 type Entry = Arc<OnceCell<Abilities>>;
 
 impl KnownAbilities {
-    pub(super) fn entry(&self, address: &str, request: RequestKind) -> Entry {
+    pub(super) fn entry(&self, address: &str, request: RequestCode) -> Entry {
         self.0.lock().entry((address.to_owned(), request)).or_default().clone()
     }
 

@@ -9,6 +9,7 @@ use crate::error::ClientError;
 use rmq_protocol::names::ClientId;
 use rmq_protocol::request::signature::Credentials;
 use rmq_remoting::address_server::AddressServer;
+use rmq_remoting::dial::Dialer;
 use rmq_remoting::tls::ClientTls;
 
 /// Port used for name server addresses without a port.
@@ -45,6 +46,7 @@ impl NamesrvAddrs {
     }
 
     /// Parses addresses separated by `;` or `,`, and removes duplicates.
+    #[doc(hidden)]
     pub fn parse_list(text: &str) -> Result<Vec<String>, ClientError> {
         let mut addresses: Vec<String> = Vec::new();
         for part in text.split([';', ',']).map(str::trim).filter(|part| !part.is_empty()) {
@@ -129,6 +131,8 @@ pub struct ClientConfig {
     pub credentials: Option<Credentials>,
     /// TLS settings. `None` connects without TLS.
     pub tls: Option<Arc<ClientTls>>,
+    /// How connections are opened: directly, or through a SOCKS proxy.
+    pub dialer: Dialer,
     /// Timeout of a request (`mqClientApiTimeout`).
     pub call_timeout: Duration,
     /// Interval between updates of all cached routes (`pollNameServerInterval`).
@@ -148,6 +152,7 @@ impl ClientConfig {
             namespace: None,
             credentials: None,
             tls: None,
+            dialer: Dialer::default(),
             call_timeout: Duration::from_secs(3),
             poll_namesrv_interval: Duration::from_secs(30),
             heartbeat_interval: Duration::from_secs(30),
@@ -156,6 +161,7 @@ impl ClientConfig {
     }
 
     /// Builds a client id: `ip@instance`, or `ip@pid#nanos` if no instance name is set.
+    #[doc(hidden)]
     pub fn client_id(&self) -> ClientId {
         let instance = self.instance_name.clone().unwrap_or_else(|| {
             let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();

@@ -18,7 +18,7 @@ use rmq_protocol::frame::Request;
 use rmq_protocol::headers::messages::query::{QueryConsumeQueueHeader, ViewMessageHeader};
 use rmq_protocol::name_rules::SCHEDULE_TOPIC;
 use rmq_protocol::names::{MessageQueue, QueueOffset};
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
 
 /// Maximum number of entries that are read at a time.
@@ -56,7 +56,6 @@ impl Session {
     ///
     /// Can end before `offsets` does, at `MAX_ENTRIES` or `MAX_BYTES`. The result has the
     /// offset at which to continue.
-    #[doc(hidden)]
     pub async fn read_by_entries(
         &self,
         address: &str,
@@ -72,7 +71,7 @@ impl Session {
             count: offsets.end.since(offsets.start).clamp(1, MAX_ENTRIES) as i32,
             consumer_group: None,
         };
-        let request = Request::with_header(RequestKind::QueryConsumeQueue, &header);
+        let request = Request::with_header(RequestCode::QueryConsumeQueue, &header);
         let response = match self.ask(address, broker, &request).await {
             Err(error) if error.is_unsupported() => {
                 let server = self.abilities(address).await?;
@@ -81,7 +80,7 @@ impl Session {
                     opening_command(queue)
                 );
                 return Err(ClientError::unsupported(
-                    RequestKind::QueryConsumeQueue,
+                    RequestCode::QueryConsumeQueue,
                     address,
                     reason,
                 ));
@@ -89,7 +88,7 @@ impl Session {
             response => response?,
         };
         let body = ConsumeQueueBody::decode(response.body())
-            .map_err(unreadable_body(request.kind(), address))?;
+            .map_err(unreadable_body(request.code, address))?;
 
         let mut next = offsets.start;
         let mut len = 0;
@@ -98,7 +97,7 @@ impl Session {
             next = next.plus(1);
             if is_wanted(entry.tags_code) {
                 let header = ViewMessageHeader { offset: entry.physical_offset };
-                requests.push(Request::with_header(RequestKind::ViewMessageById, &header));
+                requests.push(Request::with_header(RequestCode::ViewMessageById, &header));
                 len += entry.physical_size.unsigned_abs() as usize;
             }
             if len >= MAX_BYTES {

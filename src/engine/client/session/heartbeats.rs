@@ -19,7 +19,7 @@ use rmq_protocol::bodies::groups::heartbeat::{ConsumerData, HeartbeatData, Produ
 use rmq_protocol::frame::Request;
 use rmq_protocol::headers::clients::UnregisterClientHeader;
 use rmq_protocol::names::{ClientId, GroupName};
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_remoting::client::Client;
 use rmq_util::tasks::{boxed, spawn};
@@ -147,7 +147,7 @@ impl Heartbeats {
     }
 
     async fn send(&self, address: &str, registration: &Registration, last: &mut Option<Instant>) {
-        let request = Request::of(RequestKind::HeartBeat).with_body(self.body());
+        let request = Request::of(RequestCode::HeartBeat).with_body(self.body());
         let outcome = self.client.call(address, &request, self.timeout).await;
         registration.has_responded.store(outcome.is_ok(), Ordering::Release);
         *last = Some(Instant::now());
@@ -158,7 +158,7 @@ impl Heartbeats {
             Ok(response) => {
                 let remark = response.remark.as_deref().unwrap_or_default();
                 tracing::warn!(address, code = %response.response_code(), remark, "heartbeat refused");
-                let error = ClientError::refused(RequestKind::HeartBeat, &response, address, None);
+                let error = ClientError::refused(RequestCode::HeartBeat, &response, address, None);
                 *registration.refusal.lock() = Some(error);
             }
             Err(error) => tracing::debug!(address, %error, "heartbeat not delivered"),
@@ -185,7 +185,7 @@ impl Heartbeats {
         let leave = |producer_group, consumer_group| {
             let client_id = self.client_id.clone();
             let header = UnregisterClientHeader { client_id, producer_group, consumer_group };
-            Request::with_header(RequestKind::UnregisterClient, &header)
+            Request::with_header(RequestCode::UnregisterClient, &header)
         };
         // Every heartbeat has also registered the inner producer group.
         let mut requests = vec![leave(Some(GroupName::from(INNER_PRODUCER_GROUP)), None)];

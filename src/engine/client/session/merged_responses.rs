@@ -7,11 +7,10 @@ use std::collections::BTreeMap;
 
 use crate::error::{ClientError, Result, unreadable_body};
 use rmq_protocol::bodies::Body;
-use rmq_protocol::bodies::five::reports::FullRoute;
 use rmq_protocol::bodies::lists::{KvTable, TopicList};
-use rmq_protocol::bodies::route::{ClusterInfo, QueueData};
+use rmq_protocol::bodies::route::{ClusterInfo, QueueData, TopicRouteData};
 use rmq_protocol::frame::Frame;
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
 
 pub struct NamesrvResponse {
@@ -21,7 +20,7 @@ pub struct NamesrvResponse {
 
 /// The responses of all name servers to one request.
 pub struct NamesrvResponses {
-    pub request: RequestKind,
+    pub request: RequestCode,
     /// Never empty. Where responses contradict each other, the earlier one wins.
     pub each: Vec<NamesrvResponse>,
 }
@@ -84,7 +83,7 @@ impl Merge for ClusterInfo {
     }
 }
 
-impl Merge for FullRoute {
+impl Merge for TopicRouteData {
     fn merge(&mut self, other: Self) {
         for broker in other.broker_datas {
             match self.broker_datas.iter_mut().find(|known| known.broker_name == broker.broker_name)

@@ -43,7 +43,6 @@ use self::route::RouteTable;
 use self::router::ClientRouter;
 use rmq_protocol::names::{BrokerName, ClientId};
 use rmq_remoting::client::Client;
-use rmq_remoting::dial::Dialer;
 use rmq_util::tasks::boxed;
 
 /// Pause between the loss of a connection and the heartbeat over a new one.
@@ -76,12 +75,6 @@ pub struct Session {
 impl Session {
     /// Creates a session without groups. Does not connect yet.
     pub fn new(config: ClientConfig) -> Arc<Self> {
-        Self::with_dialer(config, Dialer::default())
-    }
-
-    /// Like [`Session::new`], with the connections of `dialer`.
-    #[doc(hidden)]
-    pub fn with_dialer(config: ClientConfig, dialer: Dialer) -> Arc<Self> {
         let id = config.client_id();
         // The router handles the requests that brokers send, and reports lost connections.
         let router = ClientRouter::default();
@@ -91,6 +84,7 @@ impl Session {
 
         let credentials = config.credentials.clone();
         let tls = config.tls.clone();
+        let dialer = config.dialer.clone();
         let timeout = config.call_timeout;
         let client = Client::with_dialer(Arc::new(router), credentials, tls, dialer, timeout);
 
@@ -115,7 +109,6 @@ impl Session {
     }
 
     /// Whether a slave of `broker` has served a request about messages or offsets.
-    #[doc(hidden)]
     pub fn was_served_by_slave(&self, broker: &BrokerName) -> bool {
         self.served_by_slaves.lock().contains(broker)
     }

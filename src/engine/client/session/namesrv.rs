@@ -81,7 +81,6 @@ impl NameServers {
     }
 
     /// The same client for other name servers.
-    #[doc(hidden)]
     pub fn at(&self, addresses: NamesrvAddrs) -> Self {
         Self::new(addresses, self.client.clone(), self.timeout)
     }
@@ -98,7 +97,6 @@ impl NameServers {
     }
 
     /// Sets whether [`NameServers::call_all`] gives each name server the whole timeout.
-    #[doc(hidden)]
     pub fn set_awaits_all(&self, awaits_all: bool) {
         self.awaits_all.store(awaits_all, Ordering::Relaxed);
     }
@@ -110,13 +108,12 @@ impl NameServers {
     ///
     /// # Errors
     /// No name server responds.
-    #[doc(hidden)]
     pub async fn call_all(&self, request: &Request) -> Result<NamesrvResponses> {
         let addresses = self.addresses().await?;
         if addresses.len() == 1 {
             let (frame, address) = self.call(request).await?;
             let each = vec![NamesrvResponse { address, frame }];
-            return Ok(NamesrvResponses { request: request.kind(), each });
+            return Ok(NamesrvResponses { request: request.code, each });
         }
 
         let results = Box::pin(self.collect(&addresses, request)).await;
@@ -141,7 +138,7 @@ impl NameServers {
         if each.is_empty() {
             return Err(ClientError::NoNameServer { tried });
         }
-        Ok(NamesrvResponses { request: request.kind(), each })
+        Ok(NamesrvResponses { request: request.code, each })
     }
 
     fn wait_for_others(&self) -> Duration {
@@ -221,7 +218,7 @@ impl NameServers {
             }
             CallResult::Failed(error) => (Duration::ZERO, error.to_string()),
             CallResult::Response(frame) => {
-                let refusal = ClientError::refused(request.kind(), frame, address, None);
+                let refusal = ClientError::refused(request.code, frame, address, None);
                 (Duration::ZERO, refusal.to_string())
             }
         };
@@ -339,7 +336,7 @@ impl FetchedList {
     }
 
     async fn fetch(&self) -> Result<Addresses> {
-        let text = self.server.fetch_with(&self.dialer).await?;
+        let text = self.server.fetch(&self.dialer).await?;
         let addresses: Addresses = NamesrvAddrs::parse_list(&text)?.into();
         let before = self.known.lock().replace((Instant::now() + REFRESH, addresses.clone()));
         if before.is_none_or(|(_, before)| before != addresses) {

@@ -5,7 +5,7 @@
 use rmq_protocol::frame::Frame;
 use rmq_protocol::message::record::Record;
 use rmq_protocol::message::sys_flag::PACKED_BATCH;
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::version::version_number;
 
 use crate::error::{ClientError, Result};
@@ -16,7 +16,7 @@ pub fn refuse_packed_batches(response: &Frame, address: &str) -> Result<()> {
         return Ok(());
     }
     let problem = "the topic has queue.type=BatchCQ, whose batches rmq cannot unpack";
-    Err(ClientError::bad_response(RequestKind::PullMessage, address, problem))
+    Err(ClientError::bad_response(RequestCode::PullMessage, address, problem))
 }
 
 pub(crate) fn has_packed_batch(response: &Frame) -> bool {

@@ -10,7 +10,7 @@ use rmq_protocol::headers::offsets::{
 };
 use rmq_protocol::headers::rmq_only::IS_PROGRESS;
 use rmq_protocol::names::{GroupName, MessageQueue, QueueOffset};
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_util::clock::TimestampMs;
 
@@ -26,7 +26,7 @@ impl Session {
 
     /// The first offset of `queue`.
     pub async fn min_offset(&self, queue: &MessageQueue) -> Result<QueueOffset> {
-        let request = Request::with_header(RequestKind::GetMinOffset, &queue_header(queue));
+        let request = Request::with_header(RequestCode::GetMinOffset, &queue_header(queue));
         match self.request_offset(queue, &request).await {
             // With ACL 2.0, this request needs `Get`, and a search only `Sub`.
             Err(ClientError::Broker { code: ResponseCode::NoPermission, .. }) => {
@@ -38,7 +38,7 @@ impl Session {
 
     /// One past the last offset of `queue`.
     pub async fn max_offset(&self, queue: &MessageQueue) -> Result<QueueOffset> {
-        let request = Request::with_header(RequestKind::GetMaxOffset, &queue_header(queue));
+        let request = Request::with_header(RequestCode::GetMaxOffset, &queue_header(queue));
         self.request_offset(queue, &request).await
     }
 
@@ -51,13 +51,13 @@ impl Session {
         let topic = queue.topic.clone();
         let queue_id = queue.queue_id;
         let header = SearchOffsetHeader { topic, queue_id, timestamp: time };
-        let request = Request::with_header(RequestKind::SearchOffsetByTimestamp, &header);
+        let request = Request::with_header(RequestCode::SearchOffsetByTimestamp, &header);
         self.request_offset(queue, &request).await
     }
 
     /// Store time of the first message of `queue`, or `None` if the queue is empty.
     pub async fn earliest_store_time(&self, queue: &MessageQueue) -> Result<Option<TimestampMs>> {
-        let code = RequestKind::GetEarliestMsgStoreTime;
+        let code = RequestCode::GetEarliestMsgStoreTime;
         let request = Request::with_header(code, &queue_header(queue));
         let (response, address) = self.call_broker_of(queue, &request).await?;
         let header: EarliestStoreTimeReply =
@@ -78,7 +78,7 @@ impl Session {
             topic: queue.topic.clone(),
             queue_id: queue.queue_id,
         };
-        let request = Request::with_header(RequestKind::QueryConsumerOffset, &header);
+        let request = Request::with_header(RequestCode::QueryConsumerOffset, &header);
         let outcome = self.request_offset(queue, &request).await;
         none_on(ResponseCode::QueryNotFound, outcome)
     }
@@ -127,10 +127,9 @@ impl Session {
 
     async fn request_offset(&self, queue: &MessageQueue, request: &Request) -> Result<QueueOffset> {
         let (response, address) = self.call_broker_of(queue, request).await?;
-        let header: OffsetReply =
-            response.header().map_err(unreadable(request.kind(), &address))?;
+        let header: OffsetReply = response.header().map_err(unreadable(request.code, &address))?;
         header.offset.ok_or_else(|| {
-            ClientError::bad_response(request.kind(), &address, "the field `offset` is missing")
+            ClientError::bad_response(request.code, &address, "the field `offset` is missing")
         })
     }
 }
@@ -146,5 +145,5 @@ pub fn offset_update(group: &GroupName, queue: &MessageQueue, offset: QueueOffse
         queue_id: queue.queue_id,
         commit_offset: offset,
     };
-    Request::with_header(RequestKind::UpdateConsumerOffset, &header)
+    Request::with_header(RequestCode::UpdateConsumerOffset, &header)
 }

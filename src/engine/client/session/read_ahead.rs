@@ -27,7 +27,7 @@ use rmq_protocol::light::is_light_queue;
 use rmq_protocol::message::record::Record;
 use rmq_protocol::message::sys_flag;
 use rmq_protocol::names::{BrokerName, QueueOffset};
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
 
 /// Maximum number of bytes that are read ahead in one queue.
@@ -273,7 +273,7 @@ impl Window {
     }
 
     fn send(&mut self, session: &Session, broker: &BrokerName, header: &PullMessageHeader<'_>) {
-        let request = for_broker(Request::with_header(RequestKind::PullMessage, header), broker);
+        let request = for_broker(Request::with_header(RequestCode::PullMessage, header), broker);
         let from = header.queue_offset;
         let client = session.client.clone();
         let address = self.address.clone();

@@ -13,7 +13,7 @@ use rmq_protocol::bodies::policy::RATE_LIMIT;
 use rmq_protocol::frame::{Frame, Request};
 use rmq_protocol::names::BrokerName;
 use rmq_protocol::request::availability::{ABILITIES, Availability};
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_remoting::connection::CallError;
 
@@ -56,7 +56,7 @@ impl Session {
         timeout: Duration,
     ) -> BoxFuture<'a, Result<Frame>> {
         Box::pin(async move {
-            let code = request.kind();
+            let code = request.code;
             let abilities = self.check_support(address, code).await?;
 
             let mut request = match broker {
@@ -67,14 +67,14 @@ impl Session {
             };
             // Apache 4.7 to 5.0 omits `_UNIQUE_KEY_QUERY` when it computes the signature, and would
             // reject a request that is signed with this field.
-            if code == RequestKind::QueryMessage
+            if code == RequestCode::QueryMessage
                 && self.config.credentials.is_some()
                 && self.abilities(address).await?.skips_unique_flag_in_signature()
             {
                 // On these brokers, the flag only changes the limit for the number of results.
                 request.to_mut().fields.0.retain(|(name, _)| name != "_UNIQUE_KEY_QUERY");
             }
-            if code == RequestKind::UpdateGlobalWhiteAddrsConfig
+            if code == RequestCode::UpdateGlobalWhiteAddrsConfig
                 && abilities.is_some_and(Abilities::is_apache)
                 && request.fields.get("aclFileFullPath").is_none()
             {
@@ -89,11 +89,13 @@ impl Session {
                 (ResponseCode::RequestCodeNotSupported, Some(abilities))
                     if !matches!(abilities.kind, ServerKind::Rmq | ServerKind::Undisclosed) =>
                 {
-                    Err(ClientError::unsupported(
-                        code,
-                        address,
-                        abilities.explain_unsupported(code),
-                    ))
+                    Err(ClientError::Broker {
+                        request: code,
+                        code: ResponseCode::RequestCodeNotSupported,
+                        remark: abilities.explain_unsupported(code),
+                        broker: broker.cloned(),
+                        address: address.to_owned(),
+                    })
                 }
                 _ => Err(ClientError::refused(code, &response, address, broker)),
             }
@@ -102,19 +104,18 @@ impl Session {
 
     /// Fails if the request `code` must not be sent to the server at `address`. Returns the server's
     /// abilities if the check needed them.
-    #[doc(hidden)]
     pub async fn check_support(
         &self,
         address: &str,
-        code: RequestKind,
+        code: RequestCode,
     ) -> Result<Option<Abilities>> {
         if code.availability() == Availability::Everywhere {
             return Ok(None);
         }
         let settings = if code.is_for_name_servers() {
-            RequestKind::GetNamesrvConfig
+            RequestCode::GetNamesrvConfig
         } else {
-            RequestKind::GetBrokerConfig
+            RequestCode::GetBrokerConfig
         };
         let abilities = self.abilities_by(address, settings).await?;
         match abilities.reason_not_to_send(code) {
@@ -124,12 +125,11 @@ impl Session {
     }
 
     /// What the broker at `address` can do.
-    #[doc(hidden)]
     pub async fn abilities(&self, address: &str) -> Result<Abilities> {
-        self.abilities_by(address, RequestKind::GetBrokerConfig).await
+        self.abilities_by(address, RequestCode::GetBrokerConfig).await
     }
 
-    async fn abilities_by(&self, address: &str, settings: RequestKind) -> Result<Abilities> {
+    async fn abilities_by(&self, address: &str, settings: RequestCode) -> Result<Abilities> {
         let entry = self.abilities.entry(address, settings);
         entry.get_or_try_init(|| Box::pin(self.read_abilities(address, settings))).await.copied()
     }
@@ -137,7 +137,7 @@ impl Session {
     fn read_abilities<'a>(
         &'a self,
         address: &'a str,
-        settings: RequestKind,
+        settings: RequestCode,
     ) -> BoxFuture<'a, Result<Abilities>> {
         Box::pin(async move {
             let mut request = Request::of(settings);
@@ -157,7 +157,6 @@ impl Session {
 
     /// Sends a pull, and returns the response with any code. A rate limit is not a failure: the broker holds
     /// the pull for a while, and the pull is then sent again, as often as necessary.
-    #[doc(hidden)]
     pub async fn pull_within_limits(
         &self,
         address: &str,

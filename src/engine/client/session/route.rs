@@ -11,7 +11,6 @@ use parking_lot::RwLock;
 
 use super::namesrv::NameServers;
 use crate::error::{ClientError, Result};
-use rmq_protocol::bodies::five::reports::FullRoute;
 use rmq_protocol::bodies::route::{BrokerData, MASTER_ID, QueueData, TopicRouteData};
 use rmq_protocol::bodies::topic_config::{MAX_QUEUES, PERM_READ, PERM_WRITE};
 use rmq_protocol::light::lite_parent;
@@ -66,13 +65,11 @@ impl TopicRoute {
     }
 
     /// All queues of `topic`, sorted, including those that are closed for reading or writing.
-    #[doc(hidden)]
     pub fn all_queues(&self, topic: &TopicName) -> Vec<MessageQueue> {
         queues_by(topic, &self.data, |queues| queues.read_queue_nums.max(queues.write_queue_nums))
     }
 
     /// The queues among which a consumer group divides `topic`, also where the permission closes them.
-    #[doc(hidden)]
     pub fn consumed_queues(&self, topic: &TopicName) -> Vec<MessageQueue> {
         queues_by(topic, &self.data, |queues| queues.read_queue_nums)
     }
@@ -162,7 +159,7 @@ pub async fn fetch_route(namesrv: &NameServers, topic: &TopicName) -> Result<Top
     if responses.all_have_code(ResponseCode::TopicNotExist) {
         return Err(ClientError::NoRoute { topic: topic.clone(), namesrv: responses.addresses() });
     }
-    responses.body::<FullRoute>().map(Into::into)
+    responses.body()
 }
 
 /// Cached routes by topic.
@@ -198,7 +195,6 @@ impl RouteTable {
     }
 
     /// Caches `data` as the route of `topic`. For a lite topic, `data` is the route of its parent.
-    #[doc(hidden)]
     pub fn adopt(&self, topic: &TopicName, mut data: TopicRouteData) -> Arc<TopicRoute> {
         if lite_parent(topic).is_some() {
             // Each broker of the parent can have the lite topic, as one queue.

@@ -8,8 +8,8 @@ use super::abilities::KnownAbilities;
 use super::listeners::Listeners;
 use super::pushed;
 use rmq_protocol::frame::{Frame, Reply};
-use rmq_protocol::request::kinds::RequestKind;
-use rmq_protocol::request::kinds::for_each_kind;
+use rmq_protocol::request::codes::RequestCode;
+use rmq_protocol::request::codes::for_each_request;
 use rmq_remoting::connection::{Connection, Router};
 
 /// Handles the requests that have an entry in the `client` column of the request table.
@@ -40,15 +40,15 @@ macro_rules! dispatch {
             connection: &Arc<Connection>,
             request: &Frame,
         ) -> Option<Reply> {
-            match request.request_kind() {
-                $( RequestKind::$name => serve!(listeners, connection, request, $client), )*
-                RequestKind::Other(code) => Some(Reply::not_supported(code)),
+            match request.request_code() {
+                $( RequestCode::$name => serve!(listeners, connection, request, $client), )*
+                RequestCode::Other(code) => Some(Reply::not_supported(code)),
             }
         }
     };
 }
 
-for_each_kind!(dispatch);
+for_each_request!(dispatch);
 
 impl Router for ClientRouter {
     fn handle(&self, connection: &Arc<Connection>, frames: &mut Vec<Frame>) {

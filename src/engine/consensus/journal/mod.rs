@@ -222,14 +222,12 @@ impl Journal {
     }
 
     /// `None` unless this member is in controller mode.
-    #[doc(hidden)]
     pub fn pair(&self) -> Option<&PairIdentity> {
         self.state.pair.as_ref()
     }
 
     /// Saves `identity`. A member whose number is new to its group has voted in no term, and passes the
     /// current one as `term`: it then need not learn the term from all others.
-    #[doc(hidden)]
     pub fn enrol(
         &mut self,
         identity: PairIdentity,
@@ -245,14 +243,12 @@ impl Journal {
     }
 
     /// Replaces the identity of a member durably.
-    #[doc(hidden)]
     pub fn save_pair(&mut self, identity: PairIdentity) -> io::Result<()> {
         self.save(RaftLogState { pair: Some(identity), ..self.state.clone() })
     }
 
     /// The latest terms that have entries, at most `most`, each with the offset in the commit log at
     /// which it begins. The oldest comes first.
-    #[doc(hidden)]
     pub fn term_starts(&self, most: usize) -> io::Result<Vec<(u64, PhysicalOffset)>> {
         let mut starts = VecDeque::new();
         let mut end = self.next_index();

@@ -200,7 +200,6 @@ impl Journal {
     }
 
     /// Whether this member may have voted in later terms than it knows.
-    #[doc(hidden)]
     pub fn is_vote_lost(&self) -> bool {
         self.state.is_vote_lost || self.state.vote.is_none()
     }

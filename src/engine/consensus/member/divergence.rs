@@ -82,7 +82,6 @@ impl Member {
     }
 
     /// The members whose logs have diverged from the log of this member.
-    #[doc(hidden)]
     pub fn diverged_members(&self) -> Vec<MemberId> {
         let members = self.members();
         let disputed = self.disputes.all().into_iter().map(|dispute| dispute.member);

@@ -192,7 +192,6 @@ impl Member {
     }
 
     /// Records that a leader serves in `term`, and has therefore committed some entry of that term.
-    #[doc(hidden)]
     pub fn record_serving_term(&self, term: u64) {
         self.require(LogId { leader_id: CommittedLeaderId { term }, index: 0 });
     }

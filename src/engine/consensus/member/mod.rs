@@ -75,7 +75,6 @@ pub struct Member {
     pub lost: Mutex<BTreeSet<MemberId>>,
     /// The latest planned change of the leader: the term that it ends, and when it began (`members.rs`).
     pub(super) transfer: Mutex<Option<(u64, tokio::time::Instant)>>,
-    #[doc(hidden)]
     pub timing: Timing,
     pub(super) addresses: Arc<Addresses>,
     pub(super) copies: Arc<CopyTracker>,
@@ -163,7 +162,6 @@ impl Member {
     }
 
     /// Waits until the Raft library has stopped, and returns why.
-    #[doc(hidden)]
     pub async fn until_stopped(&self) -> String {
         let mut metrics = self.raft.server_metrics();
         while metrics.changed().await.is_ok() {}
@@ -176,7 +174,6 @@ impl Member {
     }
 
     /// Stops this member at once, because its group has continued without it. That counts as a failure.
-    #[doc(hidden)]
     pub fn dismiss(&self, reason: String) {
         self.dismissal.get_or_init(|| reason);
         self.storage.log.follow(u64::MAX);
@@ -191,7 +188,6 @@ impl Member {
     }
 
     /// Why the Raft library has stopped by itself; `None` while it runs.
-    #[doc(hidden)]
     pub fn failure(&self) -> Option<String> {
         let reason = self.until_stopped().now_or_never()?;
         if self.storage.closing.load(Ordering::Acquire) { None } else { Some(reason) }
@@ -228,7 +224,6 @@ impl Member {
 
     /// Like [`Member::recover_without`]. If this member takes over as the last copy of a pair, it first
     /// calls `before_takeover`.
-    #[doc(hidden)]
     pub fn recover_after<E>(
         &self,
         lost: BTreeSet<MemberId>,
@@ -248,7 +243,6 @@ impl Member {
     }
 
     /// Called when a leader serves: the decision of the operator holds for one outage.
-    #[doc(hidden)]
     pub fn end_recovery(&self) {
         self.lost.lock().clear();
         self.accepts_loss.store(false, Ordering::Relaxed);

@@ -83,7 +83,6 @@ impl Member {
 
     /// The address of the controller whose witness votes. A leader that takes a local witness depends on
     /// that controller until the change is committed.
-    #[doc(hidden)]
     pub fn needed_controller(&self) -> Option<String> {
         if let Some(witness) = self.witness_in_controller() {
             return Some(witness.address);
@@ -98,7 +97,6 @@ impl Member {
     }
 
     /// Whether no other member can lead without this one.
-    #[doc(hidden)]
     pub fn has_local_witness(&self) -> bool {
         self.all_voters().contains(&local_witness::of(self.storage.member).member)
     }
@@ -175,7 +173,6 @@ impl Member {
     }
 
     /// Lets a new member copy the log. It votes only after it is passed to [`Member::keep_voters`].
-    #[doc(hidden)]
     pub async fn add_learner(&self, id: MemberId, address: &str) -> io::Result<()> {
         self.change(ChangeMembers::AddNodes([(id, BasicNode::new(address))].into_iter().collect()))
             .await

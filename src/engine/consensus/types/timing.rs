@@ -18,7 +18,6 @@ impl Default for Timing {
     }
 }
 
-#[doc(hidden)]
 impl Timing {
     pub fn of_heartbeat(heartbeat: Duration) -> Self {
         Self { heartbeat, patience: heartbeat * 22 / 7 }

@@ -7,7 +7,7 @@ use rmq_admin::Gap;
 #[test]
 fn only_the_gaps_of_a_failed_server_are_left_out() {
     let mut facts = healthy();
-    let failure = Failure { message: "down".into(), code: None, unreachable: true, refused: false };
+    let failure = Failure { unreachable: true, ..Failure::because("down") };
     facts.brokers.push(Broker { at: at("z", 0, "h:1091"), told: Err(failure) });
     let gap = |server: &str| Gap::at(server, Gap::because(&format!("{server} refused")).failure);
     let reported = gaps_to_report(&facts, [gap("h:1091"), gap("h:10911")].into());

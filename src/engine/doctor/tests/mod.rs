@@ -66,7 +66,7 @@ fn name_server(address: &str, brokers: &[BrokerAt], topics: &[&str]) -> NameServ
 }
 
 fn silent(message: &str) -> Failure {
-    Failure { message: message.to_owned(), code: None, unreachable: true, refused: false }
+    Failure { unreachable: true, ..Failure::because(message) }
 }
 
 /// Two masters and a slave, known to two name servers elsewhere.

@@ -2,7 +2,6 @@
 //! read (319) it. `keys.rs` has the table of its keys.
 
 pub mod controllers;
-mod frozen;
 pub mod keys;
 
 use std::io;
@@ -23,8 +22,6 @@ use rmq_util::config_keys::values::named_value;
 use rmq_util::config_keys::{ConfigValue, apache};
 use rmq_util::platform;
 use rmq_util::{properties, text_file};
-
-pub use self::frozen::NamesrvConfig;
 
 named_value! {
     /// The consensus library of Apache's controllers. In rmq, it only selects which keys are read.

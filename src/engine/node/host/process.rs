@@ -34,13 +34,11 @@ impl ProcessId {
     }
 
     /// Whether a signal has suspended the process.
-    #[doc(hidden)]
     pub fn is_frozen(self) -> bool {
         platform::is_frozen(self.pid)
     }
 
     /// Waits at most `max_wait` until SIGSTOP has taken effect.
-    #[doc(hidden)]
     pub async fn frozen(self, max_wait: Duration) {
         let deadline = Instant::now() + max_wait;
         while !self.is_frozen() && self.is_alive() && Instant::now() < deadline {

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use super::directory::Directory;
 use crate::proxy::keys::ProxyConfig;
 use rmq_protocol::frame::Request;
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_protocol::request::signature::Credentials;
 use rmq_remoting::client::Client;
@@ -102,7 +102,7 @@ impl Brokers {
     /// Returns a switch of access control that is enabled on the proxy, but not on the broker at `address`.
     pub async fn missing_switch(&self, address: &str) -> Result<Option<&'static str>, String> {
         let client = self.client();
-        let request = Request::of(RequestKind::GetBrokerConfig);
+        let request = Request::of(RequestCode::GetBrokerConfig);
         let response = client
             .call(address, &request, BROKER_TIMEOUT)
             .await

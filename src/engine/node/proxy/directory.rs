@@ -14,7 +14,7 @@ use rmq_protocol::bodies::absence::ABSENT_MASTERS;
 use rmq_protocol::bodies::route::{BrokerData, ClusterInfo, TopicRouteData};
 use rmq_protocol::frame::Request;
 use rmq_protocol::names::BrokerName;
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_remoting::forwarding::last_known::{LastKnown, LookupResult, NoResponse, decoded};
 use rmq_remoting::forwarding::liveness::Liveness;
 use rmq_remoting::forwarding::routes::{Routes, route_request};
@@ -79,7 +79,7 @@ impl Directory {
 
     /// All brokers. They are fetched first if the cached list is older than `max_age`.
     async fn brokers(&self, max_age: Option<Duration>) -> Arc<ClusterInfo> {
-        let fetch = || self.fetch(Request::of(RequestKind::GetBrokerClusterInfo));
+        let fetch = || self.fetch(Request::of(RequestCode::GetBrokerClusterInfo));
         let known = self.brokers.get((), max_age, fetch).await;
         known.ok().flatten().unwrap_or_default()
     }

@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use super::brokers::{BROKER_TIMEOUT, Brokers};
 use super::directory::BrokerAddress;
 use rmq_protocol::frame::{Frame, Reply, Request};
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_remoting::connection::Connection;
 use rmq_remoting::forwarding::upstream::{
@@ -104,7 +104,7 @@ async fn connect(
 ) -> io::Result<Upstream> {
     let BrokerAddress { broker, address } = place;
     brokers.check(address).await.map_err(io::Error::other)?;
-    let mut begin = Request::of(RequestKind::Other(BEGIN_PROXY));
+    let mut begin = Request::of(RequestCode::Other(BEGIN_PROXY));
     begin.fields.set(PROXIED_CLIENT, client.peer().to_string());
     let begin = brokers.client().signed(&begin, &mut Vec::new()).into_owned();
     // A broker that does not know this request treats the proxy as the client.

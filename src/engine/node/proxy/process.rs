@@ -239,7 +239,7 @@ pub(crate) fn port_lines(grpc: u16, remoting: u16) -> Vec<String> {
 /// Starts the proxy for the `remotingListenPort` of `broker`, if that is set. Stops the broker if the
 /// proxy cannot start.
 pub(crate) async fn beside(broker: &Arc<Broker>) -> Result<Option<Proxy>, StartError> {
-    let settings = BrokerConfig::clone(&broker.settings());
+    let settings = BrokerConfig::clone(&broker.config());
     if settings.remoting_listen_port == 0 {
         return Ok(None);
     }
@@ -264,7 +264,7 @@ pub(crate) async fn beside(broker: &Arc<Broker>) -> Result<Option<Proxy>, StartE
         ..ProxyConfig::default()
     };
 
-    let acl = broker.acl.clone();
+    let acl = broker.acl().cloned();
     let started = Proxy::start(&config, Box::new(move || acl.as_ref()?.own_credentials()));
     if started.is_err() {
         broker.stop().await;
@@ -272,15 +272,14 @@ pub(crate) async fn beside(broker: &Arc<Broker>) -> Result<Option<Proxy>, StartE
     let mut proxy = started.map_err(explain)?;
 
     // The proxy follows changes of the broker's `namesrvAddr`.
-    let mut changes = broker.live_config.changes();
+    let mut changes = broker.live_config().changes();
     let broker = Arc::downgrade(broker);
     let brokers = proxy.brokers.clone();
     proxy.tasks.spawn(boxed(async move {
         while changes.changed().await.is_ok()
             && let Some(broker) = broker.upgrade()
         {
-            if let Some(Ok(list)) =
-                broker.settings().namesrv_addr.as_deref().map(NamesrvAddrs::parse)
+            if let Some(Ok(list)) = broker.config().namesrv_addr.as_deref().map(NamesrvAddrs::parse)
             {
                 brokers.directory.use_name_servers(list);
             }

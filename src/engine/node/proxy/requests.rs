@@ -22,8 +22,8 @@ use rmq_protocol::bodies::route::TopicRouteData;
 use rmq_protocol::frame::{Frame, Reply};
 use rmq_protocol::headers::route::GetRouteInfoHeader;
 use rmq_protocol::names::{BrokerName, GroupName, retry_topic};
+use rmq_protocol::request::codes::{Execution, RequestCode};
 use rmq_protocol::request::ext::FieldList;
-use rmq_protocol::request::kinds::{Execution, RequestKind};
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_remoting::connection::{Connection, Router};
 use rmq_remoting::forwarding::upstream::{LastHeartbeat, refuse};
@@ -129,8 +129,8 @@ impl Router for Requests {
 }
 
 /// Whether producers or consumers send this request to one broker.
-fn is_client_request(code: RequestKind) -> bool {
-    use RequestKind as R;
+fn is_client_request(code: RequestCode) -> bool {
+    use RequestCode as R;
     matches!(code.execution(), Execution::Send | Execution::Pull)
         || matches!(
             code,
@@ -177,9 +177,9 @@ struct ClientTask {
 impl ClientTask {
     /// Forwards a request. `Err` is the response of the proxy itself, which can also be a success.
     async fn pass(&mut self, forwarded: ForwardedRequest) -> Result<(), Reply> {
-        match forwarded.frame.request_kind() {
-            RequestKind::GetRouteInfoByTopic => self.route(forwarded).await,
-            RequestKind::HeartBeat | RequestKind::UnregisterClient => {
+        match forwarded.frame.request_code() {
+            RequestCode::GetRouteInfoByTopic => self.route(forwarded).await,
+            RequestCode::HeartBeat | RequestCode::UnregisterClient => {
                 self.pass_to_all(forwarded).await
             }
             code if is_client_request(code) => {
@@ -232,7 +232,7 @@ impl ClientTask {
             return Err(with_fields(Reply::refuse(ResponseCode::TopicNotExist, remark)));
         };
 
-        let mut route = TopicRouteData::clone(&route);
+        let mut route = TopicRouteData::clone(&route).for_rocketmq_4();
         let addresses =
             route.broker_datas.iter_mut().flat_map(|data| data.broker_addrs.values_mut());
         addresses.for_each(|address| address.clone_from(&self.address));
@@ -257,7 +257,7 @@ impl ClientTask {
     async fn pass_to_all(&mut self, forwarded: ForwardedRequest) -> Result<(), Reply> {
         let directory = &self.brokers.directory;
         let frame = &forwarded.frame;
-        let is_heartbeat = frame.request_kind() == RequestKind::HeartBeat;
+        let is_heartbeat = frame.request_code() == RequestCode::HeartBeat;
 
         let mut places = Vec::new();
         if is_heartbeat {
@@ -315,28 +315,28 @@ impl ClientTask {
     /// The broker that `request` is for.
     async fn place(&self, request: &Frame) -> Result<BrokerAddress, Reply> {
         let directory = &self.brokers.directory;
-        let code = request.request_kind();
+        let code = request.request_code();
         let field = |names: &[&str]| {
             let mut values = names.iter().filter_map(|name| request.fields().get(name).ok()?);
             values.find(|value| !value.is_empty()).map(|value| value.into_owned())
         };
 
         let named = match code {
-            RequestKind::LockBatchMq | RequestKind::UnlockBatchMq => {
+            RequestCode::LockBatchMq | RequestCode::UnlockBatchMq => {
                 let queues = LockBatchBody::decode(request.body())?.mq_set;
                 queues.first().map(|queue| queue.broker_name.to_string())
             }
-            RequestKind::GetConsumerListByGroup => field(&["consumerGroup"])
+            RequestCode::GetConsumerListByGroup => field(&["consumerGroup"])
                 .and_then(|group| self.groups.get(group.as_str()).map(ToString::to_string)),
             // The members report to the brokers of their topics, which create the retry topic.
-            RequestKind::GetConsumerConnectionList => {
+            RequestCode::GetConsumerConnectionList => {
                 let topic = retry_topic(&field(&["consumerGroup"]).unwrap_or_default());
                 directory.of_topic(&topic, 0).await.first().map(|place| place.broker.to_string())
             }
-            RequestKind::QueryAssignment | RequestKind::CheckClientConfig => {
+            RequestCode::QueryAssignment | RequestCode::CheckClientConfig => {
                 self.groups.values().min().map(ToString::to_string)
             }
-            RequestKind::BatchAckMessage => NamedBroker::decode(request.body())?.broker_name,
+            RequestCode::BatchAckMessage => NamedBroker::decode(request.body())?.broker_name,
             // `n` is the short form of `bname` in the compact header of a send, and `b` below is
             // that of `topic`.
             _ => field(&["bname", "n", "brokerName"]),
@@ -354,10 +354,10 @@ impl ClientTask {
         // Any broker can respond to these requests.
         let is_for_any = matches!(
             code,
-            RequestKind::GetConsumerListByGroup
-                | RequestKind::GetConsumerConnectionList
-                | RequestKind::QueryAssignment
-                | RequestKind::CheckClientConfig
+            RequestCode::GetConsumerListByGroup
+                | RequestCode::GetConsumerConnectionList
+                | RequestCode::QueryAssignment
+                | RequestCode::CheckClientConfig
         );
         if places.len() > 1 && !is_for_any {
             let remark = "the request names no broker (field bname), and there are several; use a newer \

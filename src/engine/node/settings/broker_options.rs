@@ -48,7 +48,7 @@ type LoadedConfig = (BrokerConfig, Vec<Setting>, Vec<Warning>);
 
 impl BrokerOptions {
     /// Returns the configuration. With `strict`, fails if there are warnings.
-    pub(crate) fn checked(&self) -> Result<LoadedConfig, StartError> {
+    pub fn load(&self) -> Result<LoadedConfig, StartError> {
         let (config, settings, warnings) = self.loaded()?;
         settings::refuse_warnings(self.strict, &warnings)?;
         Ok((config, settings, warnings))
@@ -63,7 +63,7 @@ impl BrokerOptions {
 
     /// Returns the output of `-p`, or with `important` that of `-m`, and the warnings.
     pub fn print_config(&self, important: bool) -> Result<(String, Vec<Warning>), StartError> {
-        let (config, _, warnings) = self.checked()?;
+        let (config, _, warnings) = self.load()?;
         let wanted = |key: &str| !important || IMPORTANT_KEYS.contains(&key);
         let lines = config.entries().filter(|(key, _)| wanted(key));
         Ok((lines.map(|(key, value)| format!("{key}={value}\n")).collect(), warnings))

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use md5::{Digest as _, Md5};
 use serde::{Deserialize, Serialize};
 
+use super::five::static_topic::RouteMapping;
 use super::topic_config::PERM_WRITE;
 use crate::bodies::impl_body;
 use crate::names::{BrokerName, ClusterName};
@@ -41,6 +42,14 @@ pub struct BrokerData {
     pub broker_name: BrokerName,
     /// Name of the cluster.
     pub cluster: ClusterName,
+    /// Whether a slave may act as the master. Only Apache 5 sends it.
+    #[doc(hidden)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub enable_acting_master: Option<bool>,
+    /// The zone of the broker. Only Apache 5 sends it.
+    #[doc(hidden)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub zone_name: Option<String>,
 }
 
 impl BrokerData {
@@ -76,9 +85,24 @@ pub struct TopicRouteData {
     pub order_topic_conf: Option<String>,
     /// The queues on each broker.
     pub queue_datas: Vec<QueueData>,
+    /// Only the static topics of Apache 5 have it.
+    #[doc(hidden)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub topic_queue_mapping_by_broker: Option<BTreeMap<BrokerName, RouteMapping>>,
 }
 
 impl TopicRouteData {
+    /// The route without the fields that only Apache 5 sends.
+    #[doc(hidden)]
+    pub fn for_rocketmq_4(mut self) -> Self {
+        self.topic_queue_mapping_by_broker = None;
+        for broker in &mut self.broker_datas {
+            broker.enable_acting_master = None;
+            broker.zone_name = None;
+        }
+        self
+    }
+
     /// The broker and the queue in which Apache's proxy in cluster mode places the message group `key`.
     /// Unlike there, a broker counts while it has no master, so that a failover moves no message group.
     /// A broker of the order configuration counts even if the route lacks it.

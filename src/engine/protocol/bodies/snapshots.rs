@@ -6,7 +6,6 @@ use std::ops::Range;
 use serde::{Deserialize, Serialize};
 
 use crate::bodies::absence::{Absence, AbsentMaster};
-use crate::bodies::five::reports::QueueProgress;
 use crate::bodies::groups::connections::{Connection, ConsumerConnection};
 use crate::bodies::groups::heartbeat::{ConsumeType, MessageModel, SubscriptionData};
 use crate::bodies::groups::subscription_group::SubscriptionGroupConfig;
@@ -14,7 +13,7 @@ use crate::bodies::growing::TopicAge;
 use crate::bodies::impl_body;
 use crate::bodies::policy::Limit;
 use crate::bodies::route::MASTER_ID;
-use crate::bodies::stats::BrokerStatsData;
+use crate::bodies::stats::{BrokerStatsData, QueueProgress};
 use crate::bodies::{Body, BodyError};
 use crate::names::{BrokerName, ClientId, ClusterName, GroupName, QueueId, QueueOffset, TopicName};
 use rmq_util::clock::TimestampMs;

@@ -174,7 +174,7 @@ pub struct StatusResponse {
 pub struct HeartbeatRequest {
     #[prost(message, optional, tag = "1")]
     pub group: Option<Resource>,
-    #[prost(enumeration = "super::frozen::ClientType", tag = "2")]
+    #[prost(enumeration = "super::shared::ClientType", tag = "2")]
     pub client_type: i32,
 }
 
@@ -384,7 +384,6 @@ pub const AT_BROKER: &str = "@@";
 
 impl EndTransactionRequest {
     /// The id of the transaction on its broker, and the name of that broker.
-    #[doc(hidden)]
     pub fn id_and_broker(&self) -> (&str, Option<&str>) {
         let named = self.transaction_id.rsplit_once(AT_BROKER);
         named.map_or((&self.transaction_id, None), |(id, broker)| (id, Some(broker)))

@@ -4,5 +4,4 @@
 //! nor this server use are left out; unknown fields of a request are ignored.
 
 pub mod calls;
-pub mod frozen;
 pub mod shared;

@@ -55,7 +55,7 @@ pub enum Code {
 /// Result with an explanation.
 #[derive(Clone, PartialEq, ProstMessage)]
 pub struct Status {
-    #[prost(enumeration = "super::frozen::Code", tag = "1")]
+    #[prost(enumeration = "Code", tag = "1")]
     pub code: i32,
     #[prost(string, tag = "2")]
     pub message: String,
@@ -139,7 +139,7 @@ pub struct MessageQueue {
     pub permission: i32,
     #[prost(message, optional, tag = "4")]
     pub broker: Option<Broker>,
-    #[prost(enumeration = "super::frozen::MessageType", repeated, tag = "5")]
+    #[prost(enumeration = "MessageType", repeated, tag = "5")]
     pub accept_message_types: Vec<i32>,
 }
 
@@ -212,7 +212,7 @@ pub struct SystemProperties {
     pub body_digest: Option<Digest>,
     #[prost(enumeration = "Encoding", tag = "5")]
     pub body_encoding: i32,
-    #[prost(enumeration = "super::frozen::MessageType", tag = "6")]
+    #[prost(enumeration = "MessageType", tag = "6")]
     pub message_type: i32,
     #[prost(message, optional, tag = "7")]
     pub born_timestamp: Option<Timestamp>,
@@ -414,7 +414,6 @@ pub enum Role {
 
 impl Endpoints {
     /// Parses an address such as `10.0.0.1:10911`.
-    #[doc(hidden)]
     pub fn parse(address: &str) -> Option<Self> {
         let (host, port) = address.rsplit_once(':')?;
         let host = host.trim_matches(['[', ']']);
@@ -430,7 +429,6 @@ impl Endpoints {
 
 impl Message {
     /// The message group or lite topic, which keeps this message in one queue with others.
-    #[doc(hidden)]
     pub fn order_key(&self) -> Option<&str> {
         let system = self.system_properties.as_ref()?;
         let keys = [system.message_group.as_deref(), system.lite_topic.as_deref()];

@@ -56,7 +56,6 @@ fn place_crc(record: &Record<'_>) -> i32 {
     body_crc(format!("{topic} {queue_id} {queue_offset} {physical_offset}").as_bytes())
 }
 
-#[doc(hidden)]
 impl<'a> Record<'a> {
     /// Whether this record replaces a lost message.
     pub fn is_lost(&self) -> bool {

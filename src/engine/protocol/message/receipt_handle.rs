@@ -36,7 +36,6 @@ pub struct ReceiptHandle {
 
 impl ReceiptHandle {
     /// The name of the broker in the handle `text`, whose other fields are not checked.
-    #[doc(hidden)]
     pub fn broker_in(text: &str) -> Option<&str> {
         text.split(' ').nth(5)
     }

@@ -78,6 +78,7 @@ impl ReceivedMessage {
 
     /// Decodes the record at the start of `bytes`. An uncompressed body is not copied, but shares
     /// the memory of `bytes`.
+    #[doc(hidden)]
     pub fn decode(bytes: &Bytes) -> Result<Self, ReceiveError> {
         let record = Record::decode(bytes)?;
         let undecodable = |reason| ReceiveError::Body { offset: record.queue_offset, reason };

@@ -177,7 +177,6 @@ impl<'a> Record<'a> {
     }
 
     /// Like [`Record::encode`], but also writes format V2.
-    #[doc(hidden)]
     pub fn encode_in_any_format(&self, out: &mut Vec<u8>) -> Result<(), RecordLimit> {
         let topic_len =
             i16::try_from(self.topic.len()).map_err(|_| RecordLimit::Topic(self.topic.len()))?;

@@ -4,8 +4,8 @@
 
 use std::fmt;
 
+use super::codes::RequestCode;
 use super::ext::FieldList;
-use super::kinds::RequestKind;
 use crate::version::version_name;
 
 /// The field with which a client asks a server of rmq for its abilities, in the request for its settings. The
@@ -58,7 +58,8 @@ pub enum Availability {
     OnlyRmq,
 }
 
-impl RequestKind {
+#[doc(hidden)]
+impl RequestCode {
     /// Returns which servers have this request.
     pub fn availability(self) -> Availability {
         let since = |major, minor, patch| Availability::Since(Release::new(major, minor, patch));

@@ -33,7 +33,6 @@ impl<'a> Json<'a> {
 
     /// Reads the value as an integer.
     #[inline(always)]
-    #[doc(hidden)]
     pub fn integer(self) -> Result<i32, Error> {
         let digits = self.text.as_bytes();
         // The reader has checked the number, and nine digits always fit.

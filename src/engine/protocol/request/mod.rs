@@ -4,12 +4,10 @@
 pub mod absent;
 pub mod acl_rule;
 pub mod availability;
+pub mod codes;
 pub mod controller;
 pub mod ext;
 pub mod header_macro;
 pub mod json_pairs;
-pub mod kinds;
 pub mod responses;
 pub mod signature;
-#[path = "frozen.rs"]
-pub mod table;

@@ -67,6 +67,7 @@ impl Credentials {
     }
 
     /// Signs a request, in Base64. The fields must already include [`ACCESS_KEY`].
+    #[doc(hidden)]
     pub fn sign<'f>(
         &self,
         fields: impl Iterator<Item = (&'f str, &'f str)>,
@@ -78,6 +79,7 @@ impl Credentials {
 
     /// Whether `signature` matches a request with these fields and this body. The time it takes
     /// does not show how much of the signature is correct.
+    #[doc(hidden)]
     pub fn verify<'f>(
         &self,
         fields: impl Iterator<Item = (&'f str, &'f str)>,
@@ -91,6 +93,7 @@ impl Credentials {
 
 impl Credentials {
     /// Whether `signature`, in hexadecimal, is the HMAC of `text`, as in calls of RocketMQ 5.
+    #[doc(hidden)]
     pub fn verify_text(&self, text: &str, signature: &str) -> bool {
         let mac = mac(std::iter::empty(), text.as_bytes(), &self.secret_key);
         let (Some(mac), Some(signature)) = (mac, from_hex(signature)) else { return false };

@@ -167,7 +167,6 @@ pub struct Connection {
     unread: Arc<Unread>,
     /// The client, if it is in this process.
     receiver: Option<Receiver>,
-    #[doc(hidden)]
     pub response_log: OnceLock<Arc<dyn ResponseLog>>,
     outbox: Outbox,
     closing: AtomicBool,
@@ -182,7 +181,6 @@ pub struct Connection {
     /// Requests of the peer, other than polls, that were forwarded to another node and have no response yet.
     pub(super) passed_on: AtomicUsize,
     /// False while a gRPC client has no telemetry stream.
-    #[doc(hidden)]
     pub accepts_requests: AtomicBool,
     /// Bytes that were taken from the outbox, but are not written to the socket yet.
     unwritten: AtomicUsize,
@@ -283,7 +281,6 @@ impl Connection {
     }
 
     /// The address under which a client reaches the other end.
-    #[doc(hidden)]
     pub fn server_address(&self) -> String {
         self.server_address.get().cloned().unwrap_or_else(|| self.peer.to_string())
     }
@@ -306,25 +303,21 @@ impl Connection {
     }
 
     /// Makes `client` the peer, because the other end relays its connection. Only the first call counts.
-    #[doc(hidden)]
     pub fn relay_for(&self, client: SocketAddr) {
         self.relayed_for.get_or_init(|| client);
     }
 
     /// Whether [`Connection::relay_for`] was called.
-    #[doc(hidden)]
     pub fn is_relayed(&self) -> bool {
         self.relayed_for.get().is_some()
     }
 
     /// Whether a forwarded request of the peer still waits for the response of another node. Polls do not count.
-    #[doc(hidden)]
     pub fn awaits_other_node(&self) -> bool {
         self.passed_on.load(Ordering::Acquire) > 0
     }
 
     /// Sets a flag for the router. Returns whether it was not set before.
-    #[doc(hidden)]
     pub fn mark(&self) -> bool {
         !self.is_marked.load(Ordering::Relaxed) && !self.is_marked.swap(true, Ordering::Relaxed)
     }
@@ -353,7 +346,6 @@ impl Connection {
     }
 
     /// Reports the response `code` of `request` to the [`ResponseLog`], if there is one.
-    #[doc(hidden)]
     pub fn log_response(&self, request: &Frame, code: ResponseCode) {
         if let Some(log) = self.response_log.get()
             && let Some(arrived) = request.arrived
@@ -363,7 +355,6 @@ impl Connection {
     }
 
     /// Whether the client is in this process, and stands for a gRPC client.
-    #[doc(hidden)]
     pub fn is_in_process(&self) -> bool {
         self.receiver.is_some()
     }
@@ -390,7 +381,6 @@ impl Connection {
     }
 
     /// Sends a frame as it was received.
-    #[doc(hidden)]
     pub fn pass_on(&self, frame: Frame) {
         let bytes = frame.into_bytes();
         // A frame has at most 16 MiB.
@@ -528,7 +518,6 @@ impl Connection {
 
     /// Like [`Connection::close`], but with a TCP reset if the server was bound for that. After an
     /// orderly close, Java 4.9 clients wait for their open requests until the timeout.
-    #[doc(hidden)]
     pub fn reset(&self) {
         self.resets.store(true, Ordering::Release);
         self.close();

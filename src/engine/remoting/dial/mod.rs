@@ -43,12 +43,19 @@ pub struct Dialer {
 }
 
 impl Dialer {
+    /// A dialer that reaches every server through `proxy`, which also resolves the host names.
+    pub fn through(proxy: SocksProxy) -> Self {
+        Self { rules: Arc::new([ProxyRule { network: None, proxy }]), attempts: None }
+    }
+
     /// A dialer that follows `rules`, and records its attempts for [`Dialer::attempts`].
+    #[doc(hidden)]
     pub fn new(rules: Vec<ProxyRule>) -> Self {
         Self { rules: rules.into(), attempts: Some(Arc::default()) }
     }
 
     /// The proxy for `address` (`host:port`); `None` for a direct connection.
+    #[doc(hidden)]
     pub fn proxy_for(&self, address: &str) -> Option<&SocksProxy> {
         let ip = split_address(address).and_then(|(host, _)| host.parse::<IpAddr>().ok());
         let matches = |rule: &&ProxyRule| match rule.network {
@@ -62,6 +69,7 @@ impl Dialer {
     ///
     /// # Errors
     /// If a proxy applies, the error contains a [`SocksError`].
+    #[doc(hidden)]
     pub async fn connect(&self, address: &str, timeout: Duration) -> io::Result<TcpStream> {
         self.record(address, Attempt::Failed);
         let stream = match self.proxy_for(address) {
@@ -79,6 +87,7 @@ impl Dialer {
 
     /// The IP addresses of `address`, as far as this machine can know them. A name behind a proxy is not
     /// looked up, because it can mean another machine here.
+    #[doc(hidden)]
     pub async fn resolve(&self, address: &str) -> Vec<SocketAddr> {
         let is_localhost = split_address(address).is_some_and(|(host, _)| host == "localhost");
         if self.proxy_for(address).is_some() && !is_localhost {
@@ -88,6 +97,7 @@ impl Dialer {
     }
 
     /// The last attempt for each address.
+    #[doc(hidden)]
     pub fn attempts(&self) -> BTreeMap<String, Attempt> {
         self.attempts.as_ref().map(|attempts| attempts.lock().clone()).unwrap_or_default()
     }

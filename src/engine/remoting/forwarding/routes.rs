@@ -11,13 +11,13 @@ use rmq_protocol::frame::Request;
 use rmq_protocol::headers::route::{FOR_CLIENT, GetRouteInfoHeader};
 use rmq_protocol::name_rules::check_topic;
 use rmq_protocol::names::TopicName;
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_util::addresses::Ends;
 
 /// Builds the request for the route of `topic`.
 pub fn route_request(topic: &str) -> Request {
     let header = GetRouteInfoHeader { topic: topic.into(), accept_standard_json_only: Some(true) };
-    Request::with_header(RequestKind::GetRouteInfoByTopic, &header)
+    Request::with_header(RequestCode::GetRouteInfoByTopic, &header)
 }
 
 /// Routes by their topic, and by the client for which the `advertise` rules have chosen their addresses.

@@ -20,7 +20,7 @@ use crate::limits::memory::Taken;
 use crate::tls::ClientTls;
 use rmq_protocol::frame::{Frame, Reply, Request};
 use rmq_protocol::names::BrokerName;
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_util::tasks::spawn;
 
 /// Request code, the first one from a proxy: all further requests are those of the named client.
@@ -37,14 +37,14 @@ const SILENCE: Duration = Duration::from_secs(15);
 
 /// Whether a broker may hold `request` until it has messages.
 pub fn is_poll(request: &Frame) -> bool {
-    use RequestKind::{LitePullMessage, Notification, PopMessage, PullMessage};
-    matches!(request.request_kind(), PullMessage | LitePullMessage | PopMessage | Notification)
+    use RequestCode::{LitePullMessage, Notification, PopMessage, PullMessage};
+    matches!(request.request_code(), PullMessage | LitePullMessage | PopMessage | Notification)
 }
 
 /// Rejects a `request` of `client` that cannot be forwarded to any broker.
 pub fn refuse(client: &Connection, request: &Frame, refusal: &Reply) {
     // Java clients take any error response to this query to mean that the group has no offset.
-    if request.request_kind() != RequestKind::QueryConsumerOffset {
+    if request.request_code() != RequestCode::QueryConsumerOffset {
         client.reply(request, refusal);
     }
 }
@@ -55,11 +55,11 @@ pub struct LastHeartbeat(pub Option<Frame>);
 
 impl LastHeartbeat {
     pub fn remember(&mut self, request: &Frame) {
-        match request.request_kind() {
-            RequestKind::HeartBeat if request.wire_len() <= limits::MAX_HEARTBEAT => {
+        match request.request_code() {
+            RequestCode::HeartBeat if request.wire_len() <= limits::MAX_HEARTBEAT => {
                 self.0 = Some(request.detached());
             }
-            RequestKind::HeartBeat | RequestKind::UnregisterClient => self.0 = None,
+            RequestCode::HeartBeat | RequestCode::UnregisterClient => self.0 = None,
             _ => {}
         }
     }
@@ -112,7 +112,7 @@ impl Upstream {
     }
 
     /// Sends what is left and the one-way request `last`, and ends the connection.
-    pub async fn close(mut self, last: Option<RequestKind>) -> io::Result<()> {
+    pub async fn close(mut self, last: Option<RequestCode>) -> io::Result<()> {
         if let Some(code) = last {
             self.unsent.extend(Request::of(code).encode(0, true));
         }
@@ -205,7 +205,7 @@ impl Upstream {
         while let Some(frame) = Frame::take(&mut self.input).map_err(io::Error::other)? {
             match &self.broker {
                 _ if frame.is_response() => return Ok(Some(frame)),
-                Some(name) if frame.request_kind() == RequestKind::CheckTransactionState => {
+                Some(name) if frame.request_code() == RequestCode::CheckTransactionState => {
                     // The producer copies this field into its decision, which then finds the broker.
                     let Ok(mut check) = request_in(&frame) else { continue };
                     check.fields.set("bname", name.as_str());
@@ -234,10 +234,10 @@ async fn call_client(client: &Connection, frame: &Frame) -> Option<Vec<u8>> {
 
 /// Converts `frame` into a request that can be forwarded.
 pub fn request_in(frame: &Frame) -> Result<Request, Reply> {
-    let code = frame.request_kind();
+    let code = frame.request_code();
     let language = frame.language;
     Ok(Request {
-        code: code.to_code(),
+        code: code,
         fields: frame.fields().to_list()?,
         body: frame.body().to_vec().into(),
         language,

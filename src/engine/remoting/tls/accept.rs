@@ -80,7 +80,6 @@ struct ActiveConfig {
 
 impl ServerTls {
     /// Returns when the server's certificate expires. `None` if no certificate file is configured. Blocks.
-    #[doc(hidden)]
     pub fn expires(&self) -> Option<TimestampMs> {
         if !self.has_files {
             return None;

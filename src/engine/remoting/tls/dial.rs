@@ -1,6 +1,7 @@
 //! Opens TLS connections from a client to a server.
 
 use std::io;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use rustls::ClientConfig;
@@ -60,11 +61,12 @@ impl ResolvesClientCert for FixedCertificate {
 
 impl ClientTls {
     /// Creates a client from the `tls.client.` keys in `settings` (see [`TlsSettings::with_file`]).
+    #[doc(hidden)]
     pub fn open(settings: &TlsSettings) -> Result<Arc<Self>, TlsError> {
         let own = settings.client_files();
         if settings.is_test_mode() {
             let own = Files::default();
-            return Self::new(&Dialling { trust: ServerTrust::Everyone, own });
+            return Self::new(Dialling { trust: ServerTrust::Everyone, own });
         }
 
         let trust = if !settings.checks_servers() {
@@ -74,18 +76,20 @@ impl ClientTls {
         } else {
             ServerTrust::System
         };
-        Self::with_trust_file(Dialling { trust, own })
+        Self::new(Dialling { trust, own })
     }
 
-    /// Creates a client with the options in `dialling`.
-    pub fn new(dialling: &Dialling) -> Result<Arc<Self>, TlsError> {
-        let own = Files { trust: None, ..dialling.own.clone() };
-        Self::with_trust_file(Dialling { trust: dialling.trust.clone(), own })
+    /// Creates a client that trusts the authorities in the PEM file `authorities`, checks the names
+    /// of servers, and has no certificate of its own.
+    pub fn trusting(authorities: impl Into<PathBuf>) -> Result<Arc<Self>, TlsError> {
+        let file = Named { key: "trusted authorities", path: authorities.into() };
+        let trust = ServerTrust::These { certificates: pem::certificates(&file)?, names: true };
+        Self::new(Dialling { trust, own: Files { trust: Some(file), ..Files::default() } })
     }
 
-    /// Like [`ClientTls::new`], if the trusted authorities are those in the file `own.trust`.
-    #[doc(hidden)]
-    pub fn with_trust_file(dialling: Dialling) -> Result<Arc<Self>, TlsError> {
+    /// Creates a client with the options in `dialling`. Files that change are read again. With
+    /// [`ServerTrust::These`], the file `own.trust` replaces the given certificates.
+    pub fn new(dialling: Dialling) -> Result<Arc<Self>, TlsError> {
         let any_name = matches!(dialling.trust, ServerTrust::Everyone);
         let config = Renewed::new(dialling.own.clone(), move || Self::build(dialling.clone()));
         config.refresh()?;
@@ -113,6 +117,7 @@ impl ClientTls {
     }
 
     /// Performs the handshake with the server at `address` (`host:port`).
+    #[doc(hidden)]
     pub async fn connect(
         &self,
         address: &str,

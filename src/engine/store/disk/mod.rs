@@ -115,7 +115,6 @@ pub trait DiskFile: Send + Sync {
     /// Flushes everything written to the file to disk.
     fn sync_data(&self) -> io::Result<()>;
     /// Like [`DiskFile::sync_data`], but the data may stay in the cache of the device until [`Disk::flush_device`].
-    #[doc(hidden)]
     fn write_to_device(&self) -> io::Result<()> {
         self.sync_data()
     }
@@ -137,7 +136,6 @@ pub enum LockOutcome {
 }
 
 /// Options of [`Disk::replace_as`].
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Replacing {
@@ -199,7 +197,6 @@ pub trait Disk: Send + Sync {
         Ok(false)
     }
     /// Completes [`DiskFile::write_to_device`] for all files on the device that has the folder `path`.
-    #[doc(hidden)]
     fn flush_device(&self, _path: &Path) -> io::Result<()> {
         Ok(())
     }
@@ -214,12 +211,10 @@ pub trait Disk: Send + Sync {
         self.lock(path)
     }
     /// The disk on which a broker keeps its tables. That disk must support the three methods below.
-    #[doc(hidden)]
     fn for_tables(&self) -> Arc<dyn Disk> {
         Arc::new(OsDisk)
     }
     /// Like [`Disk::replace`], with options.
-    #[doc(hidden)]
     fn replace_as(
         &self,
         path: &Path,
@@ -233,12 +228,10 @@ pub trait Disk: Send + Sync {
         self.replace(path, scratch, content)
     }
     /// Renames a file, and replaces a file that has the new name.
-    #[doc(hidden)]
     fn rename(&self, _from: &Path, _to: &Path) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
     }
     /// Like [`Disk::create_dir`]. Only their owner can enter the new folders.
-    #[doc(hidden)]
     fn create_private_dir(&self, _path: &Path) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
     }

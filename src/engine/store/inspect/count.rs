@@ -16,7 +16,6 @@ pub enum MessageCount {
 }
 
 impl Inspector {
-    #[doc(hidden)]
     pub fn count_messages(&self) -> Result<MessageCount, StoreError> {
         let disk = &*self.disk;
         let mut findings = Findings::default();

@@ -51,7 +51,6 @@ pub trait Readers {
     fn save(&mut self) -> Result<(), StoreError>;
 }
 
-#[doc(hidden)]
 impl Inspector {
     /// Whether Apache has kept light queues in this store.
     pub fn had_light_folders(&self) -> Result<bool, StoreError> {

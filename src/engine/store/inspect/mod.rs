@@ -100,7 +100,6 @@ impl Inspector {
         folder::log_files(&*self.disk, &dirs, size, findings)
     }
 
-    #[doc(hidden)]
     pub fn root(&self) -> &Path {
         &self.config.root_dir
     }

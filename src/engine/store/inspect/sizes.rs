@@ -52,7 +52,6 @@ impl StoreSizes {
     }
 
     /// Whether the store has index files whose length does not show their slots and entries.
-    #[doc(hidden)]
     pub fn has_unknown_index_shape(
         disk: &dyn Disk,
         config: &StoreConfig,

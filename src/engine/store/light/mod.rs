@@ -27,7 +27,6 @@ use super::threads::wakeup::Wakeup;
 use super::{Store, StoreError};
 use rmq_protocol::names::PhysicalOffset;
 
-#[doc(hidden)]
 impl Store {
     pub fn light(&self) -> &LightIndex {
         &self.light

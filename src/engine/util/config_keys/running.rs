@@ -165,13 +165,11 @@ impl<C: Clone> RunningConfig<C> {
 
 impl<C> Change<'_, C> {
     /// The configuration at the next start without this change.
-    #[doc(hidden)]
     pub fn earlier_next_start(&self) -> &C {
         &self.locked
     }
 
     /// Also saves the settings in `given` that only Apache uses.
-    #[doc(hidden)]
     pub fn accept_unused(&mut self, given: &[Property], apache: &Keys) {
         for (name, _) in self.keys.unknown.extract_if(.., |(name, _)| apache.has(name)) {
             self.entries.extend(

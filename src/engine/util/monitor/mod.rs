@@ -104,7 +104,6 @@ impl Metrics {
     }
 
     /// Adds histograms with the upper `bounds`.
-    #[doc(hidden)]
     pub fn histograms(
         &mut self,
         name: &str,
@@ -149,7 +148,7 @@ const RESERVED_LABELS: &str = "cluster code consume_mode consumer_group fix invo
 
 /// The value of `metricsLabel`: labels of all metrics, such as `region:north,tier:gold`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ConfiguredLabels(#[doc(hidden)] pub Vec<(String, String)>);
+pub struct ConfiguredLabels(pub Vec<(String, String)>);
 
 impl ConfigValue for ConfiguredLabels {
     const EXPECTED: &'static str =
@@ -241,7 +240,6 @@ impl<S: Monitored> Monitor<S> {
     }
 
     /// The pages for the port of `metricsPromExporterPort`.
-    #[doc(hidden)]
     pub fn of_exporter(server: &Arc<S>) -> Self {
         Self { is_exporter: true, ..Self::new(server) }
     }

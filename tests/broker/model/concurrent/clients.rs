@@ -13,9 +13,9 @@ use rmq_protocol::headers::messages::pop::{
 };
 use rmq_protocol::message::received::{ReceivedMessage, decode_records};
 use rmq_protocol::names::QueueId;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_protocol::request::signature::Credentials;
-use rmq_protocol::request::table::RequestCode;
 use rmq_remoting::client::Client;
 use rmq_remoting::connection::NoRequests;
 use tokio::sync::RwLock;
@@ -63,7 +63,7 @@ impl Clients {
     pub fn tenure(&self, node: usize) -> Option<Tenure> {
         let (broker, started) = self.running.lock()[node].clone()?;
         let term = broker.group_member().map_or(0, |member| member.progress().term);
-        Some(Tenure { node, started, term, role_changes: broker.live_config.version().counter })
+        Some(Tenure { node, started, term, role_changes: broker.live_config().version().counter })
     }
 
     pub fn master(&self) -> Option<Tenure> {
@@ -207,7 +207,7 @@ impl Clients {
             ..PopMessageHeader::default()
         };
         let client = connect(ADMIN);
-        let pop = Request::new(RequestCode::PopMessage, &header);
+        let pop = Request::with_header(RequestCode::PopMessage, &header);
         loop {
             sleep(PACE).await;
             let _acting = self.pause.read().await;

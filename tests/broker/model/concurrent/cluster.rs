@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use rand::rngs::StdRng;
-use rmq_broker::config::BrokerConfig;
+use rmq_broker::config::keys::BrokerConfig;
 use rmq_consensus::doubt::Doubt;
 use rmq_namesrv::Running;
 use rmq_protocol::request::responses::ResponseCode;
@@ -251,7 +251,7 @@ impl<'a> Cluster<'a> {
             .map(|broker| {
                 let progress = broker.group_member().map(|member| member.progress());
                 let (doubt, last) = progress.map_or((Doubt::None, None), |at| (at.doubt, at.last));
-                (doubt, last.map(|last| last.index), broker.store.max_physical_offset())
+                (doubt, last.map(|last| last.index), broker.store().max_physical_offset())
             })
             .collect();
         let agree = states.iter().all(|state| state.0 == Doubt::None && *state == states[0]);

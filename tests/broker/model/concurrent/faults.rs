@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
-use rmq_protocol::request::table::RequestCode;
+use rmq_protocol::request::codes::RequestCode;
 use tokio::time::sleep;
 
 use super::clients::PACE;
@@ -325,7 +325,7 @@ impl Scene<'_, '_> {
     }
 
     fn lose(&mut self, loss: Loss) {
-        let store = &self.cluster.machines[0].running.broker.store;
+        let store = &self.cluster.machines[0].running.broker.store();
         let has_one_file = store.max_physical_offset().0 < store.log_file_size() as i64 / 2;
         // An empty slave copies only the last file of the log.
         let refills = self.cluster.is_group() || self.victim == 0 || has_one_file;

@@ -28,7 +28,7 @@ use futures_util::future::join_all;
 use parking_lot::Mutex;
 use rmq_protocol::message::received::ReceivedMessage;
 use rmq_protocol::names::{QueueId, QueueOffset};
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use serde_json::Value;
 
 use self::clients::Clients;
@@ -139,7 +139,7 @@ async fn play(
     let count = ledger.lock().sent.len();
     cluster.progress().await?;
     soon(async || {
-        let question = request(RequestKind::SurveyGroup.to_code(), "consumerGroup=Pops");
+        let question = request(RequestCode::SurveyGroup, "consumerGroup=Pops");
         let answer =
             cluster.clients.confirmed(&cluster.client, cluster.master().await?, &question).await;
         let survey: Value = serde_json::from_slice(answer.ok_or("no survey")?.body()).unwrap();
@@ -160,10 +160,10 @@ async fn play(
 fn whereabouts(cluster: &Cluster<'_>) -> String {
     let Some(master) = cluster.clients.master() else { return "no master".to_owned() };
     let broker = &cluster.machines[master.node].running.broker;
-    let offsets = [0, 1].map(|id| broker.offsets.get("Pops", "Busy", QueueId(id)));
-    let units = broker.store.units("%DLQ%Pops", QueueId(0), QueueOffset(0), 1000);
+    let offsets = [0, 1].map(|id| broker.offsets().get("Pops", "Busy", QueueId(id)));
+    let units = broker.store().units("%DLQ%Pops", QueueId(0), QueueOffset(0), 1000);
     let number = |unit| {
-        ledger::number_of(&ReceivedMessage::decode(&broker.store.record_of(unit).ok()??).ok()?)
+        ledger::number_of(&ReceivedMessage::decode(&broker.store().record_of(unit).ok()??).ok()?)
     };
     let letters = Vec::from_iter(units.iter().flatten().map(number));
     format!("the group is at {offsets:?}, and its dead letters are {letters:?}")

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use rand::{RngExt, rngs::StdRng, seq::IteratorRandom};
 use rmq_protocol::bodies::Body;
 use rmq_protocol::frame::{Frame, Request};
-use rmq_protocol::request::table::RequestCode;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_remoting::client::Client;
 
 use super::clients::{ADMIN, Clients, SECRET, connect};
@@ -49,7 +49,7 @@ impl Table {
     }
 
     fn list(self) -> Request {
-        Request::bare(match self {
+        Request::of(match self {
             Self::Topics => RequestCode::GetAllTopicConfig,
             Self::Groups => RequestCode::GetAllSubscriptionGroupConfig,
             Self::Accounts => RequestCode::GetBrokerClusterAclConfig,
@@ -79,7 +79,7 @@ fn names(answer: &Frame, name: &str) -> bool {
 fn lock(group: &str, client: &str) -> Request {
     let queue = r#"{"brokerName":"broker-a","topic":"Quiet","queueId":0}"#;
     let body = format!(r#"{{"clientId":"{client}","consumerGroup":"{group}","mqSet":[{queue}]}}"#);
-    Request::bare(RequestCode::LockBatchMq).with_body(body)
+    Request::of(RequestCode::LockBatchMq).with_body(body)
 }
 
 impl<'a> Operator<'a> {
@@ -160,7 +160,7 @@ impl<'a> Operator<'a> {
 
     async fn join_and_commit(&self, node: usize, group: &str) -> Option<Frame> {
         let heartbeat = consumer("member", group, &["Quiet"]).encode();
-        self.confirmed(node, Request::bare(RequestCode::HeartBeat).with_body(heartbeat)).await?;
+        self.confirmed(node, Request::of(RequestCode::HeartBeat).with_body(heartbeat)).await?;
         self.confirmed(node, requests::commit(group, QUEUES[2], 3)).await
     }
 

@@ -13,7 +13,7 @@ use rmq_namesrv::Running;
 use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::stats::ConsumeStats;
 use rmq_protocol::frame::{Frame, Request};
-use rmq_protocol::grpc::frozen::Code;
+use rmq_protocol::grpc::shared::Code;
 use rmq_protocol::headers::groups::{DeleteSubscriptionGroupHeader, GetConsumeStatsHeader};
 use rmq_protocol::headers::messages::pop::{AckMessageHeader, PopMessageHeader, PopMessageReply};
 use rmq_protocol::headers::messages::pull::{PullMessageHeader, PullMessageReply};
@@ -28,8 +28,8 @@ use rmq_protocol::message::recall_handle::RecallHandle;
 use rmq_protocol::message::received::{ReceivedMessage, decode_records};
 use rmq_protocol::message::sys_flag;
 use rmq_protocol::names::{PhysicalOffset, QueueId, QueueOffset};
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::table::RequestCode;
 use rmq_util::clock::TimestampMs;
 
 use self::receivers::Receivers;
@@ -222,7 +222,7 @@ impl History {
     async fn add_slave(&mut self, port: u16) {
         let role = format!("{SLAVE}namesrvAddr={}\n", self.namesrv.local_addr());
         let slave = self.slave.insert(Machine::start(&self.clock, port, role).await);
-        let offsets = &slave.running.broker.offsets;
+        let offsets = &slave.running.broker.offsets();
         until("the slave has offsets", || offsets.get("Mixed", "U", QueueId(0)).is_some()).await;
     }
 
@@ -295,10 +295,10 @@ impl History {
         self.act(step).await.map_err(|finding| format!("at {step:?}: {finding}"))?;
         self.check_cleaning(step)?;
         loop {
-            let start = self.machine.running.broker.store.min_physical_offset();
+            let start = self.machine.running.broker.store().min_physical_offset();
             let checked = self.check().await;
             // While the disk is full, files can be deleted between the looks at the queues and at the offsets.
-            if start == self.machine.running.broker.store.min_physical_offset() {
+            if start == self.machine.running.broker.store().min_physical_offset() {
                 return checked.map_err(|finding| format!("after {step:?}: {finding}"));
             }
         }
@@ -306,7 +306,7 @@ impl History {
 
     /// Only a full disk excuses deleted files, and only those that were complete at that time.
     fn check_cleaning(&mut self, step: Step) -> Result<(), Finding> {
-        let store = &self.machine.running.broker.store;
+        let store = &self.machine.running.broker.store();
         let start = store.min_physical_offset().0;
         let end = store.max_physical_offset().0;
         let has_filled = matches!(
@@ -367,7 +367,7 @@ impl History {
                 if let Some(slave) = &self.slave {
                     // Cleaning appends notes, and may then delete their file before a slave that is
                     // still reconnecting has copied its end.
-                    let slaves = &self.machine.running.broker.acknowledged;
+                    let slaves = &self.machine.running.broker.acknowledged();
                     until("the slave is connected", || slaves.connected() > 0).await;
                     caught_up(&self.machine.running, &slave.running).await;
                 }
@@ -396,7 +396,7 @@ impl History {
             let mut copies = BTreeMap::<usize, Vec<_>>::new();
             for (topic, &queues) in &self.queues {
                 for queue in (0..queues).map(QueueId) {
-                    let end = running.broker.store.max_offset(topic, queue);
+                    let end = running.broker.store().max_offset(topic, queue);
                     let stored = running.stored(topic, queue.0);
                     let first = stored.first().map_or(end, |first| first.queue_offset);
                     let end = stored.last().map_or(end, |last| last.queue_offset.plus(1));
@@ -416,7 +416,7 @@ impl History {
             }
             self.expected.stored(
                 copies,
-                running.broker.store.min_physical_offset(),
+                running.broker.store().min_physical_offset(),
                 self.latest,
             )?;
             match self.expected.arrived(self.clock.now()) {
@@ -424,7 +424,7 @@ impl History {
                 Err(_) if began.elapsed() < self.patience => {}
                 arrived => break arrived?,
             }
-            running.broker.delay.news.notify_one();
+            running.broker.delay().news.notify_one();
             tokio::time::sleep(pause).await;
             pause = LONGEST_PAUSE.min(pause * 2);
         }
@@ -451,7 +451,8 @@ impl History {
             consumer_group: group.name().into(),
             topic: Some(topic.into()),
         };
-        let answer = self.confirmed(Request::new(RequestCode::GetConsumeStats, &header)).await?;
+        let answer =
+            self.confirmed(Request::with_header(RequestCode::GetConsumeStats, &header)).await?;
         let mut lag = 0;
         for (queue, at) in ConsumeStats::decode(answer.body()).unwrap().offset_table.iter() {
             if at.consumer_offset > at.broker_offset {
@@ -520,7 +521,7 @@ impl History {
             properties: Some(text.into()),
             ..SendMessageHeader::default()
         };
-        let request = Request::short(RequestCode::SendMessageV2, &header);
+        let request = Request::with_short_header(RequestCode::SendMessageV2, &header);
         match self.confirmed(request.with_body(body)).await {
             Ok(answer) => {
                 message.fate = fate;
@@ -570,7 +571,7 @@ impl History {
             RecallHandle::new(topic, "broker-a", due, &number.to_string()).to_string();
         let header =
             RecallMessageHeader { producer_group: "P".into(), topic: topic.into(), recall_handle };
-        match self.confirmed(Request::new(RequestCode::RecallMessage, &header)).await {
+        match self.confirmed(Request::with_header(RequestCode::RecallMessage, &header)).await {
             Ok(_) => self.expected.messages[number].fate = Fate::Never,
             Err(_) if self.machine.is_full() => {}
             Err(refusal) => return Err(refusal),
@@ -586,7 +587,7 @@ impl History {
             ..pop_header(group, (topic, group.filters(topic)[0]), 32)
         };
         let mut consumer = AsyncPeer::connect(&self.machine.running.address).await;
-        consumer.send(&Request::new(RequestCode::PopMessage, &header), 1).await;
+        consumer.send(&Request::with_header(RequestCode::PopMessage, &header), 1).await;
         consumer.leave().await;
         Ok(())
     }
@@ -597,7 +598,7 @@ impl History {
         };
         let (number, end) = self.transactions[index].clone();
         let end = EndTransactionHeader { commit_or_rollback: if commit { 8 } else { 12 }, ..end };
-        let answer = self.confirmed(Request::new(RequestCode::EndTransaction, &end)).await;
+        let answer = self.confirmed(Request::with_header(RequestCode::EndTransaction, &end)).await;
         let fate = &mut self.expected.messages[number].fate;
         if *fate == Fate::Undecided {
             *fate = match (answer.is_err() && self.machine.is_full(), commit) {
@@ -637,7 +638,7 @@ impl History {
             1 => &self.machine.peer,
             _ => &self.receivers.online(&self.machine.running, group, topic).await[member],
         };
-        let answer = peer.call(Request::new(RequestCode::PopMessage, &header)).await;
+        let answer = peer.call(Request::with_header(RequestCode::PopMessage, &header)).await;
         if ![ResponseCode::Success, ResponseCode::POLLING_TIMEOUT].contains(&answer.response_code())
         {
             return Err(format!("refused with code {}: {:?}", answer.code, answer.remark));
@@ -670,7 +671,8 @@ impl History {
             return Ok(());
         };
         let (group, number, header) = self.handles.remove(index);
-        let answer = self.machine.peer.call(Request::new(RequestCode::AckMessage, &header)).await;
+        let answer =
+            self.machine.peer.call(Request::with_header(RequestCode::AckMessage, &header)).await;
         match answer.response_code() {
             ResponseCode::Success => self.expected.acknowledged(group, number),
             STALE_HANDLE => {}
@@ -681,7 +683,7 @@ impl History {
 
     async fn pull(&mut self, topic: &str, queue_id: QueueId) -> Result<(), Finding> {
         let group = Group::Mixed.name();
-        let committed = self.machine.running.broker.offsets.get(&group, topic, queue_id);
+        let committed = self.machine.running.broker.offsets().get(&group, topic, queue_id);
         let header = PullMessageHeader {
             consumer_group: group.as_str().into(),
             topic: topic.into(),
@@ -692,14 +694,15 @@ impl History {
             subscription: Some("*".into()),
             ..PullMessageHeader::default()
         };
-        let answer = self.machine.peer.call(Request::new(RequestCode::PullMessage, &header)).await;
+        let answer =
+            self.machine.peer.call(Request::with_header(RequestCode::PullMessage, &header)).await;
         let commit_offset = answer.header::<PullMessageReply>().unwrap().next_begin_offset;
         let numbers: Vec<_> = decode_records(answer.body_bytes()).0.iter().map(number_of).collect();
         self.expected.pulled(topic, queue_id, &numbers);
         let consumer_group = group.as_str().into();
         let topic = topic.into();
         let commit = UpdateConsumerOffsetHeader { consumer_group, topic, queue_id, commit_offset };
-        let mut commit = Request::new(RequestCode::UpdateConsumerOffset, &commit);
+        let mut commit = Request::with_header(RequestCode::UpdateConsumerOffset, &commit);
         commit.fields.set("isProgress", "true");
         self.confirmed(commit).await.map(drop)
     }
@@ -711,7 +714,8 @@ impl History {
         let header = ResetOffsetHeader { topic: topic.into(), group: name, timestamp, is_force };
         let member = TestClient::new(&self.machine.running.address);
         member.heartbeat(&consumer("member", &group.name(), &[topic])).await;
-        self.confirmed(Request::new(RequestCode::InvokeBrokerToResetOffset, &header)).await?;
+        self.confirmed(Request::with_header(RequestCode::InvokeBrokerToResetOffset, &header))
+            .await?;
         member.disconnect().await;
         self.expected.reset(group, topic, to_end);
         self.handles.retain(|(of, _, handle)| *of != group || &*handle.topic != topic);
@@ -727,7 +731,9 @@ impl History {
             topic_filter_type: Some("SINGLE_TAG".to_owned()),
             ..UpdateTopicHeader::default()
         };
-        self.confirmed(Request::new(RequestCode::UpdateAndCreateTopic, &header)).await.map(drop)
+        self.confirmed(Request::with_header(RequestCode::UpdateAndCreateTopic, &header))
+            .await
+            .map(drop)
     }
 
     async fn subscribe(&mut self, groups: &[Group], topics: &[&str]) -> Result<(), Finding> {
@@ -741,7 +747,7 @@ impl History {
 
     async fn recreate_topic(&mut self, topic: &str) -> Result<(), Finding> {
         let header = TopicHeader { topic: topic.into() };
-        self.confirmed(Request::new(RequestCode::DeleteTopicInBroker, &header)).await?;
+        self.confirmed(Request::with_header(RequestCode::DeleteTopicInBroker, &header)).await?;
         self.expected.topic_deleted(topic);
         self.has_no_offsets(&GROUPS, &[topic])?;
         self.update_topic(topic).await?;
@@ -751,7 +757,7 @@ impl History {
     async fn recreate_group(&mut self, group: Group) -> Result<(), Finding> {
         let group_name = group.name().into();
         let header = DeleteSubscriptionGroupHeader { group_name, remove_offset: true };
-        self.confirmed(Request::new(RequestCode::DeleteSubscriptionGroup, &header)).await?;
+        self.confirmed(Request::with_header(RequestCode::DeleteSubscriptionGroup, &header)).await?;
         self.expected.group_deleted(group);
         self.marked.retain(|own| *own != group);
         self.has_no_offsets(&[group], &TOPICS)?;
@@ -759,7 +765,7 @@ impl History {
     }
 
     fn has_no_offsets(&self, groups: &[Group], topics: &[&str]) -> Result<(), Finding> {
-        let offsets = &self.machine.running.broker.offsets;
+        let offsets = &self.machine.running.broker.offsets();
         let mut pairs = groups.iter().flat_map(|group| topics.iter().map(move |t| (group, t)));
         let left = pairs.find(|(group, topic)| !offsets.of_group(&group.name(), topic).is_empty());
         left.map_or(Ok(()), |left| Err(format!("the offsets of {left:?} are left")))

@@ -52,7 +52,7 @@ impl History {
             self.confirmed(set_policy(&format!("topic {topic}"), change)).await?;
         }
         for (id, messages) in before {
-            let start = running.broker.store.min_offset(topic, id);
+            let start = running.broker.store().min_offset(topic, id);
             let mut expired = messages.iter().filter(|message| message.queue_offset < start);
             if let Some(young) = expired
                 .find(|own| self.clock.now().since(own.store_timestamp) + self.skew < RETENTION_MS)

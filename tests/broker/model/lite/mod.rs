@@ -207,7 +207,7 @@ impl History {
     async fn send(&mut self, name: &'static str) -> Result<(), Finding> {
         let body = self.expected.send(name, self.clock.passed());
         self.places
-            .insert(self.places.len(), self.machine.running.broker.store.max_physical_offset().0);
+            .insert(self.places.len(), self.machine.running.broker.store().max_physical_offset().0);
         let client = &self.members[0].client;
         self.unless_busy(async || client.try_send(lite_message(name, &body)).await).await?;
         self.machine.running.dispatched();
@@ -276,14 +276,14 @@ impl History {
 
     fn pass_time(&mut self, seconds: i64) {
         let followers = self.followers.iter().flat_map(Members::followers);
-        let stores = followers.chain([&self.machine]).map(|own| &*own.running.broker.store);
+        let stores = followers.chain([&self.machine]).map(|own| &**own.running.broker.store());
         pass_gradually(seconds * 1000, &Vec::from_iter(stores), |ms| self.clock.shift(ms));
         self.handles.clear();
         self.expected.pass_time(self.clock.passed());
     }
 
     fn note_start_of_log(&mut self) {
-        let start = self.machine.running.broker.store.min_physical_offset().0;
+        let start = self.machine.running.broker.store().min_physical_offset().0;
         self.expected.take(|number| self.places[&number] < start);
         self.plain.note_start_of_log(start);
     }

@@ -51,7 +51,7 @@ impl PlainQueues {
     pub async fn send(&mut self, machine: &Machine, bits: u8) -> Result<(), Finding> {
         let chosen = Vec::from_iter((0..QUEUES.len()).filter(|index| bits >> index & 1 == 1));
         let queues = Vec::from_iter(chosen.iter().map(|index| QUEUES[*index]));
-        let place = machine.running.broker.store.max_physical_offset().0;
+        let place = machine.running.broker.store().max_physical_offset().0;
         let body = format!("{} {}", self.sent, "x".repeat(2000));
         self.call(machine, listing(&queues, &body, "")).await?;
         machine.running.dispatched();

@@ -30,7 +30,6 @@ impl Language {
     }
 
     /// Like [`Language::say`], for the finished text of a command, with its names and numbers.
-    #[doc(hidden)]
     pub fn translate(self, english: &str) -> Cow<'_, str> {
         if self == Self::Chinese { chinese::translated(english, 0) } else { english.into() }
     }

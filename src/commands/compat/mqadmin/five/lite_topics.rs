@@ -15,7 +15,7 @@ use rmq_messages::java_text::{front, list, or_null, time_ms};
 use rmq_protocol::bodies::five::lite::{
     LiteBroker, LiteClient, LiteGroup, LiteLag, LiteTopic, ParentTopic,
 };
-use rmq_protocol::bodies::stats::OffsetWrapper;
+use rmq_protocol::bodies::stats::QueueProgress;
 use rmq_protocol::headers::five::LiteHeader;
 use rmq_protocol::light::lite_queue;
 use rmq_util::clock::TimestampMs;
@@ -238,8 +238,9 @@ pub fn group(call: &Call<'_>) -> CommandResult {
     outcome
 }
 
-fn progress_cells(progress: OffsetWrapper) -> [String; 4] {
-    let OffsetWrapper { broker_offset: end, consumer_offset: offset, last_timestamp } = progress;
+fn progress_cells(progress: QueueProgress) -> [String; 4] {
+    let QueueProgress { broker_offset: end, consumer_offset: offset, last_timestamp, .. } =
+        progress;
     [
         end.to_string(),
         offset.to_string(),

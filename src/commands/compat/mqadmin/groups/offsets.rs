@@ -3,7 +3,6 @@
 use crate::mqadmin::call::Call;
 use rmq_admin::Admin;
 use rmq_admin::ResultSummary;
-use rmq_admin::groups::counting::Counting;
 use rmq_admin::groups::moving::OffsetChange;
 use rmq_admin::groups::offset::END_OF_QUEUES;
 use rmq_admin::groups::reset::{Mover, Reset};
@@ -24,7 +23,7 @@ pub fn clone(call: &Call<'_>) -> CommandResult {
     let group = GroupName::from(target);
     call.with_admin(async |admin| {
         call.cli.warn_of_clusters(&admin.routed_masters(&topic).await?)?;
-        let progress = admin.counted_progress(&source, Some(&topic), &Counting::Reported).await?;
+        let progress = admin.with_reported_lag().group_progress(&source, Some(&topic)).await?;
         for queue in progress.queues.iter().filter(|queue| queue.topic == topic) {
             let change =
                 OffsetChange { queue: queue.queue(), before: None, after: queue.consumer_offset };

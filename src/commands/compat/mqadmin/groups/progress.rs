@@ -5,14 +5,13 @@ use std::collections::{BTreeSet, HashMap};
 use crate::mqadmin::call::Call;
 use rmq_admin::Admin;
 use rmq_admin::ResultSummary;
-use rmq_admin::groups::counting::Counting;
 use rmq_admin::servers::Target;
 use rmq_admin::servers::outcome::Outcome;
 use rmq_admin::topics::reports::total;
 use rmq_cli::error::CommandResult;
 use rmq_cli::output::changes::Conclude;
 use rmq_messages::java_text::{front, half_up, time};
-use rmq_protocol::bodies::five::reports::GroupStats;
+use rmq_protocol::bodies::stats::ConsumeStats;
 use rmq_protocol::names::{GroupName, MessageQueue, TopicName};
 use rmq_protocol::version::version_name;
 
@@ -95,7 +94,7 @@ async fn selected_progress(
     call: &Call<'_>,
     admin: &Admin,
     group: &GroupName,
-) -> CommandResult<(GroupStats, Vec<Outcome>)> {
+) -> CommandResult<(ConsumeStats, Vec<Outcome>)> {
     let (mut progress, failures) = match call.get('t').map(TopicName::from) {
         Some(topic) => {
             let brokers =
@@ -148,7 +147,7 @@ async fn client_of_each_queue(admin: &Admin, group: &GroupName) -> HashMap<Messa
 async fn listed_groups(call: &Call<'_>, admin: &Admin) -> CommandResult<BTreeSet<GroupName>> {
     let mut groups: BTreeSet<_> = match call.get('t') {
         Some(topic) => admin.groups_of(&topic.into()).await?,
-        None => admin.group_names().await?,
+        None => admin.groups_with_retry_topic().await?,
     }
     .into_iter()
     .collect();
@@ -169,7 +168,7 @@ fn progress_of_groups(call: &Call<'_>) -> CommandResult {
         let known = listed_groups(call, &admin).await?;
         // Like mqadmin, show the lag as the brokers report it, and the rate of received instead of
         // finished messages.
-        let mut rows = admin.counted_group_list(&Counting::Reported).await?;
+        let mut rows = admin.with_reported_lag().group_list().await?;
         rows.retain(|row| known.contains(&row.group));
         Ok(admin.with_received_rates(rows).await)
     })?;

@@ -9,15 +9,15 @@ use super::send::result_text;
 use crate::mqadmin::call::Call;
 use rmq_admin::Admin;
 use rmq_admin::ResultSummary;
-use rmq_admin::messages::message::KeyQuery;
+use rmq_admin::messages::message::{KeyLimit, KeyQuery};
 use rmq_admin::topics::search::Search;
 use rmq_admin::view::{TraceKind, TraceRow, TraceStatus};
 use rmq_cli::error::{CommandError, CommandResult, Kind};
 use rmq_cli::output::changes::Conclude;
-use rmq_client::consume::pull::PullResult;
+use rmq_client::consume::pull::{PullConsumer, PullResult};
 use rmq_client::consume::subscription::Filter;
 use rmq_client::produce::outgoing::Message;
-use rmq_client::produce::producer::{ProducerConfig, QueueChoice};
+use rmq_client::produce::producer::{Producer, ProducerConfig, QueueChoice};
 use rmq_messages::java_text::{ends_of_queue, file_name, object, properties, time, time_ms};
 use rmq_protocol::message::properties::ORDER_KEYS;
 use rmq_protocol::message::received::ReceivedMessage;
@@ -120,7 +120,7 @@ async fn consume_again(
 
 async fn send_again(call: &Call<'_>, id: &str, message: &ReceivedMessage) -> CommandResult {
     call.print(format_args!("prepare resend msg. originalMsgId={id}"));
-    let producer = call.cli.producer(ProducerConfig::new(call.client_config()?, RESEND_GROUP))?;
+    let producer = Producer::start(ProducerConfig::new(call.client_config()?, RESEND_GROUP));
 
     let mut copy = Message::new(message.topic.clone(), message.body.clone());
     copy.flag = message.flag;
@@ -227,7 +227,9 @@ fn search<'c>(call: &'c Call<'_>, key: &str, unique: bool) -> CommandResult<Sear
     let key = key.to_owned();
     let begin = TimestampMs(0);
     let end = TimestampMs(i64::MAX);
-    let query = KeyQuery { topic, key, unique, max: MAX_BY_ID, begin, end };
+    // One message with an id is enough. The others are its copies.
+    let limit = if unique { KeyLimit::Chosen } else { KeyLimit::Own };
+    let query = KeyQuery { topic, key, unique, max: MAX_BY_ID, limit, begin, end };
     Ok(Search { query, by_tag: false, place: call.get('c'), last_key: None })
 }
 
@@ -247,7 +249,7 @@ pub fn by_offset(call: &Call<'_>) -> CommandResult {
     let config = call.client_config()?;
     let charset = call.charset('f')?;
     call.with_admin(async |admin| {
-        let consumer = call.cli.pull_consumer(config, TOOLS_GROUP)?;
+        let consumer = PullConsumer::start(config, TOOLS_GROUP);
         if let Some(parent) = call.get('r') {
             // The consumer learns the address of the broker from this route.
             consumer.queues(&parent.into()).await?;

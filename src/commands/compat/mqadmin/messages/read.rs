@@ -82,7 +82,7 @@ fn with_consumer(
 ) -> CommandResult {
     let config = call.client_config()?;
     call.cli.block_on(async {
-        let consumer = call.cli.pull_consumer(config, group)?;
+        let consumer = PullConsumer::start(config, group);
         let result = work(&consumer).await;
         consumer.shutdown().await;
         result

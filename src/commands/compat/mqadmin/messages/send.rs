@@ -31,7 +31,7 @@ fn with_producer(
     let trace = if call.boolean('m').unwrap_or(false) { Some(TRACE_TOPIC.into()) } else { None };
     let config = ProducerConfig { trace, ..ProducerConfig::new(call.client_config()?, group) };
     call.cli.block_on(async {
-        let producer = call.cli.producer(config)?;
+        let producer = Producer::start(config);
         let result = work(&producer).await;
         producer.shutdown().await;
         result
@@ -153,7 +153,7 @@ pub fn time_clusters(call: &Call<'_>) -> CommandResult {
             Some(_) => admin.view_of_masters(&call.target()?).await?.present(),
             None => admin.view().await?.masters().present(),
         };
-        let producer = call.cli.producer(ProducerConfig::new(config, unique_group()))?;
+        let producer = Producer::start(ProducerConfig::new(config, unique_group()));
         if !as_log {
             call.line(format_args!(
                 "{:<24}  {:<24}  {:<4}  {:<8}  {:<8}",

@@ -18,7 +18,7 @@ use rmq_protocol::bodies::snapshots::MemberProfile;
 use rmq_protocol::frame::Request;
 use rmq_protocol::headers::offsets::QueryConsumerOffsetHeader;
 use rmq_protocol::names::{ClientId, GroupName, QueueId, TopicName};
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_protocol::version::{Language, version_number};
 
@@ -164,7 +164,7 @@ impl Admin {
     /// Whether `group` has committed an offset in each queue of `topic`. True for a topic without a
     /// route. False if a broker has no address, or too many queues to check.
     async fn has_all_offsets(&self, group: &GroupName, topic: &TopicName) -> Result<bool> {
-        let route = match self.route(topic).await {
+        let route = match self.topic_route(topic).await {
             Err(ClientError::NoRoute { .. }) => return Ok(true),
             route => route?,
         };
@@ -181,7 +181,7 @@ impl Admin {
                     topic: topic.clone(),
                     queue_id,
                 };
-                let request = Request::with_header(RequestKind::QueryConsumerOffset, &header);
+                let request = Request::with_header(RequestCode::QueryConsumerOffset, &header);
                 // Without this field, a broker can respond with 0 for a queue that has no offset.
                 let request = with_field(request, "setZeroIfNotFound", false);
                 match self.session().ask(address, None, &request).await {

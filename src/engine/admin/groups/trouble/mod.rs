@@ -18,7 +18,7 @@ use rmq_protocol::bodies::snapshots::{Loss, LossCause};
 use rmq_protocol::frame::Request;
 use rmq_protocol::headers::rmq_only::{AcknowledgeLossesHeader, MessageOfGroupHeader};
 use rmq_protocol::names::{BrokerName, GroupName, MessageQueue, TopicName};
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_util::clock::TimestampMs;
 
 /// Messages of a topic that a consumer group has not got.
@@ -97,7 +97,7 @@ impl Admin {
             MessageOfGroupHeader { group: group.clone(), topic, queue_id, offset: blocker.offset };
         self.change_each(
             std::slice::from_ref(broker),
-            Request::with_header(RequestKind::UnblockQueue, &header),
+            Request::with_header(RequestCode::UnblockQueue, &header),
         )
         .await
     }
@@ -110,7 +110,7 @@ impl Admin {
     ) -> Vec<Outcome> {
         self.change_each(
             std::slice::from_ref(broker),
-            Request::with_header(RequestKind::AcknowledgeLosses, &selection),
+            Request::with_header(RequestCode::AcknowledgeLosses, &selection),
         )
         .await
     }

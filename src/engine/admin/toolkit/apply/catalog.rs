@@ -19,7 +19,7 @@ use rmq_protocol::bodies::topic_config::{
 use rmq_protocol::frame::Request;
 use rmq_protocol::headers::groups::GroupTopicHeader;
 use rmq_protocol::name_rules::check_topic;
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 
 /// Attributes with the values that a topic without them has.
 pub(crate) const DEFAULT_ATTRIBUTES: [(&str, &str); 4] = [
@@ -240,7 +240,7 @@ fn attribute_changes(
 pub(crate) fn readable_change(group: &str, topic: &str, readable: bool) -> Request {
     let header =
         GroupTopicHeader { group: group.into(), topic: topic.into(), readable: Some(readable) };
-    Request::with_header(RequestKind::UpdateGroupForbidden, &header)
+    Request::with_header(RequestCode::UpdateGroupForbidden, &header)
 }
 
 /// A consumer group. All masters have it.

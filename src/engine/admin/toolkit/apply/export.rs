@@ -18,7 +18,7 @@ use rmq_protocol::bodies::acl::{AclConfig, PlainAccessConfig};
 use rmq_protocol::bodies::users::user_in;
 use rmq_protocol::frame::Request;
 use rmq_protocol::headers::users::ListAclsHeader;
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_util::properties;
 
 #[derive(Default)]
@@ -29,7 +29,7 @@ pub(crate) struct Accounts {
 
 /// Returns `None`, and warns, if the release of the broker cannot list its accounts.
 pub(crate) async fn accounts_at(admin: &Admin, address: &str) -> Result<Option<Accounts>> {
-    let code = RequestKind::GetBrokerClusterAclConfig;
+    let code = RequestCode::GetBrokerClusterAclConfig;
     let response = match admin.session().ask(address, None, &Request::of(code)).await {
         Err(error) if error.is_unsupported() => {
             admin.warn(format!("existing accounts and the white list are not read: {error}"));

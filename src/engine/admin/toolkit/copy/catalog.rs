@@ -147,7 +147,7 @@ impl ClusterHandle {
             let brokers = self.brokers();
             let mut catalog = Catalog::default();
             for topic in self.admin.named_topics.iter() {
-                let route = self.admin.for_auxiliary_query().route(topic).await?;
+                let route = self.admin.for_auxiliary_query().topic_route(topic).await?;
                 let parts =
                     route.queue_datas.iter().filter(|queues| brokers.contains(&queues.broker_name));
                 let parts = parts

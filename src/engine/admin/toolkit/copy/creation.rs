@@ -16,7 +16,7 @@ use rmq_protocol::bodies::policy::is_set_by_broker;
 use rmq_protocol::bodies::topic_config::{MESSAGE_TYPE, PERM_READ, PERM_WRITE, TopicConfig};
 use rmq_protocol::frame::Request;
 use rmq_protocol::names::{BrokerName, DEAD_LETTER_TOPIC_PREFIX, GroupName, TopicName};
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_util::text::INPUT_LOG;
 
 /// Topics that are created at the same time.
@@ -59,7 +59,7 @@ impl Creation {
         for (broker, group) in &self.groups {
             let request = |attributes| {
                 let body = SubscriptionGroupConfig { attributes, ..group.clone() }.encode();
-                Request::of(RequestKind::UpdateAndCreateSubscriptionGroup).with_body(body)
+                Request::of(RequestCode::UpdateAndCreateSubscriptionGroup).with_body(body)
             };
             let what = format!("consumer group {} on {broker}", group.group_name);
             create(target, broker, what, &group.attributes, request).await?;
@@ -74,7 +74,7 @@ impl Creation {
                     let attributes = Some(changes.join(",")).filter(|text| !text.is_empty());
                     let header =
                         TopicSpec { attributes, ..spec(topic) }.header(topic.topic_filter_type);
-                    Request::with_header(RequestKind::UpdateAndCreateTopic, &header)
+                    Request::with_header(RequestCode::UpdateAndCreateTopic, &header)
                 };
                 let what = format!("topic {} on {broker}", topic.topic_name);
                 create(target, broker, what, &topic.attributes, request)

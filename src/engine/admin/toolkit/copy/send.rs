@@ -14,7 +14,7 @@ use rmq_protocol::message::record::Record;
 use rmq_protocol::message::sys_flag;
 use rmq_protocol::name_rules::AUTO_CREATE_TOPIC;
 use rmq_protocol::names::{MessageQueue, QueueOffset};
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
 
 /// Timeout of a send, unless the retry timeout of the cluster handle is shorter. A message that is
@@ -107,15 +107,15 @@ pub(crate) fn request(queue: &MessageQueue, first: &Record<'_>, content: Content
     let mut marks = String::new();
     let (code, properties, body) = match content {
         Content::Single(properties) => {
-            (RequestKind::SendMessageV2, properties, first.body.to_vec())
+            (RequestCode::SendMessageV2, properties, first.body.to_vec())
         }
-        Content::Batch(body) => (RequestKind::SendBatchMessage, "", body.into_bytes()),
+        Content::Batch(body) => (RequestCode::SendBatchMessage, "", body.into_bytes()),
         Content::DelayedBatch(body) => {
             // rmq ignores this level. Other brokers refuse a batch with a level, so that none
             // delivers the messages early.
             push_property(&mut marks, property::DELAY, "1");
             push_property(&mut marks, property::OWN_DELAYS, "true");
-            (RequestKind::SendBatchMessage, marks.as_str(), body.into_bytes())
+            (RequestCode::SendBatchMessage, marks.as_str(), body.into_bytes())
         }
     };
     let header = SendMessageHeader {
@@ -132,7 +132,7 @@ pub(crate) fn request(queue: &MessageQueue, first: &Record<'_>, content: Content
         unit_mode: false,
         // A copy for a retry topic must not become a dead letter.
         max_reconsume_times: Some(i32::MAX),
-        batch: code == RequestKind::SendBatchMessage,
+        batch: code == RequestCode::SendBatchMessage,
         broker_name: Some(Cow::Borrowed(&queue.broker_name)),
     };
     Request::with_short_header(code, &header).with_body(body)
@@ -156,9 +156,9 @@ pub(crate) async fn send(
         | ResponseCode::FlushSlaveTimeout
         | ResponseCode::SlaveNotAvailable => {
             let header: SendMessageReply =
-                response.header().map_err(unreadable(request.kind(), address))?;
+                response.header().map_err(unreadable(request.code, address))?;
             Ok(header.queue_offset)
         }
-        _ => Err(ClientError::refused(request.kind(), &response, address, None)),
+        _ => Err(ClientError::refused(request.code, &response, address, None)),
     }
 }

@@ -14,7 +14,7 @@ use crate::toolkit::transfer::error::{CopyError, Result};
 use rmq_client::error::ClientError;
 use rmq_protocol::bodies::topic_config::MAX_QUEUES;
 use rmq_protocol::names::BrokerName;
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 
 /// The name of a mirror without `--name`. Restores share its state records.
 pub const DEFAULT_NAME: &str = "default";
@@ -101,7 +101,7 @@ impl<N: StateRecord> StateRecords<N> {
         serde_json::from_str(value).map_err(|error| {
             let problem =
                 format!("a value in the namespace {} is invalid: {error}", self.namespace);
-            ClientError::bad_response(RequestKind::GetKvConfig, "the name server", problem)
+            ClientError::bad_response(RequestCode::GetKvConfig, "the name server", problem)
         })
     }
 

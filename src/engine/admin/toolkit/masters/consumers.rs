@@ -15,7 +15,7 @@ use rmq_protocol::bodies::topic_config::PERM_WRITE;
 use rmq_protocol::frame::Request;
 use rmq_protocol::headers::groups::GroupTopicHeader;
 use rmq_protocol::names::{ClientId, GroupName, TopicName};
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 
 /// Time after which a Java client reads a new queue: it fetches routes every 30 s, and rebalances every 20 s.
 const TIME_TO_FIND_QUEUES: Duration = Duration::from_secs(55);
@@ -141,6 +141,6 @@ async fn reader(
         return Ok(None);
     }
     let header = GroupTopicHeader { group: group.clone(), topic: topic.clone(), readable: None };
-    let request = Request::with_header(RequestKind::SurveyReader, &header);
+    let request = Request::with_header(RequestCode::SurveyReader, &header);
     admin.body_of(&master.address, master.named(), &request, admin.timeout()).await.map(Some)
 }

@@ -8,10 +8,9 @@ use super::missed::{Event, Missed, Purge};
 use super::object::{Kind, Object, POP_TOPICS, Subject};
 use super::{Master, Masters};
 use crate::Admin;
-use rmq_client::error::{Result, none_on};
+use rmq_client::error::{Result, none_if_unsupported};
 use rmq_protocol::bodies::topic_config::PERM_READ;
 use rmq_protocol::names::{BrokerName, GroupName};
-use rmq_protocol::request::responses::ResponseCode;
 
 /// A master, and its version of an object.
 #[derive(Clone, Copy, Debug)]
@@ -201,7 +200,7 @@ impl Masters {
             return Ok(false);
         }
         let preview = admin.preview_purge(&master.at, &purge.header()).await;
-        let effect = none_on(ResponseCode::RequestCodeNotSupported, preview)?;
+        let effect = none_if_unsupported(preview)?;
         Ok(effect.is_some_and(|effect| effect.purged > 0 || effect.waiting > 0))
     }
 }

@@ -152,10 +152,10 @@ impl MissedChanges {
     }
 
     fn parse(key: &str, value: &str) -> Result<Self> {
-        let unreadable = || ClientError::Illegal {
-            what: "note",
-            value: key.to_owned(),
-            problem: format!("in {NAMESPACE} cannot be read; remove it with `rmq kv delete`"),
+        let unreadable = || ClientError::ClusterState {
+            problem: format!(
+                "the record `{key}` in {NAMESPACE} cannot be read; remove it with `rmq kv delete`"
+            ),
         };
         let (broker, time) = key.rsplit_once('@').ok_or_else(unreadable)?;
         let time = TimestampMs(time.parse().map_err(|_| unreadable())?);

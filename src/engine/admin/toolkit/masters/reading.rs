@@ -28,7 +28,7 @@ use rmq_protocol::bodies::topic_config::TopicConfig;
 use rmq_protocol::frame::Request;
 use rmq_protocol::name_rules::SELF_TEST_TOPIC;
 use rmq_protocol::names::{BrokerName, TopicName};
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_util::tasks::join_all;
 
 /// The response to GET_ALL_TOPIC_CONFIG (21), with the static topics of Apache 5.
@@ -146,7 +146,7 @@ impl Master {
         let cluster = ClusterHandle::of_broker(admin.clone(), &master.at);
         master.committed = cluster.committed(master.name()).await?;
         let snapshot =
-            admin.snapshot_of(&master.at, Request::of(RequestKind::SurveyTopics)).await?;
+            admin.snapshot_of(&master.at, Request::of(RequestCode::SurveyTopics)).await?;
         for topic in snapshot.into_iter().flatten() {
             master.add_topic_snapshot(topic);
         }
@@ -173,7 +173,7 @@ impl Master {
     /// listed topic is missing.
     pub(super) async fn read_catalog(&mut self, admin: &Admin) -> Result<()> {
         let address = &self.at.address;
-        let request = Request::of(RequestKind::GetAllTopicConfig);
+        let request = Request::of(RequestCode::GetAllTopicConfig);
         let topics: AllTopics = admin.body_of(address, None, &request, TABLE_TIMEOUT).await?;
         let reserved = admin.system_topics(address).await?;
         self.mapped.extend(topics.topic_queue_mapping_detail_map.unwrap_or_default().into_keys());
@@ -203,7 +203,7 @@ impl Master {
 
     /// Apache 5 keeps the topics that a group receives by POP outside the settings of the group.
     async fn read_receive_modes(&mut self, admin: &Admin) -> Result<()> {
-        let request = Request::of(RequestKind::GetAllReceiveModes);
+        let request = Request::of(RequestCode::GetAllReceiveModes);
         let modes: ReceiveModes =
             admin.body_of(&self.at.address, None, &request, TABLE_TIMEOUT).await?;
         for (topic, of_topic) in modes.message_request_mode_map {

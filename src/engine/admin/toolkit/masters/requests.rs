@@ -29,8 +29,7 @@ use rmq_protocol::bodies::topic_config::{PERM_WRITE, TopicConfig};
 use rmq_protocol::frame::Request;
 use rmq_protocol::headers::groups::GroupTopicHeader;
 use rmq_protocol::names::{MessageQueue, QueueOffset, TopicName};
-use rmq_protocol::request::kinds::RequestKind;
-use rmq_protocol::request::responses::ResponseCode;
+use rmq_protocol::request::codes::RequestCode;
 
 impl Plan {
     /// Returns an entry for each of [`Plan::differences`]: its failure, or `None` if it was
@@ -152,10 +151,10 @@ impl PartExecution<'_> {
         let Part { master, changes, .. } = self.part;
         let groups = positions.iter().filter_map(|at| group_update(&changes[*at]));
         let list = GroupConfigList { group_config_list: groups.collect() };
-        let request = Request::of(RequestKind::UpdateAndCreateGroupList).with_body(list.encode());
+        let request = Request::of(RequestCode::UpdateAndCreateGroupList).with_body(list.encode());
 
         let are_stored = match self.ask(master, [request]).await {
-            Err(error) if error.response_code().is_none() => {
+            Err(error) if error.response_code().is_none() && !error.is_unsupported() => {
                 return self.record_result(positions, Err(error));
             }
             // The broker has no such request, or refuses one of the groups.
@@ -163,7 +162,7 @@ impl PartExecution<'_> {
         };
 
         for (at, group) in positions.iter().zip(&list.group_config_list) {
-            let code = RequestKind::UpdateAndCreateSubscriptionGroup;
+            let code = RequestCode::UpdateAndCreateSubscriptionGroup;
             let mut requests = Vec::new();
             if !are_stored {
                 requests.push(Request::of(code).with_body(group.encode()));
@@ -197,17 +196,16 @@ impl PartExecution<'_> {
     async fn put_topics(&mut self, positions: &[usize]) {
         let Part { master, changes, .. } = self.part;
         let of = |positions: &[usize]| topic_list(positions.iter().map(|at| &changes[*at]));
-        let code = match self.ask(master, [of(positions)]).await {
-            Err(error) if error.response_code().is_some() => error.response_code(),
+        let lacks_request = match self.ask(master, [of(positions)]).await {
+            Err(error) if error.is_unsupported() => true,
+            Err(error) if error.response_code().is_some() => false,
             result => return self.record_result(positions, result),
         };
 
         // The broker has no such request, or refuses one of the topics.
         for at in positions {
-            let requests = match code {
-                Some(ResponseCode::RequestCodeNotSupported) => topic_steps(master, &changes[*at]),
-                _ => vec![of(&[*at])],
-            };
+            let requests =
+                if lacks_request { topic_steps(master, &changes[*at]) } else { vec![of(&[*at])] };
             let result = self.ask(master, requests).await;
             self.record_result(&[*at], result);
         }
@@ -290,7 +288,7 @@ fn prohibitions(change: &Change) -> Vec<Request> {
     for topic in new.forbidden_topics.difference(&old.forbidden_topics) {
         let readable = Some(false);
         let header = GroupTopicHeader { group: group.clone(), topic: topic.clone(), readable };
-        requests.push(Request::with_header(RequestKind::UpdateGroupForbidden, &header));
+        requests.push(Request::with_header(RequestCode::UpdateGroupForbidden, &header));
     }
     requests
 }
@@ -305,7 +303,7 @@ fn receive_modes(change: &Change) -> Vec<Request> {
         let mode =
             if new.pop_topics.contains(topic) { ReceiveMode::Pop } else { ReceiveMode::Pull };
         let body = ReceiveModeBody { consumer_group: group.clone(), mode, topic: topic.clone() };
-        requests.push(Request::of(RequestKind::SetReceiveMode).with_body(body.encode()));
+        requests.push(Request::of(RequestCode::SetReceiveMode).with_body(body.encode()));
     }
     requests
 }
@@ -322,7 +320,7 @@ fn topic_update(change: &Change) -> Option<AddedTopic> {
 }
 
 pub(in crate::toolkit) fn add_topics(body: &AddedTopics) -> Request {
-    Request::of(RequestKind::AddTopics).with_body(body.encode())
+    Request::of(RequestCode::AddTopics).with_body(body.encode())
 }
 
 fn topic_list<'c>(changes: impl Iterator<Item = &'c Change>) -> Request {
@@ -357,7 +355,7 @@ fn topic_steps(master: &BrokerAt, change: &Change) -> Vec<Request> {
     let request = |perm: i32, attributes: Option<String>| {
         let spec = TopicSpec { perm, attributes, ..TopicSpec::of(&settings) };
         Request::with_header(
-            RequestKind::UpdateAndCreateTopic,
+            RequestCode::UpdateAndCreateTopic,
             &spec.header(settings.topic_filter_type),
         )
     };

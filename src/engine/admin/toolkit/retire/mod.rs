@@ -37,7 +37,7 @@ use rmq_protocol::message::record::Record;
 use rmq_protocol::names::{
     BrokerName, GroupName, MessageQueue, QueueId, TopicName, is_group_topic, retry_topic,
 };
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 
 /// The options of a retirement.
 pub struct RetirementOptions {
@@ -263,12 +263,12 @@ impl Retirement {
     ) -> ClientResult<Reader> {
         let header =
             GroupTopicHeader { group: group.clone(), topic: topic.clone(), readable: None };
-        self.cluster.body(broker, &Request::with_header(RequestKind::SurveyReader, &header)).await
+        self.cluster.body(broker, &Request::with_header(RequestCode::SurveyReader, &header)).await
     }
 
     /// Hands over moved messages: the retiring broker no longer delivers them.
     async fn release(&self, release: &Release) -> ClientResult<()> {
-        let request = Request::of(RequestKind::ReleaseMessages).with_body(release.encode());
+        let request = Request::of(RequestCode::ReleaseMessages).with_body(release.encode());
         self.cluster.ask(&self.name, &request).await.map(drop)
     }
 

@@ -18,7 +18,7 @@ use rmq_protocol::bodies::route::BrokerData;
 use rmq_protocol::frame::{Frame, Request};
 use rmq_protocol::headers::offsets::{OffsetReply, TopicQueueHeader};
 use rmq_protocol::names::{BrokerName, ClusterName, MessageQueue, QueueOffset};
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_util::text::INPUT_LOG;
 
@@ -254,7 +254,7 @@ impl ClusterHandle {
     /// Like [`ClusterHandle::ask`], and decodes the body of the response.
     pub(crate) async fn body<B: Body>(&self, broker: &BrokerName, request: &Request) -> Result<B> {
         let response = self.ask(broker, request).await?;
-        B::decode(response.body()).map_err(unreadable_body(request.kind(), broker))
+        B::decode(response.body()).map_err(unreadable_body(request.code, broker))
     }
 
     /// Returns the offset of the first message of `queue`, and that after the last one.
@@ -268,8 +268,8 @@ impl ClusterHandle {
             Ok::<_, ClientError>(offsets.offset.unwrap_or_default().max(QueueOffset(0)))
         };
         let (min, max) = tokio::join!(
-            request_offset(RequestKind::GetMinOffset),
-            request_offset(RequestKind::GetMaxOffset)
+            request_offset(RequestCode::GetMinOffset),
+            request_offset(RequestCode::GetMaxOffset)
         );
         let min = min?;
         Ok((min, max?.max(min)))
@@ -284,7 +284,7 @@ pub fn is_temporary(error: &ClientError) -> bool {
     );
     is_busy
         || error.is_unreachable()
-        || matches!(error, ClientError::NoBroker { .. })
+        || matches!(error, ClientError::NoBroker { .. } | ClientError::Stalled { .. })
         || is_status_of_starting_broker(error)
 }
 
@@ -294,17 +294,17 @@ fn is_status_of_starting_broker(error: &ClientError) -> bool {
     let ClientError::Broker { request, code: ResponseCode::SystemError, remark, .. } = error else {
         return false;
     };
-    *request == RequestKind::GetBrokerRuntimeInfo.to_code()
+    *request == RequestCode::GetBrokerRuntimeInfo
         && remark.starts_with("java.util.NoSuchElementException")
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{ClientError, RequestKind, ResponseCode, is_temporary};
+    use super::{ClientError, RequestCode, ResponseCode, is_temporary};
 
-    fn system_error(request: RequestKind, remark: &str) -> ClientError {
+    fn system_error(request: RequestCode, remark: &str) -> ClientError {
         ClientError::Broker {
-            request: request.to_code(),
+            request: request,
             code: ResponseCode::SystemError,
             remark: remark.to_owned(),
             broker: None,
@@ -315,10 +315,10 @@ mod tests {
     #[test]
     fn a_broker_of_apache_that_has_just_started_is_waited_for() {
         let no_sample = "java.util.NoSuchElementException, java.util.LinkedList.getLast";
-        let status = RequestKind::GetBrokerRuntimeInfo;
+        let status = RequestCode::GetBrokerRuntimeInfo;
 
         assert!(is_temporary(&system_error(status, no_sample)));
         assert!(!is_temporary(&system_error(status, "java.lang.NullPointerException")));
-        assert!(!is_temporary(&system_error(RequestKind::SendMessageV2, no_sample)));
+        assert!(!is_temporary(&system_error(RequestCode::SendMessageV2, no_sample)));
     }
 }

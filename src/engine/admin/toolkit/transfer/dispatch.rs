@@ -9,8 +9,6 @@ use std::time::{Duration, Instant};
 use super::cluster_handle::ClusterHandle;
 use rmq_client::error::{ClientError, Result};
 use rmq_protocol::names::BrokerName;
-use rmq_protocol::request::kinds::RequestKind;
-use rmq_protocol::request::responses::ResponseCode;
 use rmq_util::text::INPUT_LOG;
 
 const PAUSE: Duration = Duration::from_millis(20);
@@ -97,13 +95,7 @@ impl ClusterHandle {
         Ok(Some(DispatchState { log_end, dispatched: log_end.saturating_sub(behind) }))
     }
 
-    fn stalled(&self, broker: &BrokerName, remark: &str) -> Result<ClientError> {
-        Ok(ClientError::Broker {
-            request: RequestKind::GetMaxOffset.to_code(),
-            code: ResponseCode::ServiceNotAvailable,
-            remark: remark.to_owned(),
-            broker: Some(broker.clone()),
-            address: self.address(broker)?,
-        })
+    fn stalled(&self, broker: &BrokerName, problem: &'static str) -> Result<ClientError> {
+        Ok(ClientError::Stalled { broker: broker.clone(), address: self.address(broker)?, problem })
     }
 }

@@ -12,8 +12,8 @@ use super::uncommitted::{Consumers, ReaderKind};
 use crate::topics::kind::TopicKind;
 use crate::topics::reports::group_stats_request;
 use rmq_client::error::Result;
-use rmq_protocol::bodies::five::reports::{GroupStats, QueueProgress};
 use rmq_protocol::bodies::policy::kept_by_name;
+use rmq_protocol::bodies::stats::{ConsumeStats, QueueProgress};
 use rmq_protocol::bodies::topic_config::MAX_QUEUES;
 use rmq_protocol::names::{
     BrokerName, DEAD_LETTER_TOPIC_PREFIX, GroupName, MessageQueue, QueueId, QueueOffset,
@@ -152,7 +152,7 @@ impl ClusterHandle {
             && all.iter().any(|progress| progress.lag() > 0)
         {
             let request = group_stats_request(group, Some(&first.topic));
-            let stats: GroupStats = self.body(&first.broker_name, &request).await?;
+            let stats: ConsumeStats = self.body(&first.broker_name, &request).await?;
             for (queue, progress) in queues.iter().zip(&mut all) {
                 // If the group has advanced meanwhile, it can have left retries that the caller has
                 // not seen. So the broker's count is only used for an unchanged offset.

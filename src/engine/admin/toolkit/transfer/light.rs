@@ -5,7 +5,7 @@ use rmq_client::error::Result;
 use rmq_protocol::bodies::five::lite::{LiteBroker, PlainQueues};
 use rmq_protocol::frame::Request;
 use rmq_protocol::names::BrokerName;
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_util::properties;
 
 #[derive(Clone, Copy, Debug)]
@@ -37,7 +37,7 @@ impl ClusterHandle {
 
         let mut info = LiteBroker::default();
         if reports && (is_enabled || needs_lite) {
-            info = self.body(broker, &Request::of(RequestKind::GetBrokerLiteInfo)).await?;
+            info = self.body(broker, &Request::of(RequestCode::GetBrokerLiteInfo)).await?;
         }
         let plain = info.plain_queues.unwrap_or_default();
         Ok(LightContent::Known { plain, unfinished_names: info.offset_table_size })

@@ -9,12 +9,12 @@ use rmq_protocol::bodies::policy::PURGED_TO;
 use rmq_protocol::frame::Request;
 use rmq_protocol::headers::offsets::TopicQueueHeader;
 use rmq_protocol::names::{MessageQueue, QueueOffset, RETRY_TOPIC_PREFIX};
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 
 impl ClusterHandle {
     /// The offset before which `queue` is purged; 0 on Apache.
     pub(crate) async fn purged_to(&self, queue: &MessageQueue) -> Result<QueueOffset> {
-        let code = RequestKind::GetMinOffset;
+        let code = RequestCode::GetMinOffset;
         let broker = &queue.broker_name;
         let header = TopicQueueHeader { topic: queue.topic.clone(), queue_id: queue.queue_id };
         let response = self.ask(broker, &Request::with_header(code, &header)).await?;

@@ -22,7 +22,7 @@ use rmq_protocol::message::record::{Record, RecordError};
 use rmq_protocol::message::sys_flag;
 use rmq_protocol::name_rules::{TOOLS_GROUP, holds_state};
 use rmq_protocol::names::{BrokerName, MessageQueue, QueueOffset};
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
 
 /// Maximum number of messages in a pull. By default, brokers return at most 32.
@@ -185,7 +185,7 @@ impl ClusterHandle {
         wait: Duration,
         ahead: &mut ReadAhead,
     ) -> Result<PulledPart> {
-        let code = RequestKind::PullMessage;
+        let code = RequestCode::PullMessage;
         let session = self.admin.session();
         let from = header.queue_offset;
         // Ask for no message that a pull in advance already covers.
@@ -243,7 +243,7 @@ impl ClusterHandle {
         };
         let EntryRecords { records, next, purged } = self.with_retry(broker, read).await?;
         check_records(&records).map_err(|error| {
-            ClientError::bad_response(RequestKind::ViewMessageById, broker, error)
+            ClientError::bad_response(RequestCode::ViewMessageById, broker, error)
         })?;
         Ok(ReadByUnits { chunk: Chunk { records, next, max }, purged })
     }

@@ -14,7 +14,7 @@ use rmq_protocol::bodies::topic_config::{MAX_QUEUES, TopicConfig};
 use rmq_protocol::frame::Request;
 use rmq_protocol::light::is_light_queue;
 use rmq_protocol::names::{BrokerName, GroupName, MessageQueue, QueueId, QueueOffset, TopicName};
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_util::tasks::join_all;
 
 /// Number of queues on one broker from which a snapshot of all its queues is cheaper than a request
@@ -46,13 +46,13 @@ impl ClusterHandle {
         &self,
         broker: &BrokerName,
     ) -> Result<BTreeMap<String, String>> {
-        let request = Request::of(RequestKind::GetBrokerRuntimeInfo);
+        let request = Request::of(RequestCode::GetBrokerRuntimeInfo);
         Ok(self.body::<KvTable>(broker, &request).await?.table)
     }
 
     /// Returns the offsets of all groups on `broker`.
     pub(crate) async fn committed(&self, broker: &BrokerName) -> Result<Committed> {
-        let request = Request::of(RequestKind::GetAllConsumerOffset);
+        let request = Request::of(RequestCode::GetAllConsumerOffset);
         let table: ConsumerOffsetTable = self.body(broker, &request).await?;
         let mut committed = Committed::new();
         for (key, mut offsets) in table.offset_table {
@@ -114,7 +114,7 @@ impl ClusterHandle {
     ) -> Result<Option<HashMap<MessageQueue, (QueueOffset, QueueOffset)>>> {
         let request = |address: String| async move {
             let at = BrokerAt { name: broker.clone(), ..BrokerAt::at(&address) };
-            self.admin.optional_snapshot(&at, Request::of(RequestKind::SurveyQueues)).await
+            self.admin.optional_snapshot(&at, Request::of(RequestCode::SurveyQueues)).await
         };
         let Some(queues) = self.with_retry(broker, request).await? else { return Ok(None) };
         let mut ends = HashMap::new();

@@ -18,7 +18,7 @@ use rmq_protocol::frame::Request;
 use rmq_protocol::headers::clients::ConsumerStatusHeader;
 use rmq_protocol::headers::topics::TopicHeader;
 use rmq_protocol::names::{BrokerName, GroupName, MessageQueue, QueueOffset, TopicName};
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
 
 /// The broker waits 5 s for the offsets of a member.
@@ -57,7 +57,7 @@ impl<'s> Consumers<'s> {
                 };
                 handle
                     .admin
-                    .snapshot_of::<TopicOnBroker>(&at, Request::of(RequestKind::SurveyTopics))
+                    .snapshot_of::<TopicOnBroker>(&at, Request::of(RequestCode::SurveyTopics))
                     .await
             };
             for known in handle.with_retry(name, snapshot).await?.into_iter().flatten() {
@@ -78,7 +78,7 @@ impl<'s> Consumers<'s> {
         }
 
         let request = Request::with_header(
-            RequestKind::QueryTopicConsumeByWho,
+            RequestCode::QueryTopicConsumeByWho,
             &TopicHeader { topic: topic.clone() },
         );
         let listed: GroupList = self.cluster.body(self.broker, &request).await?;
@@ -152,7 +152,7 @@ impl<'s> Consumers<'s> {
             group: group.clone(),
             client_addr: None,
         };
-        let request = &Request::with_header(RequestKind::InvokeBrokerToGetConsumerStatus, &header);
+        let request = &Request::with_header(RequestCode::InvokeBrokerToGetConsumerStatus, &header);
         let timeout = MEMBERS_TIMEOUT * members.connection_set.len().clamp(1, 10) as u32;
         let get_status = |address: String| async move {
             self.cluster.admin.body_of(&address, Some(self.broker), request, timeout).await

@@ -21,7 +21,7 @@ use rmq_protocol::message::recall_handle::RecallHandle;
 use rmq_protocol::message::record::Record;
 use rmq_protocol::name_rules::{REVIVE_TOPIC_PREFIX, SCHEDULE_TOPIC, TIMER_TOPIC};
 use rmq_protocol::names::{BrokerName, MessageQueue, QueueId, QueueOffset, TopicName};
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_util::clock::TimestampMs;
 use rmq_util::properties;
 
@@ -137,7 +137,7 @@ impl ClusterHandle {
     }
 
     async fn delay_progress(&self, broker: &BrokerName) -> Result<DelayOffsetTable> {
-        self.body(broker, &Request::of(RequestKind::GetAllDelayOffset)).await
+        self.body(broker, &Request::of(RequestCode::GetAllDelayOffset)).await
     }
 
     /// The queues of the delay levels and the timer queue, as far as they have messages. Includes
@@ -215,7 +215,7 @@ impl ClusterHandle {
             topic: topic.as_str().into(),
             recall_handle: RecallHandle::new(topic, broker_name, after, &message.id()).to_string(),
         };
-        self.ask(broker_name, &Request::with_header(RequestKind::RecallMessage, &header))
+        self.ask(broker_name, &Request::with_header(RequestCode::RecallMessage, &header))
             .await
             .map(drop)
     }
@@ -224,7 +224,9 @@ impl ClusterHandle {
     /// report it with their delay levels.
     pub(super) async fn delivered_by_apache(&self, broker: &BrokerName) -> Result<Delivered> {
         let response = match self.ask(broker, &Request::of(TIMER_CHECKPOINT.into())).await {
-            Err(error @ ClientError::Broker { .. }) if !error.is_refused() => {
+            Err(error @ (ClientError::Broker { .. } | ClientError::Unsupported { .. }))
+                if !error.is_refused() =>
+            {
                 return Ok(Delivered::default());
             }
             response => response?,

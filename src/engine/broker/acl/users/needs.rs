@@ -18,7 +18,7 @@ use rmq_protocol::headers::messages::send::SendMessageHeader;
 use rmq_protocol::name_rules::is_reply_topic;
 use rmq_protocol::names::RETRY_TOPIC_PREFIX;
 use rmq_protocol::request::acl_rule::AclRule;
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 
 const PUB: Actions = Actions::PUB;
 const SUB: Actions = Actions::SUB;
@@ -51,8 +51,8 @@ const CONSUMER: Location = Location::Field(Kind::Group, "consumerGroup");
 
 /// The rule that Apache 5.5.0 has for a request: the actions, one of which the user must be
 /// allowed, and where the request names its resources. `None` if Apache has no rule.
-fn apache_rule(code: RequestKind) -> Option<(Actions, &'static [Location])> {
-    use RequestKind as R;
+fn apache_rule(code: RequestCode) -> Option<(Actions, &'static [Location])> {
+    use RequestCode as R;
     Some(match code {
         R::SendMessage | R::SendMessageV2 | R::SendBatchMessage => (PUB, &[Location::Destination]),
         R::RecallMessage | R::EndTransaction => (PUB, &[TOPIC]),
@@ -102,8 +102,8 @@ fn apache_rule(code: RequestKind) -> Option<(Actions, &'static [Location])> {
 }
 
 /// The rule for a request that needs a right only with `strictAuthorization`.
-fn strict_rule(code: RequestKind) -> Option<(Actions, &'static [Location])> {
-    use RequestKind as R;
+fn strict_rule(code: RequestCode) -> Option<(Actions, &'static [Location])> {
+    use RequestCode as R;
     Some(match code {
         R::GetAllTopicConfig | R::GetTimerMetrics | R::GetSystemTopicListFromBroker => {
             (LIST, &[Location::All(Kind::Topic)])
@@ -123,18 +123,18 @@ fn strict_rule(code: RequestKind) -> Option<(Actions, &'static [Location])> {
 }
 
 /// Whether the response covers the whole broker, and not only the topics and groups that the request names.
-pub(in crate::acl) fn is_about_others(code: RequestKind) -> bool {
+pub(in crate::acl) fn is_about_others(code: RequestCode) -> bool {
     matches!(
         code,
-        RequestKind::SurveyGroups
-            | RequestKind::SurveyTopics
-            | RequestKind::SurveyPolicies
-            | RequestKind::SurveySpace
-            | RequestKind::SurveyQueues
-            | RequestKind::SurveyTraffic
-            | RequestKind::SurveyKey
-            | RequestKind::GetEpochs
-            | RequestKind::GetBrokerLiteInfo
+        RequestCode::SurveyGroups
+            | RequestCode::SurveyTopics
+            | RequestCode::SurveyPolicies
+            | RequestCode::SurveySpace
+            | RequestCode::SurveyQueues
+            | RequestCode::SurveyTraffic
+            | RequestCode::SurveyKey
+            | RequestCode::GetEpochs
+            | RequestCode::GetBrokerLiteInfo
     ) || matches!(
         strict_rule(code).or_else(|| apache_rule(code)),
         Some((_, [Location::All(_) | Location::Cluster, ..]))
@@ -142,8 +142,8 @@ pub(in crate::acl) fn is_about_others(code: RequestKind) -> bool {
 }
 
 /// The rule for any other request.
-fn fallback_rule(code: RequestKind) -> (Actions, &'static [Location]) {
-    use RequestKind as R;
+fn fallback_rule(code: RequestCode) -> (Actions, &'static [Location]) {
+    use RequestCode as R;
     match code {
         R::LitePullMessage => (SUB, &[TOPIC, CONSUMER]),
         R::PurgeTopic => (DELETE, &[TOPIC]),
@@ -177,8 +177,8 @@ fn fallback_rule(code: RequestKind) -> (Actions, &'static [Location]) {
 }
 
 /// Whether the right to update the cluster replaces the right to read the topics and groups of a request.
-fn is_open_to_operators(code: RequestKind) -> bool {
-    use RequestKind as R;
+fn is_open_to_operators(code: RequestCode) -> bool {
+    use RequestCode as R;
     matches!(
         code,
         R::SurveyReader
@@ -198,7 +198,7 @@ pub(in crate::acl) fn for_each_need(
     is_strict: bool,
     check: &dyn Fn(Need<'_>) -> Result<(), String>,
 ) -> Result<(), String> {
-    let code = request.request_kind();
+    let code = request.request_code();
     let rule = match apache_rule(code) {
         None if is_strict => strict_rule(code),
         rule => rule,
@@ -211,7 +211,7 @@ pub(in crate::acl) fn for_each_need(
 
     // Consumers request these offsets to find their start offset, so the right to subscribe is enough.
     let is_for_start =
-        matches!(code, RequestKind::SearchOffsetByTimestamp | RequestKind::GetMaxOffset);
+        matches!(code, RequestCode::SearchOffsetByTimestamp | RequestCode::GetMaxOffset);
     let check_name = |kind, name: &str| match check(Need::new(kind, name, actions)) {
         Err(_) if is_for_start && check(Need::new(kind, name, SUB)).is_ok() => Ok(()),
         decision => decision,
@@ -220,7 +220,7 @@ pub(in crate::acl) fn for_each_need(
         |name: &str| fields.get(name).map(|value| &**value).filter(|value| !value.is_empty());
 
     // With a topic, this request covers only that topic.
-    if code == RequestKind::SurveySpace
+    if code == RequestCode::SurveySpace
         && field("topic").is_some_and(|topic| check_name(Kind::Topic, topic).is_ok())
     {
         return Ok(());
@@ -259,48 +259,48 @@ pub(in crate::acl) fn for_each_need(
 }
 
 /// The topics and groups in the body of a request.
-fn resources_in_body(code: RequestKind, body: &[u8]) -> Result<Vec<(Kind, String)>, BodyError> {
+fn resources_in_body(code: RequestCode, body: &[u8]) -> Result<Vec<(Kind, String)>, BodyError> {
     let topic = |name: &str| (Kind::Topic, name.to_owned());
     let group = |name: &str| (Kind::Group, name.to_owned());
     let mut names = Vec::new();
     match code {
-        RequestKind::HeartBeat => {
+        RequestCode::HeartBeat => {
             for consumer in HeartbeatData::decode(body)?.consumer_data_set {
                 names.push(group(&consumer.group_name));
                 names.extend(consumer.subscription_data_set.iter().map(|data| topic(&data.topic)));
             }
         }
-        RequestKind::LockBatchMq | RequestKind::UnlockBatchMq => {
+        RequestCode::LockBatchMq | RequestCode::UnlockBatchMq => {
             let lock = LockBatchBody::decode(body)?;
             names.push(group(&lock.consumer_group));
             names.extend(lock.mq_set.iter().map(|queue| topic(&queue.topic)));
         }
-        RequestKind::BatchAckMessage => {
+        RequestCode::BatchAckMessage => {
             let acks = BatchAckBody::decode(body)?.acks;
             names.extend(acks.iter().flat_map(|ack| [topic(&ack.topic), group(&ack.group)]));
         }
-        RequestKind::UpdateAndCreateTopicList => {
+        RequestCode::UpdateAndCreateTopicList => {
             let topics = TopicConfigList::decode(body)?.topic_config_list;
             names.extend(topics.iter().map(|settings| topic(&settings.topic_name)));
         }
-        RequestKind::UpdateAndCreateGroupList => {
+        RequestCode::UpdateAndCreateGroupList => {
             let groups = GroupConfigList::decode(body)?.group_config_list;
             names.extend(groups.iter().map(|settings| group(&settings.group_name)));
         }
-        RequestKind::DeleteTopicList => {
+        RequestCode::DeleteTopicList => {
             names.extend(TopicList::decode(body)?.topic_list.iter().map(|name| topic(name)))
         }
-        RequestKind::DeleteGroupList => names
+        RequestCode::DeleteGroupList => names
             .extend(GroupsToDelete::decode(body)?.group_name_list.iter().map(|name| group(name))),
-        RequestKind::QueryAssignment => {
+        RequestCode::QueryAssignment => {
             let request = QueryAssignmentBody::decode(body)?;
             names.extend([topic(&request.topic), group(&request.consumer_group)]);
         }
-        RequestKind::CheckClientConfig => {
+        RequestCode::CheckClientConfig => {
             let request = CheckClientBody::decode(body)?;
             names.extend([topic(&request.subscription_data.topic), group(&request.group)]);
         }
-        RequestKind::SetReceiveMode => {
+        RequestCode::SetReceiveMode => {
             names.push(group(&ReceiveModeBody::decode(body)?.consumer_group));
         }
         // UPDATE_AND_CREATE_SUBSCRIPTIONGROUP, the only other request with `Location::Body`.

@@ -115,7 +115,7 @@ pub fn versions(broker: &Broker, _: &Arc<Connection>, _: &Frame) -> Result<Reply
     let (version, files) = acl_of(&broker.acl, ResponseCode::SystemError)?.versions();
     let files: BTreeMap<String, DataVersion> =
         files.into_iter().map(|(path, version)| (path.display().to_string(), version)).collect();
-    let config = broker.settings();
+    let config = broker.config();
     Ok(Reply::with_header(&AclInfoReply {
         version: String::from_utf8_lossy(&version.encode()).into_owned(),
         all_acl_file_version: serde_json::to_string(&files).ok(),

@@ -17,7 +17,7 @@ pub fn expired_queues(
     _: &Frame,
 ) -> Result<Reply, Reply> {
     let queues = broker.store.remove_expired_queues().map_err(refused)?;
-    if !broker.settings().is_slave() {
+    if !broker.config().is_slave() {
         light::plain::remove_expired(broker).map_err(refused)?;
     }
     tracing::info!(queues, from = %connection.peer(), "expired queues removed");
@@ -64,7 +64,7 @@ pub fn unused_topics(
     lifecycle::forget_topics(broker, &unused);
     broker.tables().check_saved()?;
     broker.store.delete_topics(&unused).map_err(refused)?;
-    if broker.settings().auto_delete_unused_stats {
+    if broker.config().auto_delete_unused_stats {
         unused.iter().for_each(|topic| broker.stats.forget_topic(topic));
     }
     Ok(Reply::success())

@@ -58,11 +58,11 @@ pub fn update(
         broker.topics.touch();
     }
     if is_changed("autoCreateTopicEnable") {
-        broker.topics.create_built_in(&broker.settings());
+        broker.topics.create_built_in(&broker.config());
     }
     // Making the broker writable cancels its retirement, so consumers return to the messages that
     // it has handed over.
-    if is_changed("brokerPermission") && broker.settings().broker_permission & PERM_WRITE != 0 {
+    if is_changed("brokerPermission") && broker.config().broker_permission & PERM_WRITE != 0 {
         hand_over::cancel(broker)?;
     }
 

@@ -227,7 +227,7 @@ fn remove(
         lifecycle::forget_group(broker, &group);
         share(broker, |changed| changed.without_offsets.insert(group.to_string()))?;
     }
-    if broker.settings().auto_delete_unused_stats {
+    if broker.config().auto_delete_unused_stats {
         broker.stats.forget_group(&group);
     }
     Ok(())
@@ -244,7 +244,7 @@ pub fn get(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Repl
     let settings = if matches!(request.fields().get(EXISTING_ONLY), Ok(Some(_))) {
         broker.groups.get(&group)
     } else {
-        broker.groups.get_or_create(&broker.settings(), &group)
+        broker.groups.get_or_create(&broker.config(), &group)
     };
     let settings = settings.ok_or_else(|| {
         let remark = format!("No group in this broker. group: {group}");

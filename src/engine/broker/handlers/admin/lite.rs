@@ -18,7 +18,7 @@ use rmq_protocol::bodies::five::lite::{
 };
 use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
 use rmq_protocol::bodies::route::TopicRouteData;
-use rmq_protocol::bodies::stats::{OffsetWrapper, TopicOffset};
+use rmq_protocol::bodies::stats::{QueueProgress, TopicOffset};
 use rmq_protocol::bodies::topic_config::TopicConfig;
 use rmq_protocol::frame::{Frame, Reply};
 use rmq_protocol::headers::five::LiteHeader;
@@ -76,7 +76,7 @@ pub(super) fn groups_of(broker: &Broker, parent: &str) -> Vec<GroupName> {
 
 /// GET_BROKER_LITE_INFO (200074).
 pub fn broker(broker: &Broker, _: &Arc<Connection>, _: &Frame) -> Result<Reply, Reply> {
-    let (_, limit) = broker.settings().light_queue_limit();
+    let (_, limit) = broker.config().light_queue_limit();
     let mut info = LiteBroker {
         store_type: "default".to_owned(),
         plain_queues: plain::count(broker)?,
@@ -143,7 +143,7 @@ pub fn topic(broker: &Arc<Broker>, _: &Arc<Connection>, request: &Frame) -> Resu
     // Without a route, they are.
     let route = route_of(broker.clone(), parent_topic.clone())?;
     let chosen = route.and_then(|route| Some(route.queue_for(&lite_topic)?.0));
-    let sharding_to_broker = chosen.is_none_or(|chosen| *chosen == *broker.settings().broker_name);
+    let sharding_to_broker = chosen.is_none_or(|chosen| *chosen == *broker.config().broker_name);
     let info = LiteTopic { lite_topic, parent_topic, sharding_to_broker, subscriber, topic_offset };
     Ok(Reply::with_body(info.encode()))
 }
@@ -244,10 +244,11 @@ fn add_position(
         _ => Ok(None),
     };
 
-    info.lite_topic_offset_wrapper = Some(OffsetWrapper {
+    info.lite_topic_offset_wrapper = Some(QueueProgress {
         broker_offset: queue.head.end,
         consumer_offset,
         last_timestamp: time_of(consumer_offset.plus(-1))?.unwrap_or_default(),
+        ..QueueProgress::default()
     });
     info.total_lag_count = queue.head.end.since(consumer_offset);
     info.earliest_unconsumed_timestamp = time_of(consumer_offset)?.unwrap_or(NEVER);

@@ -35,7 +35,7 @@ const MAX_LISTED: usize = 10_000;
 
 /// Refuses changes of topics and groups on a slave. Only its master may make them.
 pub fn check_master(broker: &Broker) -> Result<(), Reply> {
-    if broker.settings().is_slave() {
+    if broker.config().is_slave() {
         let remark = "Can't modify topic or subscription group from slave broker, please execute it from master broker.";
         return Err(Reply::refuse(ResponseCode::SystemError, remark));
     }

@@ -14,10 +14,9 @@ use crate::operations::progress::lag::LightLag;
 use crate::operations::progress::{begun_topics, consumed_topics, lite_bindings};
 use crate::state::catalog::offsets::Offsets;
 use rmq_protocol::bodies::Body;
-use rmq_protocol::bodies::five::reports::AllGroupStats;
 use rmq_protocol::bodies::groups::offsets::CorrectionOffsetBody;
 use rmq_protocol::bodies::groups::time_span::{ConsumeTimeSpanBody, QueueTimeSpan};
-use rmq_protocol::bodies::stats::{ConsumeStats, ConsumeStatsList};
+use rmq_protocol::bodies::stats::ConsumeStatsList;
 use rmq_protocol::frame::{Frame, Reply};
 use rmq_protocol::headers::groups::{
     CloneGroupOffsetHeader, GetBrokerConsumeStatsHeader, QueryConsumeTimeSpanHeader,
@@ -40,7 +39,7 @@ pub fn time_span(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Resul
         let remark = format!("topic[{topic}] not exist");
         return Err(Reply::refuse(ResponseCode::TopicNotExist, remark));
     };
-    let queues = queues_of(&broker.settings(), &topic, settings.write_queue_nums);
+    let queues = queues_of(&broker.config(), &topic, settings.write_queue_nums);
     let spans = queues.map(|queue| span(&broker.store, &broker.offsets, queue, &group));
     Ok(Reply::with_body(ConsumeTimeSpanBody { consume_time_span_set: spans.collect() }.encode()))
 }
@@ -71,12 +70,12 @@ pub fn all_groups(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Resu
     pairs.extend(lite_bindings(&broker.groups));
     let all = stats_of_all_groups(broker, pairs, is_order)?;
 
-    let broker_addr = broker.settings().broker_address();
+    let broker_addr = broker.config().broker_address();
     let mut list = ConsumeStatsList { broker_addr, ..ConsumeStatsList::default() };
     for (group, topics) in all.consume_stats_list.into_iter().flatten() {
         let mut by_topic = Vec::new();
         for stats in topics {
-            let stats = ConsumeStats::from(stats.for_apache_tools());
+            let stats = stats.for_rocketmq_4();
             list.total_diff = list.total_diff.saturating_add(stats.total_diff());
             by_topic.push(stats);
         }
@@ -90,7 +89,7 @@ fn stats_of_all_groups(
     broker: &Broker,
     pairs: Vec<(TopicName, GroupName)>,
     only_ordered: bool,
-) -> Result<AllGroupStats, Reply> {
+) -> Result<ConsumeStatsList, Reply> {
     let mut groups: Vec<GroupName> = broker.groups.snapshot().entries.into_keys().collect();
     groups.sort();
     let mut topics = HashMap::<GroupName, BTreeSet<TopicName>>::new();
@@ -103,7 +102,7 @@ fn stats_of_all_groups(
     let light_lags =
         LightLag::of_groups(broker, &|group| !only_ordered && broker.groups.get(group).is_some())?;
 
-    let mut all = AllGroupStats::default();
+    let mut all = ConsumeStatsList::default();
     let mut rows = 0;
     for group in groups {
         let consumed = topics.remove(&group).unwrap_or_default();

@@ -12,7 +12,7 @@ use rmq_util::clock::TimestampMs;
 
 /// GET_BROKER_HA_STATUS (907).
 pub fn status(broker: &Broker, _: &Arc<Connection>, _: &Frame) -> Result<Reply, Reply> {
-    let config = broker.settings();
+    let config = broker.config();
     if config.enable_dleger_commit_log {
         let remark = "a failover group has no master with slaves: run `rmq cluster health`";
         return Err(Reply::refuse(ResponseCode::SystemError, remark));
@@ -24,7 +24,7 @@ pub fn status(broker: &Broker, _: &Arc<Connection>, _: &Frame) -> Result<Reply, 
 fn of_master(broker: &Broker) -> ReplicationStatus {
     let end = broker.store.max_physical_offset();
     let now = TimestampMs::now();
-    let limit = i64::from(broker.settings().ha_slave_fallbehind_max);
+    let limit = i64::from(broker.config().ha_slave_fallbehind_max);
     let slaves = broker.acknowledged.slaves.all().into_iter().filter_map(|(address, link)| {
         let slave_ack_offset = link.reported?;
         let diff = end.since(slave_ack_offset).max(0);

@@ -15,7 +15,7 @@ use rmq_remoting::connection::Connection;
 
 /// Fails unless this broker is a master that has loaded the cursors, which hold the acknowledgements.
 fn check_serving(broker: &Broker) -> Result<(), Reply> {
-    let is_serving = !broker.settings().is_slave() && *broker.pops.is_ready.borrow();
+    let is_serving = !broker.config().is_slave() && *broker.pops.is_ready.borrow();
     if is_serving { Ok(()) } else { Err(not_serving()) }
 }
 

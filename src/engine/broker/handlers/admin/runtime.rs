@@ -100,7 +100,7 @@ fn health(broker: &Broker, request: &Frame) -> HealthReport {
 /// `TOPIC@GROUP` for the first broadcasting groups that may skip messages of this master.
 fn broadcasts_ahead(broker: &Broker) -> Vec<String> {
     let shortening = &broker.offsets.shortening;
-    if broker.settings().is_slave() || !shortening.has_signs() {
+    if broker.config().is_slave() || !shortening.has_signs() {
         return Vec::new();
     }
     let modes = broker.offsets.modes.to_list();
@@ -151,7 +151,7 @@ fn counters(stats: &Stats, table: &mut Table) {
 /// Numbers of waiting requests, under the keys of Apache's thread pools. Sends that wait for the
 /// append thread are included.
 fn request_queues(broker: &Broker, table: &mut Table) {
-    let config = broker.settings();
+    let config = broker.config();
     for (name, class) in [("send", Class::Send), ("pull", Class::Pull), ("query", Class::Query)] {
         let (mut requests, mut oldest) = broker.blocking.load(class);
         if class == Class::Send {
@@ -175,7 +175,7 @@ fn request_queues(broker: &Broker, table: &mut Table) {
 /// Keys that the tools of RocketMQ 5 read.
 fn keys_of_version_5(broker: &Broker, table: &mut Table) {
     table.put("getTransferredTps", broker.stats.rates().text(|s| s.got));
-    table.put("brokerActive", !broker.settings().is_slave());
+    table.put("brokerActive", !broker.config().is_slave());
     table.put("timerCongestNum", broker.timers.waiting());
 
     let pace = broker.timers.pace(&broker.store);
@@ -195,7 +195,7 @@ fn keys_of_version_5(broker: &Broker, table: &mut Table) {
 /// Adds the offsets of the commit log, the progress of delayed messages and the use of the disks.
 fn store(broker: &Broker, table: &mut Table) {
     let store = &broker.store;
-    let config = broker.settings();
+    let config = broker.config();
     table.put("commitLogMinOffset", store.min_physical_offset());
     table.put("commitLogMaxOffset", store.max_physical_offset());
     table.put("dispatchBehindBytes", store.dispatch_behind_bytes());

@@ -13,9 +13,9 @@ use crate::operations::progress::lag::{Lag, LightLag};
 use crate::operations::progress::retry_topic_without_offset;
 use crate::state::catalog::light_offsets::Reader;
 use rmq_protocol::bodies::Body;
-use rmq_protocol::bodies::five::reports::{FIELDS_OF_5, GroupStats, QueueProgress, TopicStats};
+use rmq_protocol::bodies::five::reports::FIELDS_OF_5;
 use rmq_protocol::bodies::lists::GroupList;
-use rmq_protocol::bodies::stats::{ConsumeStats, TopicOffset, TopicStatsTable};
+use rmq_protocol::bodies::stats::{ConsumeStats, QueueProgress, TopicOffset, TopicStatsTable};
 use rmq_protocol::frame::{Frame, MAX_FRAME_LEN, Reply};
 use rmq_protocol::headers::admin::ViewBrokerStatsHeader;
 use rmq_protocol::headers::groups::GetConsumeStatsHeader;
@@ -46,7 +46,7 @@ pub fn topic(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Re
     };
 
     await_dispatch(&broker.store);
-    let queues = queues_of(&broker.settings(), &topic, settings.write_queue_nums);
+    let queues = queues_of(&broker.config(), &topic, settings.write_queue_nums);
     let offset_table = queues.map(|queue| {
         let min_offset = broker.store.min_offset(&topic, queue.queue_id).max(QueueOffset(0));
         let max_offset = broker.store.max_offset(&topic, queue.queue_id).max(QueueOffset(0));
@@ -56,12 +56,13 @@ pub fn topic(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Re
     let offset_table = offset_table.collect();
 
     if !reads_fields_of_5(request) {
-        return Ok(Reply::with_body(TopicStatsTable { offset_table }.encode()));
+        return Ok(Reply::with_body(
+            TopicStatsTable { offset_table, topic_put_tps: None }.encode(),
+        ));
     }
-    let puts =
-        broker.stats.figures(&broker.settings().broker_cluster_name, "TOPIC_PUT_NUMS", &topic);
-    let topic_put_tps = puts.map_or(0.0, |puts| puts.stats_minute.tps);
-    Ok(Reply::with_body(TopicStats { offset_table, topic_put_tps }.encode()))
+    let puts = broker.stats.figures(&broker.config().broker_cluster_name, "TOPIC_PUT_NUMS", &topic);
+    let topic_put_tps = Some(puts.map_or(0.0, |puts| puts.stats_minute.tps));
+    Ok(Reply::with_body(TopicStatsTable { offset_table, topic_put_tps }.encode()))
 }
 
 fn of_light_queue(broker: &Broker, name: &TopicName) -> Result<Reply, Reply> {
@@ -72,9 +73,8 @@ fn of_light_queue(broker: &Broker, name: &TopicName) -> Result<Reply, Reply> {
         max_offset: queue.end(),
         min_offset: queue.start()?,
     };
-    let offset_table =
-        queues_of(&broker.settings(), name, 1).map(|queue| (queue, offsets)).collect();
-    Ok(Reply::with_body(TopicStatsTable { offset_table }.encode()))
+    let offset_table = queues_of(&broker.config(), name, 1).map(|queue| (queue, offsets)).collect();
+    Ok(Reply::with_body(TopicStatsTable { offset_table, topic_put_tps: None }.encode()))
 }
 
 fn progress_with(lag: &Lag, last_timestamp: TimestampMs) -> QueueProgress {
@@ -82,7 +82,7 @@ fn progress_with(lag: &Lag, last_timestamp: TimestampMs) -> QueueProgress {
         broker_offset: lag.offsets.end,
         consumer_offset: lag.offsets.start,
         last_timestamp,
-        pull_offset: lag.offsets.start,
+        pull_offset: Some(lag.offsets.start),
         finished: Some(lag.finished()),
         unacknowledged: 0,
     }
@@ -101,11 +101,11 @@ pub(super) fn light_stats(
     broker: &Broker,
     group: &GroupName,
     lag: &LightLag,
-) -> Result<GroupStats, Reply> {
+) -> Result<ConsumeStats, Reply> {
     let mut stats = consume_stats(broker, group, &lag.listed)?;
     if lag.unlisted_messages > 0 {
         let rest = Lag::all(QueueOffset(0)..QueueOffset(lag.unlisted_messages));
-        for queue in queues_of(&broker.settings(), &LIGHT_QUEUE_PREFIX.into(), 1) {
+        for queue in queues_of(&broker.config(), &LIGHT_QUEUE_PREFIX.into(), 1) {
             stats.offset_table.insert(queue, progress_with(&rest, TimestampMs(0)));
         }
     }
@@ -132,14 +132,13 @@ pub fn consume(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<
     if is_from_rmq(request) {
         return Ok(Reply::with_body(stats.encode()));
     }
-    let stats = stats.for_apache_tools();
     if reads_fields_of_5(request) {
-        return Ok(Reply::with_body(stats.encode()));
+        return Ok(Reply::with_body(stats.for_apache_tools().encode()));
     }
-    Ok(Reply::with_body(ConsumeStats::from(stats).encode()))
+    Ok(Reply::with_body(stats.for_rocketmq_4().encode()))
 }
 
-fn stats_in_all_topics(broker: &Broker, group: &GroupName) -> Result<GroupStats, Reply> {
+fn stats_in_all_topics(broker: &Broker, group: &GroupName) -> Result<ConsumeStats, Reply> {
     let mut topics = broker.offsets.topics_of(group);
     if !topics.is_empty() {
         topics.extend(retry_topic_without_offset(broker, group));
@@ -180,13 +179,13 @@ pub fn consume_stats(
     broker: &Broker,
     group: &GroupName,
     topics: &[TopicName],
-) -> Result<GroupStats, Reply> {
+) -> Result<ConsumeStats, Reply> {
     let subscribed = broker.consumers.topics_of(group).filter(|topics| !topics.is_empty());
-    let mut stats = GroupStats::default();
+    let mut stats = ConsumeStats::default();
     for topic in topics {
         if is_light_queue(topic) {
             let progress = progress_in_light_queue(broker, Reader { queue: topic, group })?;
-            for queue in queues_of(&broker.settings(), topic, 1) {
+            for queue in queues_of(&broker.config(), topic, 1) {
                 stats.offset_table.insert(queue, progress);
             }
         }
@@ -201,7 +200,7 @@ pub fn consume_stats(
         }
 
         let cursors = broker.pops.get(topic, group);
-        for queue in queues_of(&broker.settings(), topic, settings.read_queue_nums) {
+        for queue in queues_of(&broker.config(), topic, settings.read_queue_nums) {
             let lag = Lag::of(broker, (group, topic, queue.queue_id));
             let last_timestamp = last_store_time(&broker.store, &queue, lag.offsets.start);
             let mut progress = progress_with(&lag, last_timestamp);
@@ -209,7 +208,7 @@ pub fn consume_stats(
             // distance between the two offsets.
             if let Some(cursors) = &cursors {
                 let in_flight = cursors.in_flight_in(queue.queue_id);
-                progress.pull_offset = lag.offsets.start.plus(in_flight as i64);
+                progress.pull_offset = Some(lag.offsets.start.plus(in_flight as i64));
             }
             stats.offset_table.insert(queue, progress);
         }
@@ -242,7 +241,7 @@ pub(super) fn groups_of(broker: &Broker, topic: &str) -> BTreeSet<GroupName> {
 /// VIEW_BROKER_STATS_DATA (315).
 pub fn figures(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
     let ViewBrokerStatsHeader { stats_name: name, stats_key: key } = request.header()?;
-    let figures = broker.stats.figures(&broker.settings().broker_cluster_name, &name, &key);
+    let figures = broker.stats.figures(&broker.config().broker_cluster_name, &name, &key);
     let figures = figures.ok_or_else(|| {
         let remark = format!("The stats <{name}> <{key}> not exist");
         Reply::refuse(ResponseCode::SystemError, remark)

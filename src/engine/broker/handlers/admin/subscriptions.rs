@@ -36,7 +36,7 @@ impl Body for GroupInTopic {}
 /// QUERY_TOPICS_BY_CONSUMER (343): the topics in which the group has offsets.
 pub fn topics(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
     let GroupHeader { group } = request.header()?;
-    let broker_addr = Some(broker.settings().broker_address());
+    let broker_addr = Some(broker.config().broker_address());
     let list = TopicList { broker_addr, topic_list: broker.offsets.topics_of(&group) };
     Ok(Reply::with_body(list.encode()))
 }
@@ -62,7 +62,7 @@ pub fn forbid(
             .map_err(|error| Reply::refuse(ResponseCode::SystemError, error.to_string()))?;
         broker
             .groups
-            .get_or_create(&broker.settings(), &group)
+            .get_or_create(&broker.config(), &group)
             .ok_or_else(|| group_not_exist(&group))?;
         broker.groups.set_readable(&group, &topic, readable);
         tracing::info!(%group, %topic, readable, from = %connection.peer(), "permission changed");

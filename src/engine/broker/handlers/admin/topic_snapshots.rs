@@ -49,8 +49,8 @@ pub fn key(broker: &Broker, connection: &Arc<Connection>, request: &Frame) -> Re
         if caller.check(topic, Actions::SUB).is_err() {
             return true;
         }
-        let all_times = (TimestampMs(0), TimestampMs(i64::MAX));
-        let (found, failure) = broker.store.search_index((topic, &key), 1, all_times);
+        let (found, failure) =
+            broker.store.query_index(topic, &key, 1, TimestampMs(0), TimestampMs(i64::MAX));
         !found.records.is_empty() || failure.is_some()
     };
     page_of(request, named_topics(broker).filter(|(_, topic)| may_have_key(topic)), Ok)

@@ -348,7 +348,7 @@ fn remove(broker: &Broker, connection: &Connection, topics: &[TopicName]) -> Res
 
     for topic in topics {
         lite::expiry::forget_deleted(broker, topic);
-        if broker.settings().auto_delete_unused_stats {
+        if broker.config().auto_delete_unused_stats {
             broker.stats.forget_topic(topic);
         }
     }

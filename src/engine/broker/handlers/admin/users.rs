@@ -11,7 +11,7 @@ use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::users::{AclInfo, UserInfo, subject_of, user_in};
 use rmq_protocol::frame::{Frame, Reply};
 use rmq_protocol::headers::users::{ListAclsHeader, ListUsersHeader, SubjectHeader, UserHeader};
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_remoting::connection::Connection;
 
@@ -35,10 +35,10 @@ pub(crate) fn change(
     request: &Frame,
 ) -> Result<Reply, Reply> {
     let users = users_of(&broker.users)?;
-    let code = request.request_kind();
+    let code = request.request_code();
     let caller = Caller::of(&broker.acl, connection, request);
     // Tools send a change to every replica, which may already have it by replication.
-    let may_repeat = broker.group.get().is_some() || broker.settings().is_slave();
+    let may_repeat = broker.group.get().is_some() || broker.config().is_slave();
     let editor = UserEditor { is_super: caller.is_super(), may_repeat };
 
     let UserHeader { username } = request.header()?;
@@ -50,10 +50,10 @@ pub(crate) fn change(
     };
 
     let changed = match code {
-        RequestKind::CreateUser => users.create(&user()?, editor),
-        RequestKind::UpdateUser => users.update(&user()?, editor),
-        RequestKind::DeleteUser => users.delete(&username, editor),
-        RequestKind::DeleteAcl => {
+        RequestCode::CreateUser => users.create(&user()?, editor),
+        RequestCode::UpdateUser => users.update(&user()?, editor),
+        RequestCode::DeleteUser => users.delete(&username, editor),
+        RequestCode::DeleteAcl => {
             let SubjectHeader { subject, policy_type, resource } = &header;
             users.remove_entries(
                 name_in(subject)?,
@@ -97,7 +97,7 @@ pub(crate) fn show(
             user.info()
         }
     };
-    if request.request_kind() == RequestKind::GetUser {
+    if request.request_code() == RequestCode::GetUser {
         let UserHeader { username } = request.header()?;
         return Ok(response_with(users.get(&username).map(info)));
     }

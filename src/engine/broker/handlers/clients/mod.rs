@@ -57,7 +57,7 @@ pub fn unregister(
         broker.producers.unregister(&group, connection.id());
     }
     if let Some(group) = header.consumer_group {
-        let config = broker.settings();
+        let config = broker.config();
         let settings = broker.groups.get(&group);
         let notify = config.notify_consumer_ids_changed_enable
             && settings.is_none_or(|s| s.notify_consumer_ids_changed_enable);
@@ -78,7 +78,7 @@ pub fn check_config(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Re
         return Ok(Reply::success());
     }
     let kind = &subscription.expression_type;
-    if !broker.settings().enable_property_filter {
+    if !broker.config().enable_property_filter {
         let remark = format!("The broker does not support consumer to filter message by {kind}");
         return Err(Reply::refuse(ResponseCode::SystemError, remark));
     }

@@ -13,7 +13,7 @@ use crate::state::catalog::reading_modes::ReadingMode;
 use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::groups::lock_batch::{LockBatchBody, LockBatchReply};
 use rmq_protocol::frame::{Frame, Reply};
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_remoting::connection::Connection;
 
@@ -27,7 +27,7 @@ fn body(request: &Frame) -> Result<LockBatchBody, Reply> {
 pub(crate) fn serve(broker: &Arc<Broker>, connection: &Arc<Connection>, request: Frame) {
     let respond = |broker: &Arc<Broker>, connection: &Arc<Connection>, request: Frame| {
         let handler =
-            if request.request_kind() == RequestKind::LockBatchMq { lock } else { unlock };
+            if request.request_code() == RequestCode::LockBatchMq { lock } else { unlock };
         connection.reply(&request, &handler(broker, connection, &request).into());
     };
     match broker.group.get() {
@@ -45,7 +45,7 @@ pub fn lock(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Rep
 
     let locks = &broker.order_locks;
     let group = broker.group.get();
-    check_leader(&broker.settings())?;
+    check_leader(&broker.config())?;
     let held = locks.count_held(&consumer_group, &client_id, &mq_set);
     let locked = locks.lock(&consumer_group, &client_id, mq_set, Instant::now());
     record_mode(
@@ -67,7 +67,7 @@ pub fn lock(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Rep
 /// UNLOCK_BATCH_MQ (42). In a group, blocks like [`lock`].
 pub fn unlock(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
     let LockBatchBody { client_id, consumer_group, mq_set } = body(request)?;
-    check_leader(&broker.settings())?;
+    check_leader(&broker.config())?;
     let held = broker.order_locks.count_held(&consumer_group, &client_id, &mq_set);
     broker.order_locks.unlock(&consumer_group, &client_id, &mq_set);
 

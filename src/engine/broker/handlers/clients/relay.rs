@@ -57,7 +57,7 @@ fn forward_message(
     Caller::of(&broker.acl, connection, request).check_record(&message, Actions::SUB)?;
 
     let mut outgoing = forwarded(request)?;
-    outgoing.fields.set("brokerName", broker.settings().broker_name.as_str());
+    outgoing.fields.set("brokerName", broker.config().broker_name.as_str());
     outgoing.body = message;
     // Like Apache, writes `null` in the remark if the request names no client.
     let client = header.client_id.as_deref().unwrap_or("null");

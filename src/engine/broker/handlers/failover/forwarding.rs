@@ -21,7 +21,7 @@ use rmq_consensus::transport::{CLIENT_ADDRESS, CLIENT_REQUEST};
 use rmq_protocol::frame::{Frame, Reply, Request};
 use rmq_protocol::headers::members::ChangeMembersHeader;
 use rmq_protocol::headers::messages::pop::PopMessageHeader;
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_remoting::connection::{Connection, Router};
 use rmq_remoting::forwarding::upstream::respond_with;
@@ -39,7 +39,7 @@ impl GroupPlace {
     /// Whether `request` must wait for the next leader, or behind earlier requests that are waiting.
     pub fn must_hold(&self, broker: &Broker, request: &Frame) -> bool {
         is_for_leader(request)
-            && (self.is_leader_changing(broker.settings().is_slave())
+            && (self.is_leader_changing(broker.config().is_slave())
                 || !self.held.waiting.lock().is_empty())
     }
 
@@ -68,7 +68,7 @@ impl GroupPlace {
     }
 
     async fn release(self, broker: Arc<Broker>) {
-        while self.is_leader_changing(broker.settings().is_slave()) {
+        while self.is_leader_changing(broker.config().is_slave()) {
             tokio::time::sleep(TRANSFER_CHECK).await;
         }
         // The lock is held to the end, so that later requests do not overtake these.
@@ -101,7 +101,7 @@ impl GroupPlace {
 
         // The client's frame is the body of a request between members. The leader gets the client's
         // address in a field.
-        let code = RequestKind::Other(CLIENT_REQUEST);
+        let code = RequestCode::Other(CLIENT_REQUEST);
         let mut forwarded = Request::of(code).with_body(request.detached().into_bytes());
         forwarded.fields.set(CLIENT_ADDRESS, connection.peer().to_string());
         let timeout = self.member.timing.scaled(FORWARD_TIMEOUT) + polling_time(request);
@@ -158,7 +158,7 @@ impl Router for ForwardedRequests {
 
 /// How long the leader may hold `request` until it has a message.
 fn polling_time(request: &Frame) -> Duration {
-    if request.request_kind() != RequestKind::PopMessage {
+    if request.request_code() != RequestCode::PopMessage {
         return Duration::ZERO;
     }
     let header = request.header::<PopMessageHeader<'_>>().ok();
@@ -169,35 +169,35 @@ fn polling_time(request: &Frame) -> Duration {
 /// Whether `request` must be forwarded to the leader. Other requests reach the leader through the clients'
 /// routes.
 fn is_for_leader(request: &Frame) -> bool {
-    let code = request.request_kind();
-    if code == RequestKind::ChangeGroupMembers {
+    let code = request.request_code();
+    if code == RequestCode::ChangeGroupMembers {
         // The last known leader can be among the lost members.
         return request.header::<ChangeMembersHeader>().is_ok_and(|change| change.lost.is_none());
     }
     matches!(
         code,
-        RequestKind::SendMessage
-            | RequestKind::SendMessageV2
-            | RequestKind::SendBatchMessage
-            | RequestKind::ConsumerSendMsgBack
-            | RequestKind::EndTransaction
-            | RequestKind::UpdateConsumerOffset
-            | RequestKind::LockBatchMq
-            | RequestKind::UnlockBatchMq
-            | RequestKind::PopMessage
-            | RequestKind::AckMessage
-            | RequestKind::BatchAckMessage
-            | RequestKind::ChangeInvisibleTime
-            | RequestKind::RecallMessage
-            | RequestKind::UpdateAndCreateAclConfig
-            | RequestKind::DeleteAclConfig
-            | RequestKind::UpdateGlobalWhiteAddrsConfig
-            | RequestKind::CreateUser
-            | RequestKind::UpdateUser
-            | RequestKind::DeleteUser
-            | RequestKind::CreateAcl
-            | RequestKind::UpdateAcl
-            | RequestKind::DeleteAcl
-            | RequestKind::TransferLeader
+        RequestCode::SendMessage
+            | RequestCode::SendMessageV2
+            | RequestCode::SendBatchMessage
+            | RequestCode::ConsumerSendMsgBack
+            | RequestCode::EndTransaction
+            | RequestCode::UpdateConsumerOffset
+            | RequestCode::LockBatchMq
+            | RequestCode::UnlockBatchMq
+            | RequestCode::PopMessage
+            | RequestCode::AckMessage
+            | RequestCode::BatchAckMessage
+            | RequestCode::ChangeInvisibleTime
+            | RequestCode::RecallMessage
+            | RequestCode::UpdateAndCreateAclConfig
+            | RequestCode::DeleteAclConfig
+            | RequestCode::UpdateGlobalWhiteAddrsConfig
+            | RequestCode::CreateUser
+            | RequestCode::UpdateUser
+            | RequestCode::DeleteUser
+            | RequestCode::CreateAcl
+            | RequestCode::UpdateAcl
+            | RequestCode::DeleteAcl
+            | RequestCode::TransferLeader
     )
 }

@@ -13,7 +13,7 @@ use rmq_consensus::leader::Leadership;
 use rmq_consensus::transport::{CLIENT_ADDRESS, for_broker};
 use rmq_consensus::types::MemberId;
 use rmq_protocol::frame::{Frame, Reply, Request};
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_remoting::connection::Connection;
 
@@ -45,8 +45,7 @@ pub async fn watch(broker: Arc<Broker>, place: GroupPlace) {
 
         let remote_leader = leader.filter(|leader| *leader != place.member.storage.member);
         if remote_leader.is_none() || resolved != Some((term, remote_leader)) {
-            let serves =
-                leader.is_some() && remote_leader.is_none() && !broker.settings().is_slave();
+            let serves = leader.is_some() && remote_leader.is_none() && !broker.config().is_slave();
             publish(&place, if serves { Master::Here } else { Master::Unknown });
             resolved = None;
         }
@@ -94,7 +93,7 @@ fn publish(place: &GroupPlace, new: Master) {
 
 /// Requests the client address of `leader`, and retries until that succeeds.
 async fn address_of(place: &GroupPlace, registration: &Registration, leader: MemberId) -> String {
-    let request = for_broker(&Request::of(RequestKind::Other(ASK_MASTER)));
+    let request = for_broker(&Request::of(RequestCode::Other(ASK_MASTER)));
     let mut pause = MIN_PAUSE;
     loop {
         tokio::time::sleep(pause).await;

@@ -88,10 +88,10 @@ impl JoinPlan {
         was_master: bool,
         on_wait: Option<oneshot::Sender<()>>,
     ) -> Result<Self, StartError> {
-        let mut journal = open_raft_log(&broker.settings()).map_err(failed)?;
+        let mut journal = open_raft_log(&broker.config()).map_err(failed)?;
         let slot = acquire_slot(broker, &mut journal, was_master, on_wait).await.map_err(failed)?;
         broker.registration.pair.get_or_init(|| slot.pair.clone());
-        let group = slot.group(broker.settings().ha_address());
+        let group = slot.group(broker.config().ha_address());
         broker.live_config.set_role(BrokerRole::Slave, group.follower_id());
         Ok(Self { group, journal, slot: Some(slot) })
     }
@@ -118,7 +118,7 @@ impl Membership {
         tls: &Arc<ServerTls>,
         clients: Arc<dyn Router>,
     ) -> Result<Self, StartError> {
-        let join_plan = JoinPlan::listed(&broker.settings(), group)?;
+        let join_plan = JoinPlan::listed(&broker.config(), group)?;
         Self::start_with(broker, join_plan, tls, clients).await
     }
 
@@ -151,7 +151,7 @@ impl Membership {
         drop(broker.group.set(place.clone()));
         let role = role::keep(broker.clone(), place.clone(), follower_id, stop.subscribe());
         tasks.spawn(boxed(master::watch(broker.clone(), place.clone())));
-        if broker.settings().group_address.is_some() {
+        if broker.config().group_address.is_some() {
             tasks.spawn(boxed(wake_consumers::run(broker.clone(), place.clone())));
         }
         Ok(Self { _thread: thread, place, server, tasks, role: spawn(role), stop })
@@ -189,7 +189,7 @@ impl Joining {
     async fn join(self) -> Result<(GroupPlace, Server, JoinSet<()>), StartError> {
         let Self { broker, join_plan, tls, clients, held, runtime, stop } = self;
         let JoinPlan { group, journal, slot } = join_plan;
-        let config = broker.settings();
+        let config = broker.config();
         let (work_queue, work) = mpsc::unbounded_channel();
         let settings = BrokerSettings::watch(&broker, work_queue.clone());
         let storage = storage_of(&broker, group.id, journal, &settings, work_queue.clone())?;

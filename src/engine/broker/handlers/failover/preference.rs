@@ -20,7 +20,7 @@ pub async fn run(broker: Arc<Broker>, place: GroupPlace) {
     let member = &place.member;
     loop {
         tokio::time::sleep(PERIOD).await;
-        let config = broker.settings();
+        let config = broker.config();
         let names = config.preferred_leader_id.as_deref().unwrap_or_default().split(';');
         let preferred: Vec<u64> = names.filter_map(member_id).collect();
         drop(config);

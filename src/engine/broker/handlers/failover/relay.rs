@@ -31,7 +31,7 @@ use rmq_consensus::transport::CLIENT_ADDRESS;
 use rmq_protocol::frame::{Frame, Reply, Request};
 use rmq_protocol::headers::messages::pull::PullMessageHeader;
 use rmq_protocol::message::sys_flag::PULL_SUSPEND;
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_remoting::connection::{Connection, Router};
 use rmq_remoting::forwarding::upstream::{LastHeartbeat, Upstream, is_poll, refuse};
@@ -66,7 +66,7 @@ impl PendingRequest {
     /// Whether the request is a pull whose client has offered to wait for messages.
     fn is_long_pull(&self) -> bool {
         let may_wait = |pull: PullMessageHeader| pull.sys_flag & PULL_SUSPEND != 0;
-        matches!(self.frame.request_kind(), RequestKind::PullMessage | RequestKind::LitePullMessage)
+        matches!(self.frame.request_code(), RequestCode::PullMessage | RequestCode::LitePullMessage)
             && self.frame.header().is_ok_and(may_wait)
     }
 }
@@ -299,7 +299,7 @@ impl Relay {
         mut master: watch::Receiver<Master>,
     ) -> Option<Upstream> {
         let connecting = async {
-            let mut begin = Request::of(RequestKind::Other(BEGIN_RELAY));
+            let mut begin = Request::of(RequestCode::Other(BEGIN_RELAY));
             begin.fields.set(CLIENT_ADDRESS, self.client.connection.peer().to_string());
             begin.fields.set(RELAYING_MEMBER, self.group.member.storage.member.to_string());
             let tls = self.broker.registration.tls();
@@ -399,7 +399,7 @@ impl Relay {
                 return if *stopping.borrow() {
                     Ok(())
                 } else {
-                    upstream.close(Some(RequestKind::Other(END_RELAY))).await
+                    upstream.close(Some(RequestCode::Other(END_RELAY))).await
                 };
             }
 
@@ -417,7 +417,7 @@ impl Relay {
                     self.reset();
                     // `MOVE_RELAY` tells the leader that the client has all responses and will
                     // reconnect.
-                    return upstream.close(Some(RequestKind::Other(MOVE_RELAY))).await;
+                    return upstream.close(Some(RequestCode::Other(MOVE_RELAY))).await;
                 }
                 if Instant::now() >= ends_at || (is_done && is_replaced) {
                     return Ok(());

@@ -52,8 +52,7 @@ pub async fn keep(
                 // Takes over the queue locks and the consumers of the previous leader.
                 shared::inherit(&broker, &changes);
                 // After an unplanned change, the consumers behind `groupAddress` have lost their leader.
-                if broker.settings().group_address.is_some() && member.transferred_term().is_none()
-                {
+                if broker.config().group_address.is_some() && member.transferred_term().is_none() {
                     for group in changes.consumers.lock().iter() {
                         cut_off.add(group, |_| true, Instant::now().into_std());
                     }

@@ -39,7 +39,7 @@ impl BrokerSettings {
     pub fn watch(broker: &Arc<Broker>, work_queue: UnboundedSender<Work>) -> Arc<Self> {
         let this = Arc::new(Self {
             broker: Arc::downgrade(broker),
-            changes: Arc::new(Changes::new(work_queue, group_timing(&broker.settings()))),
+            changes: Arc::new(Changes::new(work_queue, group_timing(&broker.config()))),
             keys: OnceLock::new(),
         });
 
@@ -55,7 +55,7 @@ impl BrokerSettings {
         if let Some(acl) = &broker.acl {
             let broker = this.broker.clone();
             acl.follow_role(Box::new(move || {
-                let leader = broker.upgrade().filter(|broker| !broker.settings().is_slave())?;
+                let leader = broker.upgrade().filter(|broker| !broker.config().is_slave())?;
                 Some(leader.group.get()?.member.voters().len())
             }));
         }

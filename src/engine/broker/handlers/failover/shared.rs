@@ -113,7 +113,7 @@ pub fn inherit(broker: &Broker, changes: &Changes) {
 pub fn record_client_changes(broker: &Broker, now: Instant, expires: bool) {
     let group = broker.group.get();
     let changed = broker.consumers.take_changed();
-    if group.is_some() && broker.settings().is_slave() {
+    if group.is_some() && broker.config().is_slave() {
         return;
     }
     let unlocked = if expires { broker.order_locks.take_expired(now) } else { Vec::new() };

@@ -11,7 +11,7 @@ use crate::state::online::consumers::Consumers;
 use rmq_consensus::transport::for_broker;
 use rmq_protocol::frame::{Frame, Reply, Request};
 use rmq_protocol::names::{ClientId, GroupName};
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_util::tasks::spawn;
 
 /// Request code, sent with [`for_broker`]: asks a member to notify the consumers in the body.
@@ -56,7 +56,7 @@ pub fn record_cut_off(consumers: &Consumers, cut_off: &CutOff, connection: u64) 
 
 fn notify_other_members(place: &GroupPlace, batch: &[(GroupName, ClientId)]) {
     let Ok(body) = serde_json::to_vec(batch) else { return };
-    let request = for_broker(&Request::of(RequestKind::Other(WAKE)).with_body(body));
+    let request = for_broker(&Request::of(RequestCode::Other(WAKE)).with_body(body));
     let local_id = place.member.storage.member;
     let silent = place.member.silent_members();
 

@@ -85,11 +85,8 @@ pub fn identify(
     // A call that another node has forwarded names the client's connection in its headers. With
     // access control, an administrator must have signed that address.
     let origin = Origin::of(headers, client, by_admin);
-    let entrance = if broker.settings().grpc_server_port == 0 {
-        Entrance::Broker
-    } else {
-        Entrance::LocalProxy
-    };
+    let entrance =
+        if broker.config().grpc_server_port == 0 { Entrance::Broker } else { Entrance::LocalProxy };
     let origin = origin.unwrap_or(Origin { ends: connection, hops: 0, is_placed: false, entrance });
     let Ends { peer, local } = origin.ends;
 

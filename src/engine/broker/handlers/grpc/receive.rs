@@ -45,7 +45,7 @@ fn polling_time(call: &Call, request: &ReceiveMessageRequest) -> Result<Duration
     let by_deadline = || Some(remaining?.saturating_sub(*call.session.request_timeout.lock() / 2));
     let requested = request.long_polling_timeout.as_ref().map(duration).or_else(by_deadline);
 
-    let (shortest, longest) = call.broker.settings().polling_limits();
+    let (shortest, longest) = call.broker.config().polling_limits();
     // A broker that gathers messages has applied the limits to the call of the client.
     let shortest = if call.origin.is_placed { Duration::ZERO } else { shortest };
     let wait = requested.unwrap_or(longest).clamp(shortest, longest);
@@ -202,7 +202,7 @@ async fn receive_here(
     group: &str,
     deadline: Instant,
 ) -> Result<Vec<ReceiveMessageResponse>, Status> {
-    let shortest = Duration::from_millis(call.broker.settings().min_invisible_time_mills_for_recv);
+    let shortest = Duration::from_millis(call.broker.config().min_invisible_time_mills_for_recv);
     let invisible_time = match &request.invisible_duration {
         // A push consumer names no time. The broker renews the time while the consumer's path, the
         // `owner` below, is alive.
@@ -327,7 +327,7 @@ async fn delivered(
                 continue;
             }
         };
-        let handle = delivery.handle_of(&message, &call.broker.settings().broker_name);
+        let handle = delivery.handle_of(&message, &call.broker.config().broker_name);
         let mut translated = translate(&message, names.resource.cloned());
         if let Some(properties) = &mut translated.system_properties {
             properties.receipt_handle = Some(handle.to_string());
@@ -350,7 +350,7 @@ async fn dead_letter_undecodable(
 ) {
     let Ok(record) = Record::decode(record) else { return };
     let message = ReceivedMessage::without_body(&record);
-    let handle = delivery.handle_of(&message, &call.broker.settings().broker_name);
+    let handle = delivery.handle_of(&message, &call.broker.config().broker_name);
     if let Err(status) = dead_letter_here(call, names.topic, names.group, &handle).await {
         tracing::warn!(reason = status.message, "the message has not become a dead letter");
     }

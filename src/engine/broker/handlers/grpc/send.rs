@@ -188,14 +188,14 @@ async fn store(
 ) -> Result<SendMessageResponse, Status> {
     let missing = || status(Code::TopicNotFound, format!("the topic {topic} does not exist"));
     let settings = call.broker.topics.get(topic).ok_or_else(missing)?;
-    let max_body = usize::try_from(call.broker.settings().longest_body()).unwrap_or(0);
-    let checks_type = call.broker.settings().enable_topic_message_type_check;
+    let max_body = usize::try_from(call.broker.config().longest_body()).unwrap_or(0);
+    let checks_type = call.broker.config().enable_topic_message_type_check;
 
     let mut limits = CallLimits {
         max_body,
         inflate_budget: MAX_PLAIN_LEN,
         checks_type,
-        config: Arc::clone(&call.broker.settings()),
+        config: Arc::clone(&call.broker.config()),
     };
     let prepared =
         messages.iter().map(|message| Prepared::of(message, &settings, placement, &mut limits));
@@ -240,7 +240,7 @@ async fn store(
     for _ in &prepared {
         let Some((index, result)) = results.recv().await else { break };
         entries[index] = Some(match result {
-            Ok(stored) => prepared[index].entry(&stored, &call.broker.settings().broker_name),
+            Ok(stored) => prepared[index].entry(&stored, &call.broker.config().broker_name),
             Err(refusal) => SendResultEntry { status: Some(refusal), ..SendResultEntry::default() },
         });
     }

@@ -62,7 +62,7 @@ fn lite_quota(
 async fn current_group(broker: &Broker, name: &GroupName) -> Option<Arc<SubscriptionGroupConfig>> {
     let others = &broker.registration.others;
     let master = broker.registration.master().borrow().clone();
-    if broker.settings().is_slave()
+    if broker.config().is_slave()
         && broker.group.get().is_none()
         && let Some(master) = master
         && others.liveness.may_respond(&master)
@@ -78,7 +78,7 @@ async fn current_group(broker: &Broker, name: &GroupName) -> Option<Arc<Subscrip
 /// Completes the settings of a client, and registers it.
 pub async fn accept(call: &Call, mut settings: Settings) -> Result<Settings, Status> {
     let broker = &call.broker;
-    let config = Arc::clone(&broker.settings());
+    let config = Arc::clone(&broker.config());
     let kind = settings.client_type.unwrap_or_default();
     let Ok(kind) = ClientType::try_from(kind) else {
         return Err(status(
@@ -100,7 +100,7 @@ pub async fn accept(call: &Call, mut settings: Settings) -> Result<Settings, Sta
     match &mut settings.pub_sub {
         Some(Role::Publishing(publishing)) => {
             publishing.max_body_size = config.longest_body();
-            publishing.validate_message_type = broker.settings().enable_topic_message_type_check;
+            publishing.validate_message_type = broker.config().enable_topic_message_type_check;
             let backoff = ExponentialBackoff {
                 initial: Some(pause(config.grpc_client_producer_backoff_initial_millis)),
                 max: Some(pause(config.grpc_client_producer_backoff_max_millis)),

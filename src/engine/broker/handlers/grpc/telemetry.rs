@@ -26,7 +26,7 @@ use rmq_protocol::grpc::shared::{Code, Resource};
 use rmq_protocol::headers::clients::ConsumerRunningInfoHeader;
 use rmq_protocol::message::received::ReceivedMessage;
 use rmq_protocol::names::{MessageQueue, QueueId};
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::version::version_name;
 use rmq_remoting::forwarding::streams::{ClientStream, Telemetry};
 use rmq_util::tasks::{boxed, spawn};
@@ -105,11 +105,11 @@ async fn read_commands(
 pub fn send_request(broker: &Broker, session: &Session, request: &Frame) {
     // The client returns the nonce in its response, by which `respond` finds the request.
     let nonce = request.opaque.to_string();
-    match request.request_kind() {
-        RequestKind::CheckTransactionState => {
-            transaction::send_check(&broker.settings().broker_name, session, request)
+    match request.request_code() {
+        RequestCode::CheckTransactionState => {
+            transaction::send_check(&broker.config().broker_name, session, request)
         }
-        RequestKind::GetConsumerRunningInfo => {
+        RequestCode::GetConsumerRunningInfo => {
             let header = request.header::<ConsumerRunningInfoHeader>();
             if header.is_ok_and(|header| header.jstack_enable) {
                 let command = PrintThreadStackTraceCommand { nonce };
@@ -118,7 +118,7 @@ pub fn send_request(broker: &Broker, session: &Session, request: &Frame) {
                 respond(session, &nonce, &running_info(broker, session, None));
             }
         }
-        RequestKind::ConsumeMessageDirectly => {
+        RequestCode::ConsumeMessageDirectly => {
             let Ok(message) = ReceivedMessage::decode(&request.body_bytes()) else { return };
             let topic = Resource { name: message.topic.to_string(), ..Resource::default() };
             let message = Some(translate(&message, Some(topic)));
@@ -193,7 +193,7 @@ fn running_info(broker: &Broker, session: &Session, jstack: Option<String>) -> C
             let held = ProcessQueueInfo { commit_offset, ..ProcessQueueInfo::default() };
             let queue = MessageQueue {
                 topic: topic.topic_name.as_str().into(),
-                broker_name: broker.settings().broker_name.as_str().into(),
+                broker_name: broker.config().broker_name.as_str().into(),
                 queue_id,
             };
             queues.insert(queue, held);

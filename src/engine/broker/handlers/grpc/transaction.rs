@@ -52,7 +52,7 @@ pub async fn end(call: Call, request: EndTransactionRequest) -> Result<StatusRes
     let here = || async {
         // A call for a broker that is not in the route falls back to this broker, which lacks the
         // half message.
-        if !broker.is_empty() && broker != call.broker.settings().broker_name {
+        if !broker.is_empty() && broker != call.broker.config().broker_name {
             return Err(status(
                 Code::ProxyTimeout,
                 format!("{broker} is not in the route of {topic}"),

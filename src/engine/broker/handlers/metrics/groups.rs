@@ -94,7 +94,7 @@ impl GroupLag {
 /// Unlike Apache's broker, rmq also shows groups without members, so that operators notice them and an
 /// autoscaler can start a first member.
 pub fn progress(broker: &Broker, metrics: &mut Metrics) {
-    let all = if broker.settings().is_slave() { Vec::new() } else { all_groups(broker) };
+    let all = if broker.config().is_slave() { Vec::new() } else { all_groups(broker) };
     let mut gauges = |name: &str, help, value: fn(&GroupLag) -> Option<i64>| {
         let values =
             all.iter().filter_map(|(labels, total)| Some((labels.clone(), value(total)? as f64)));
@@ -122,7 +122,7 @@ pub fn progress(broker: &Broker, metrics: &mut Metrics) {
 
 fn paused_groups(broker: &Broker, metrics: &mut Metrics) {
     let mut paused = Vec::new();
-    if !broker.settings().is_slave() {
+    if !broker.config().is_slave() {
         for (group, settings) in broker.groups.snapshot().entries {
             if !settings.consume_enable {
                 paused.push((vec![("consumer_group", group.to_string())], 1.0));

@@ -26,7 +26,7 @@ const ELECTION_TIME: Duration = Duration::from_secs(4);
 
 impl Monitored for Broker {
     fn is_monitored(&self) -> bool {
-        self.settings().monitor_enable
+        self.config().monitor_enable
     }
 
     fn failure(&self) -> Option<String> {
@@ -34,7 +34,7 @@ impl Monitored for Broker {
     }
 
     fn labels(&self) -> Labels {
-        let config = self.settings();
+        let config = self.config();
         vec![
             ("cluster", config.broker_cluster_name.clone()),
             ("node_type", "broker".to_owned()),
@@ -43,7 +43,7 @@ impl Monitored for Broker {
     }
 
     fn configured_labels(&self) -> Vec<(String, String)> {
-        self.settings().metrics_label.clone().map(|labels| labels.0).unwrap_or_default()
+        self.config().metrics_label.clone().map(|labels| labels.0).unwrap_or_default()
     }
 
     fn collect(&self, metrics: &mut Metrics) {
@@ -71,7 +71,7 @@ impl Monitored for Broker {
         if matches!(*self.phase.borrow(), Phase::Leaving | Phase::Closing) {
             return Some("the broker is stopping".to_owned());
         }
-        if self.settings().group_address.is_some() {
+        if self.config().group_address.is_some() {
             // Its clients need no name server to stay connected.
             let lacks_leader =
                 self.group.get().is_none_or(|group| group.lacks_master_for(ELECTION_TIME));
@@ -80,7 +80,7 @@ impl Monitored for Broker {
             }
             return None;
         }
-        if !self.settings().is_slave() && self.topics.keeps_producers_away() {
+        if !self.config().is_slave() && self.topics.keeps_producers_away() {
             return Some("the broker is joining its cluster".to_owned());
         }
 
@@ -144,7 +144,7 @@ fn of_group(topic: &TopicName, group: &GroupName) -> Labels {
 /// Adds the gauges of the broker's tables, of replication and of the commit log.
 fn storage(broker: &Broker, metrics: &mut Metrics) {
     let store = &broker.store;
-    let config = broker.settings();
+    let config = broker.config();
     let mut gauge = |name, help, value| metrics.gauge(name, help, value);
     let permission = "Permission of the broker: 4 read, 2 write, 6 both";
     gauge("rocketmq_broker_permission", permission, f64::from(config.broker_permission));

@@ -2,7 +2,7 @@
 
 use crate::state::waiting::workers::{BlockingLanes, Class};
 use crate::stats::requests::{BOUNDS_MS, Exchange, RequestTimes};
-use rmq_protocol::request::kinds::{Execution, RequestKind};
+use rmq_protocol::request::codes::{Execution, RequestCode};
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_util::monitor::{Labels, Metrics};
 
@@ -13,8 +13,8 @@ pub fn times(times: &RequestTimes, metrics: &mut Metrics) {
     metrics.histograms("rocketmq_rpc_latency_milliseconds", help, &BOUNDS_MS, labelled.collect());
 
     for (resource, code) in [
-        ("topic", RequestKind::UpdateAndCreateTopic),
-        ("consumer_group", RequestKind::UpdateAndCreateSubscriptionGroup),
+        ("topic", RequestCode::UpdateAndCreateTopic),
+        ("consumer_group", RequestCode::UpdateAndCreateSubscriptionGroup),
     ] {
         let succeeded = all
             .iter()
@@ -30,7 +30,7 @@ fn labels(exchange: Exchange) -> Labels {
     let (protocol, request, response, may_wait) = match exchange {
         Exchange::Remoting(request, response) => {
             let may_wait = request.execution() == Execution::Pull
-                || matches!(request, RequestKind::PopMessage | RequestKind::Notification);
+                || matches!(request, RequestCode::PopMessage | RequestCode::Notification);
             ("remoting", request.name().to_lowercase(), response.name().to_lowercase(), may_wait)
         }
         Exchange::Grpc(call, code) => {

@@ -83,7 +83,7 @@ pub fn timers(broker: &Broker, events: &[(TopicName, OfTopic)], metrics: &mut Me
 }
 
 pub fn transactions(broker: &Broker, events: &[(TopicName, OfTopic)], metrics: &mut Metrics) {
-    let mut open = if broker.settings().is_slave() {
+    let mut open = if broker.config().is_slave() {
         Default::default()
     } else {
         pending_counts::open_transactions(broker)

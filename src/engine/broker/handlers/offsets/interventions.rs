@@ -78,11 +78,8 @@ pub fn unblock(broker: &Arc<Broker>, _: &Arc<Connection>, request: &Frame) -> Re
     broker.paces.moved(place);
 
     lifecycle::confirm_moves(broker, &group, std::slice::from_ref(&topic))?;
-    let queue = MessageQueue {
-        broker_name: broker.settings().broker_name.as_str().into(),
-        queue_id,
-        topic,
-    };
+    let queue =
+        MessageQueue { broker_name: broker.config().broker_name.as_str().into(), queue_id, topic };
     reset_queue_in_members(&broker.consumers, group, queue, offset.plus(1));
     Ok(Reply::success())
 }

@@ -53,7 +53,7 @@ pub fn commit(
 
     // A slave remembers the consumed range, and reports it to its master later. The range of a new
     // group begins at 0 if the broker lets new groups start there.
-    if broker.settings().is_slave() && broker.group.get().is_none() {
+    if broker.config().is_slave() && broker.group.get().is_none() {
         let is_first = offsets.get(group, topic, queue).is_none() && broker.is_young(topic, queue);
         offsets.commit_on_slave((group, topic, queue), is_first.then_some(QueueOffset(0)), offset);
     } else {
@@ -139,7 +139,7 @@ fn is_operator_commit(
 /// The response to an operator's commit waits until the offset is saved, if losing the commit would skip
 /// messages. In a failover group, the response always waits until a majority has the offset.
 pub(crate) fn serve_update(broker: &Arc<Broker>, connection: &Arc<Connection>, request: Frame) {
-    let may_move = !request.is_oneway() && !broker.settings().is_slave();
+    let may_move = !request.is_oneway() && !broker.config().is_slave();
     let header = if may_move { request.header::<UpdateConsumerOffsetHeader>().ok() } else { None };
     let moved = header
         // The clients of light queues commit without being members.

@@ -25,7 +25,7 @@ use rmq_protocol::headers::clients::ConsumerStatusHeader;
 use rmq_protocol::headers::offsets::{ResetOffsetHeader, ResetQueueHeader};
 use rmq_protocol::light::is_light_queue;
 use rmq_protocol::names::{BrokerName, MessageQueue, QueueId, QueueOffset};
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::{NO_REMARK, ResponseCode};
 use rmq_protocol::version::Language;
 use rmq_remoting::connection::Connection;
@@ -69,7 +69,7 @@ pub fn reset(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Re
     }
 
     let body = ResetOffsetBody { offset_table };
-    if !broker.settings().is_slave() {
+    if !broker.config().is_slave() {
         let has_pull_consumer = has_pull_consumer(&broker.consumers, &header);
         let stage = if has_pull_consumer { Stage::NotNotified } else { Stage::Notified };
         move_group(broker, &header, &body, stage)?;
@@ -133,7 +133,7 @@ pub(super) fn send_reset(
             Language::Cpp => body.encode_list(),
             _ => body.encode(),
         };
-        let request = Request::with_header(RequestKind::ResetConsumerClientOffset, header);
+        let request = Request::with_header(RequestCode::ResetConsumerClientOffset, header);
         member.connection.send_oneway(&request.with_body(body));
     }
 }
@@ -151,7 +151,7 @@ fn reset_in_broker(
     offset: Option<QueueOffset>,
 ) -> Result<Reply, Reply> {
     let ResetOffsetHeader { topic, group, .. } = header;
-    let config = broker.settings();
+    let config = broker.config();
     if config.is_slave() {
         return Err(Reply::refuse(ResponseCode::SystemError, "offsets are reset on the master"));
     }
@@ -220,7 +220,7 @@ fn targets(broker: &Broker, header: &ResetOffsetHeader) -> Result<QueueMap<Queue
         ))
     })?;
 
-    let broker_name = BrokerName::from(broker.settings().broker_name.as_str());
+    let broker_name = BrokerName::from(broker.config().broker_name.as_str());
     let mut offsets = QueueMap::default();
     let committed = broker.offsets.of_group(group, topic);
     // Broadcasting members commit no offsets.
@@ -234,7 +234,7 @@ fn targets(broker: &Broker, header: &ResetOffsetHeader) -> Result<QueueMap<Queue
         let requested = if header.timestamp == END_OF_QUEUE {
             broker.store.max_offset(topic, queue_id)
         } else {
-            broker.store.search_time(topic, queue_id, header.timestamp)?
+            broker.store.offset_by_time(topic, queue_id, header.timestamp)?
         };
         let target = if header.is_force { requested } else { requested.min(current) };
         let broker_name = broker_name.clone();
@@ -267,7 +267,7 @@ fn ask_members(
     let only = header.client_addr.clone().filter(|client| !client.trim().is_empty());
     let header = ConsumerStatusHeader { client_addr: None, ..header };
     let status_request =
-        Arc::new(Request::with_header(RequestKind::GetConsumerStatusFromClient, &header));
+        Arc::new(Request::with_header(RequestCode::GetConsumerStatusFromClient, &header));
     let mut calls = JoinSet::new();
     for member in members {
         if only.as_ref().is_none_or(|only| *only == member.client_id) {

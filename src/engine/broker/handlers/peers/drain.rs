@@ -31,7 +31,7 @@ impl Broker {
     /// messages, and on a slave. The leader of a group hands over, and then serves the clients that still
     /// use its address, for up to `groupDrainSeconds`.
     pub async fn drain(self: &Arc<Self>) {
-        let config = self.settings();
+        let config = self.config();
         let time = Duration::from_secs(config.drain_seconds.max(0).unsigned_abs().into());
         let until = Instant::now() + time;
         if let Some(group) = self.group.get() {

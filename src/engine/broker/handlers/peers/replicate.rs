@@ -25,13 +25,13 @@ pub fn listen(broker: &Arc<Broker>, config: &BrokerConfig) -> Result<Option<Mast
     let address = listen_address(config, config.ha_listen_port)?;
     let settings = {
         let broker = broker.clone();
-        move || master_settings(&broker.settings())
+        move || master_settings(&broker.config())
     };
     let store = broker.store.clone();
     let acknowledged = broker.acknowledged.clone();
     let admission = {
         let broker = broker.clone();
-        move |peer| admission(&broker.settings(), broker.acl.clone(), peer)
+        move |peer| admission(&broker.config(), broker.acl.clone(), peer)
     };
 
     let bound = Master::bind(address, store, acknowledged, settings, admission);
@@ -65,7 +65,7 @@ fn master_settings(config: &BrokerConfig) -> MasterSettings {
 /// Returns a function that copies the master's log until `stop` is true or its sender is dropped.
 /// The function blocks, so it needs its own thread.
 pub fn following(broker: &Broker, stop: watch::Receiver<bool>) -> impl FnOnce() + Send + 'static {
-    let config = broker.settings();
+    let config = broker.config();
     let settings = SlaveSettings {
         heartbeat: ms(config.ha_send_heartbeat_interval),
         housekeeping: ms(config.ha_housekeeping_interval),

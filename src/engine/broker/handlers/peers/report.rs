@@ -90,7 +90,7 @@ pub fn handle(broker: &Broker, connection: &Connection, request: &Frame) -> Resu
             acl.consider(Some(report.member), &offer);
         }
 
-        if broker.settings().is_slave() {
+        if broker.config().is_slave() {
             // The follower would replace the moves and losses of entries that this member lacks.
             let remark = "this member does not lead its group";
             return Err(Reply::refuse(ResponseCode::ServiceNotAvailable, remark));
@@ -105,7 +105,7 @@ pub fn handle(broker: &Broker, connection: &Connection, request: &Frame) -> Resu
         }));
     }
 
-    if !broker.settings().is_slave() && Caller::of(&broker.acl, connection, request).is_broker() {
+    if !broker.config().is_slave() && Caller::of(&broker.acl, connection, request).is_broker() {
         record_first_pulls(broker, connection, &report.first_pulls);
         for consumed in report.consumed {
             continue_after(broker, connection, consumed);

@@ -25,7 +25,7 @@ impl RoleTasks {
     pub fn start(broker: &Arc<Broker>) -> Self {
         let stop = watch::Sender::new(false);
         let mut tasks = JoinSet::new();
-        let config = broker.settings();
+        let config = broker.config();
         if config.is_slave() {
             // The log of a group is not copied from a master.
             if !config.enable_dleger_commit_log {

@@ -37,7 +37,7 @@ use rmq_protocol::bodies::{Body, BodyError};
 use rmq_protocol::frame::Request;
 use rmq_protocol::headers::rmq_only::WITH_AGES;
 use rmq_protocol::names::{PhysicalOffset, TopicName};
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_remoting::client::Client;
 use rmq_remoting::connection::{CallError, NoRequests};
@@ -107,7 +107,7 @@ pub async fn run(broker: Arc<Broker>, mut stop: watch::Receiver<bool>) {
     let mut copied = SyncState::default();
     loop {
         let registered = master.borrow_and_update().clone();
-        let is_member = broker.settings().enable_dleger_commit_log;
+        let is_member = broker.config().enable_dleger_commit_log;
         // The name servers can still name a former leader, which lacks the latest entries.
         let address = if is_member { serving_leader(&broker) } else { registered };
         let mut pause = if is_member { GROUP_PERIOD } else { PERIOD };
@@ -153,7 +153,7 @@ async fn copy_all(
     // Read in every round, because the accounts may have changed.
     let credentials = broker.acl.as_ref().and_then(|acl| acl.own_credentials());
     let client = Client::secured(Arc::new(NoRequests), credentials, broker.registration.tls());
-    let is_member = broker.settings().enable_dleger_commit_log;
+    let is_member = broker.config().enable_dleger_commit_log;
     let trust = if is_member { Trust::Always } else { Trust::wait(broker).await? };
     let mut round = Round { broker, client: &client, master, trust, first_error: None };
     let result = round.copy(is_member, copied).await;
@@ -371,7 +371,7 @@ impl Round<'_> {
     async fn request_queue_ends(&self) -> Result<Page, CopyError> {
         let mut all = Page { has_more: true, ..Page::default() };
         while all.has_more {
-            let mut request = Request::of(RequestKind::GetAllConsumerOffset);
+            let mut request = Request::of(RequestCode::GetAllConsumerOffset);
             request.fields.set(queue_ends::FIELD, all.queue_ends.len().to_string());
             let page = Page::decode(&self.call(&request).await?)?;
             all.log_end = page.log_end;
@@ -385,8 +385,8 @@ impl Round<'_> {
         let mut responses = Vec::new();
         for code in table.requests {
             responses.push(match code {
-                RequestKind::GetAllConsumerOffset => self.report(false).await?,
-                RequestKind::GetAllTopicConfig => {
+                RequestCode::GetAllConsumerOffset => self.report(false).await?,
+                RequestCode::GetAllTopicConfig => {
                     let mut request = Request::of(*code);
                     request.fields.set(WITH_AGES, true.to_string());
                     self.call(&request).await?
@@ -405,7 +405,7 @@ impl Round<'_> {
             _ => self.blocking(move |broker| Report::of(broker, needs_tables)).await?,
         };
 
-        let request = Request::of(RequestKind::GetAllConsumerOffset).with_body(report.encode());
+        let request = Request::of(RequestCode::GetAllConsumerOffset).with_body(report.encode());
         self.trust.check(self.broker)?;
         let offsets = self.call(&request).await?;
         self.broker.offsets.forget_reported(&report.consumed);
@@ -416,7 +416,7 @@ impl Round<'_> {
     }
 
     async fn runtime_info(&self) -> Result<KvTable, CopyError> {
-        let response = self.call(&Request::of(RequestKind::GetBrokerRuntimeInfo)).await?;
+        let response = self.call(&Request::of(RequestCode::GetBrokerRuntimeInfo)).await?;
         Ok(KvTable::decode(&response)?)
     }
 

@@ -19,8 +19,8 @@ use crate::state::waiting::busy::{OVERLOAD, busy};
 use rmq_protocol::frame::{Frame, Head, Reply};
 use rmq_protocol::headers::messages::pop::{ALL_QUEUES, PopMessageHeader, PopMessageReply};
 use rmq_protocol::names::{ClientId, RETRY_TOPIC_PREFIX};
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::ext::{FieldSink, Header, Spelling};
-use rmq_protocol::request::kinds::RequestKind;
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_remoting::connection::Connection;
 use rmq_util::tasks::spawn;
@@ -34,9 +34,9 @@ pub fn serve(broker: &Arc<Broker>, connection: &Arc<Connection>, request: Frame)
     let broker = broker.clone();
     let connection = connection.clone();
     spawn(async move {
-        let reply = match request.request_kind() {
-            RequestKind::PeekMessage => peek::peek(&broker, &connection, &request).await,
-            RequestKind::Notification => peek::notify(&broker, &connection, &request).await,
+        let reply = match request.request_code() {
+            RequestCode::PeekMessage => peek::peek(&broker, &connection, &request).await,
+            RequestCode::Notification => peek::notify(&broker, &connection, &request).await,
             _ => match deliver(&broker, &connection, &request).await {
                 Ok(()) => return drop(reservation),
                 Err(refusal) => Err(refusal),

@@ -53,7 +53,7 @@ pub async fn peek(
     let broker = broker.clone();
     let max = max_msg_nums.clamp(1, MAX_MESSAGES);
     let read =
-        spawn_blocking(move || Backlog::of(&broker, &progress).read(only, max, &broker.settings()))
+        spawn_blocking(move || Backlog::of(&broker, &progress).read(only, max, &broker.config()))
             .await;
     let (body, rest_num) =
         read.map_err(|panic| Reply::refuse(ResponseCode::SystemError, panic.to_string()))?;

@@ -58,7 +58,7 @@ async fn assign(broker: &Arc<Broker>, request: &Frame) -> Result<Reply, Reply> {
 
     let mut queues = Vec::new();
     let route = broker.announcer().known_route(topic, Some(Duration::ZERO)).await;
-    let local_route = || Some(own_route(&broker.settings(), &*broker.topics.get(topic)?).into());
+    let local_route = || Some(own_route(&broker.config(), &*broker.topics.get(topic)?).into());
     let unknown = || {
         Reply::refuse(
             ResponseCode::TopicNotExist,
@@ -134,7 +134,7 @@ pub fn set(broker: &Broker, connection: &Arc<Connection>, request: &Frame) -> Re
     let ReceiveModeBody { consumer_group, mode, topic } = ReceiveModeBody::decode(request.body())?;
     let refuse = |remark: &'static str| Reply::refuse(ResponseCode::SystemError, remark);
 
-    let group = broker.groups.get_or_create(&broker.settings(), &consumer_group);
+    let group = broker.groups.get_or_create(&broker.config(), &consumer_group);
     let mut group = (*group.ok_or_else(|| refuse("the group does not exist"))?).clone();
     match mode {
         ReceiveMode::Pull => drop(group.pop_topics.remove(&topic)),
@@ -146,7 +146,7 @@ pub fn set(broker: &Broker, connection: &Arc<Connection>, request: &Frame) -> Re
 
     tracing::info!(group = %consumer_group, %topic, ?mode, from = %connection.peer(), "group receives differently");
     broker.groups.put(group);
-    receive_modes::hand_over(&broker.groups, &broker.settings());
+    receive_modes::hand_over(&broker.groups, &broker.config());
     confirm(broker)?;
     Ok(Reply::success())
 }

@@ -29,7 +29,7 @@ pub fn delay(
         wanted: limits.max_messages.min(limits.memory_count) as i64,
         waiting: broker.store.max_offset(&header.topic, header.queue_id).since(header.queue_offset),
     };
-    let setting_ms = broker.settings().gather_messages_millis;
+    let setting_ms = broker.config().gather_messages_millis;
     let Some(pause) = broker.keeping_up.pause(&header.consumer_group, arriving, setting_ms) else {
         return false;
     };

@@ -41,7 +41,7 @@ impl PullFilters {
             // The broker ignores a heartbeat that a newer heartbeat of the same member has overtaken.
             0 if checked.is_from(connection) || checked.is_same(&registered) => checked,
             // The member's SQL filter is not used while `enablePropertyFilter` is off.
-            0 if registered.needs_record() && !broker.settings().enable_property_filter => checked,
+            0 if registered.needs_record() && !broker.config().enable_property_filter => checked,
             0 => registered,
             // The pull carries its own filter.
             _ => checked,

@@ -109,7 +109,7 @@ fn create_group_and_serve(
     run_blocking(broker, connection, frame, move |broker, connection, frame| {
         let created =
             frame.header::<PullMessageHeader<'_>>().map_err(Reply::from).and_then(|header| {
-                create_group(&broker.groups, &broker.settings(), &header.consumer_group)
+                create_group(&broker.groups, &broker.config(), &header.consumer_group)
             });
         match created {
             Ok(()) => serve_on(broker, connection, frame, attempt, Thread::OfConnection),
@@ -142,7 +142,7 @@ fn run(
     let header: PullMessageHeader<'_> = frame.header()?;
 
     broker.long_polls.check_open()?;
-    let config = broker.settings();
+    let config = broker.config();
     let (topic_config, group, filter) = check(broker, &config, &header, connection.peer(), Pull)?;
     if is_light_queue(&header.topic) {
         let pull = LightPull { broker, connection, frame, header: &header, attempt, thread };
@@ -380,7 +380,7 @@ fn record_suggested_slave(
     header: &PullMessageHeader<'_>,
     reply: &PullMessageReply,
 ) {
-    if reply.suggest_which_broker_id != MASTER_ID && !broker.settings().is_slave() {
+    if reply.suggest_which_broker_id != MASTER_ID && !broker.config().is_slave() {
         let place = (&*header.consumer_group, &*header.topic, header.queue_id);
         positions::record_read_on_slave(broker, connection, place, reply.next_begin_offset);
     }

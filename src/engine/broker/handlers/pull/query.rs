@@ -34,7 +34,7 @@ use rmq_protocol::request::ext::Header;
 use rmq_protocol::request::responses::{NO_REMARK, ResponseCode};
 use rmq_protocol::version::VERSION_5;
 use rmq_remoting::connection::Connection;
-use rmq_store::{Store, StoreErrorKind, Unit};
+use rmq_store::{Store, StoreError, Unit};
 use rmq_util::clock::TimestampMs;
 
 /// Maximum time that a response waits for dispatch, which usually takes a few milliseconds.
@@ -49,7 +49,7 @@ const HEADER_RESERVE: usize = 64 * 1024;
 /// QUERY_MESSAGE (12). With `indexType=T`, the key is a tag.
 pub fn by_key(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
     let header: QueryMessageHeader = request.header()?;
-    let config = broker.settings();
+    let config = broker.config();
     // A query by unique key ignores the number in the request.
     let wanted = match header.unique_key {
         Some(true) => config.default_query_max_num,
@@ -67,7 +67,7 @@ pub fn by_key(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<R
     // A search by tag reads the index only to report where it ends.
     let index_limit = if is_tag { 0 } else { limit + usize::from(reports_more) };
     let (mut found, failure) =
-        broker.store.search_index((&header.topic, &header.key), index_limit, (begin, end));
+        broker.store.query_index(&header.topic, &header.key, index_limit, begin, end);
     if let Some(error) = failure {
         return Err(error.into());
     }
@@ -127,12 +127,7 @@ pub fn by_id(
             return Err(Reply::refuse(ResponseCode::SystemError, remark));
         }
         Ok(Some(record)) => record,
-        Err(error)
-            if matches!(
-                error.kind(),
-                StoreErrorKind::Io { .. } | StoreErrorKind::Unavailable(_)
-            ) =>
-        {
+        Err(error @ (StoreError::Io { .. } | StoreError::Unavailable { .. })) => {
             return Err(error.into());
         }
         found => {
@@ -229,7 +224,7 @@ pub fn search_offset(
     // since the time, or for the last one until then; before 5.2, they name no boundary.
     Ok(offset_reply(match request.fields().get("boundaryType")? {
         None if request.version < VERSION_5 && light.is_none() => {
-            broker.store.search_time(&topic, queue_id, timestamp)?
+            broker.store.offset_by_time(&topic, queue_id, timestamp)?
         }
         Some(boundary) if boundary.eq_ignore_ascii_case("upper") => {
             since(TimestampMs(timestamp.0.saturating_add(1)))?.plus(-1).max(QueueOffset(0))

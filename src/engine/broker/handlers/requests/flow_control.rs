@@ -24,7 +24,7 @@ const LONGEST_PAUSE: Duration = Duration::from_millis(200);
 /// Checks waiting requests until `stop` is true.
 pub async fn run(broker: Arc<Broker>, mut stop: watch::Receiver<bool>) {
     loop {
-        let pause = reject_overdue_requests(&broker.store, &broker.blocking, &broker.settings());
+        let pause = reject_overdue_requests(&broker.store, &broker.blocking, &broker.config());
         tokio::select! {
             () = tokio::time::sleep(pause) => {}
             _ = stop.wait_for(|stop| *stop) => return,

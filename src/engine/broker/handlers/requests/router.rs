@@ -27,7 +27,7 @@ use crate::state::failover::GroupPlace;
 use crate::state::failover::fitness::ASK_FIT;
 use crate::stats::requests::{Exchange, RequestTimes};
 use rmq_protocol::frame::{Frame, Reply};
-use rmq_protocol::request::kinds::{Execution, RequestKind, for_each_kind};
+use rmq_protocol::request::codes::{Execution, RequestCode, for_each_request};
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_protocol::request::signature::ACCESS_KEY;
 use rmq_remoting::connection::{Connection, ResponseLog, Router};
@@ -86,11 +86,11 @@ macro_rules! run_by_code {
     ([$request:ident $broker:ident $connection:ident $sends:ident]
         $($code:literal $name:ident $apache:literal $execution:ident
         namesrv $n:tt broker $handler:tt client $c:tt;)*) => {
-        match $request.request_kind() {
-            $( RequestKind::$name => {
+        match $request.request_code() {
+            $( RequestCode::$name => {
                 run!($execution $handler $request $broker $connection $sends)
             } )*
-            RequestKind::Other(_) => refuse_unknown($connection, &$request),
+            RequestCode::Other(_) => refuse_unknown($connection, &$request),
         }
     };
 }
@@ -150,7 +150,7 @@ impl BrokerRouter {
                 tracing::debug!(code = request.code, %peer, reason, "not allowed");
                 let account = request.fields().get(ACCESS_KEY).ok().flatten();
                 broker.audit.refused(
-                    request.request_kind().name(),
+                    request.request_code().name(),
                     account.as_deref(),
                     connection.peer(),
                     &reason,
@@ -159,7 +159,7 @@ impl BrokerRouter {
             }
         }
 
-        if self.port == Port::Vip && request.request_kind().execution() == Execution::Pull {
+        if self.port == Port::Vip && request.request_code().execution() == Execution::Pull {
             return refuse_unknown(connection, &request);
         }
 
@@ -194,7 +194,7 @@ impl BrokerRouter {
             (Port::Group, ASK_FIT) => {
                 Some(preference::handle_fitness_request(group, &broker.store))
             }
-            (Port::Group, _) => master::handle_address_request(group, &broker.settings(), request),
+            (Port::Group, _) => master::handle_address_request(group, &broker.config(), request),
             (Port::Main, BEGIN_RELAY) => {
                 Some(master::begin_relay(group, connection, request).into())
             }
@@ -209,14 +209,13 @@ impl BrokerRouter {
                 Some(Reply::success())
             }
             _ => {
-                let code = request.request_kind();
+                let code = request.request_code();
                 let transfers_messages =
                     matches!(code.execution(), Execution::Send | Execution::Pull)
-                        || code == RequestKind::PopMessage;
+                        || code == RequestCode::PopMessage;
                 let is_direct = || {
                     !connection.is_relayed()
-                        && i32::from(connection.local().port())
-                            != broker.settings().group_listen_port
+                        && i32::from(connection.local().port()) != broker.config().group_listen_port
                 };
                 // A former leader that stops waits for these clients. `mark` is true only once for
                 // each connection.
@@ -248,10 +247,10 @@ impl BrokerRouter {
             return group.pass_on(broker, connection, &request, &leader);
         }
 
-        if is_change(request.request_kind()) {
+        if is_change(request.request_code()) {
             broker.audit.begin(connection, &request, broker.acl.is_some());
         }
-        for_each_kind!(run_by_code request broker connection sends)
+        for_each_request!(run_by_code request broker connection sends)
     }
 }
 
@@ -263,9 +262,9 @@ struct ResponseRecorder {
 
 impl ResponseLog for ResponseRecorder {
     fn answered(&self, connection: u64, request: &Frame, result: ResponseCode, took: Duration) {
-        let code = request.request_kind();
+        let code = request.request_code();
         self.times.add(Exchange::Remoting(code, result), took, 1);
-        if is_change(code) || code == RequestKind::UpdateConsumerOffset {
+        if is_change(code) || code == RequestCode::UpdateConsumerOffset {
             self.audit.answered(connection, request, result);
         }
     }
@@ -288,7 +287,7 @@ impl Router for BrokerRouter {
         let mut sends = SendGroup::new(&self.broker, connection, frames);
         // Responses to sends are short, so sends are handled even if the client has not read earlier
         // responses.
-        let may_be_long = |request: &Frame| request.request_kind().execution() != Execution::Send;
+        let may_be_long = |request: &Frame| request.request_code().execution() != Execution::Send;
         connection.hand_over(frames, may_be_long, |request| {
             self.handle_one(connection, request, &mut sends);
         });
@@ -303,7 +302,7 @@ impl Router for BrokerRouter {
         if let Some(group) = self.broker.group.get() {
             group.history.lock().users.remove(&connection.id());
             let was_relayed = group.cut_off.relays.lock().remove(&connection.id()).is_some();
-            if was_relayed && !self.broker.settings().is_slave() {
+            if was_relayed && !self.broker.config().is_slave() {
                 wake_consumers::record_cut_off(
                     &self.broker.consumers,
                     &group.cut_off,

@@ -24,7 +24,7 @@ use rmq_protocol::frame::{FLAG_RESPONSE, Frame, Head, HeaderForm, Reply};
 use rmq_protocol::headers::messages::send::SendMessageHeader;
 use rmq_protocol::message::properties::{property, property_value};
 use rmq_protocol::message::record::OffsetMessageIds;
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_protocol::version::{Language, VERSION_5};
 use rmq_remoting::connection::Connection;
@@ -39,7 +39,7 @@ struct SendContext {
     form: HeaderForm,
     opaque: i32,
     is_oneway: bool,
-    code: RequestKind,
+    code: RequestCode,
     /// The id of the message, which clients of RocketMQ 5 get as `transactionId`.
     id: Option<Box<str>>,
 }
@@ -84,11 +84,11 @@ pub fn add(group: &mut SendGroup<'_>, request: Frame) {
 /// Decodes a send request.
 pub fn outgoing<'f>(connection: &Connection, request: &'f Frame) -> Result<Outgoing<'f>, Reply> {
     let header: SendMessageHeader<'f> = request.header()?;
-    let code = request.request_kind();
-    let is_single = matches!(code, RequestKind::SendMessage | RequestKind::SendMessageV2);
+    let code = request.request_code();
+    let is_single = matches!(code, RequestCode::SendMessage | RequestCode::SendMessageV2);
     Ok(Outgoing {
         // The C++ client sends batches with the code of single messages.
-        is_batch: header.batch || code == RequestKind::SendBatchMessage,
+        is_batch: header.batch || code == RequestCode::SendBatchMessage,
         header,
         body: request.body(),
         retrying_version: is_single.then_some(request.version),
@@ -152,7 +152,7 @@ impl<'b> SendGroup<'b> {
             form: request.form,
             opaque: request.opaque,
             is_oneway,
-            code: request.request_kind(),
+            code: request.request_code(),
             id,
         };
 
@@ -207,7 +207,7 @@ impl Producer for ResponseWriter {
     type Request = SendContext;
 
     fn respond(&self, when: When, all: impl FnOnce(Respond<'_, SendContext>)) {
-        let config = self.broker.settings();
+        let config = self.broker.config();
         let ids = &self.broker.message_ids;
         // Sends that were read together mostly have the same response code, and are counted together.
         let mut series: SmallVec<[(Exchange, u64); 2]> = SmallVec::new();

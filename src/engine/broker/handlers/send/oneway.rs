@@ -15,7 +15,7 @@ use crate::state::waiting::oneway::BacklogKey;
 use crate::stats::requests::Exchange;
 use crate::{Broker, Phase};
 use rmq_protocol::frame::Frame;
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_remoting::connection::Connection;
 use rmq_util::tasks::boxed;
 
@@ -95,7 +95,7 @@ async fn store_batch(
         let send = outgoing(connection, &request).ok();
         // A send that is invalid, or whose topic was deleted meanwhile, gets no result from the store.
         if let Some(Ok(Pace::Exceeded(limit))) =
-            send.map(|send| sends.add(send, request.request_kind(), terms))
+            send.map(|send| sends.add(send, request.request_code(), terms))
         {
             debt = Some(limit.debt);
             backlogs.set_limit(key, limit);
@@ -126,9 +126,9 @@ struct StoredCounter {
 }
 
 impl Producer for StoredCounter {
-    type Request = RequestKind;
+    type Request = RequestCode;
 
-    fn respond(&self, _: When, all: impl FnOnce(Respond<'_, RequestKind>)) {
+    fn respond(&self, _: When, all: impl FnOnce(Respond<'_, RequestCode>)) {
         all(&mut |request, result| {
             let code = result.as_ref().map_or_else(|refusal| refusal.code, |stored| stored.code);
             self.broker.stats.requests.add(Exchange::Remoting(*request, code), Duration::ZERO, 1);

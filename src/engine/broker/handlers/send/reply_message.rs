@@ -20,7 +20,7 @@ use rmq_protocol::headers::messages::reply_message::ReplyMessageHeader;
 use rmq_protocol::message::properties::{property, property_value, with_properties};
 use rmq_protocol::message::record::{Record, body_crc, offset_message_id};
 use rmq_protocol::names::{GroupName, PhysicalOffset, QueueOffset, TopicName};
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_remoting::connection::Connection;
 use rmq_store::Appended;
@@ -33,7 +33,7 @@ const PUSH_TIMEOUT: Duration = Duration::from_secs(10);
 /// Serves a reply: SEND_REPLY_MESSAGE (324), SEND_REPLY_MESSAGE_V2 (325).
 pub fn serve(broker: &Arc<Broker>, connection: &Arc<Connection>, request: Frame) {
     let send = outgoing(connection, &request).map_err(NotAccepted::Refused);
-    match send.and_then(|send| accept((&broker.topics, &broker.groups), &broker.settings(), send)) {
+    match send.and_then(|send| accept((&broker.topics, &broker.groups), &broker.config(), send)) {
         Ok(_) => start_forwarding(broker, connection, request),
         Err(NotAccepted::Refused(refusal)) => connection.reply(&request, &refusal),
         Err(NotAccepted::Unprepared) => {
@@ -66,7 +66,7 @@ fn start_forwarding(broker: &Arc<Broker>, connection: &Arc<Connection>, request:
 /// Pushes the reply, stores it, and then responds. The response code only depends on the push. The
 /// reply is stored even if the push fails.
 async fn forward(broker: Arc<Broker>, connection: Arc<Connection>, request: Frame) {
-    let config = broker.settings();
+    let config = broker.config();
     let send = outgoing(&connection, &request).map_err(NotAccepted::Refused);
     let reply = match send.and_then(|send| accept((&broker.topics, &broker.groups), &config, send))
     {
@@ -141,7 +141,7 @@ async fn push(producers: &Producers, host: SocketAddr, reply: &Accepted<'_>) -> 
         store_timestamp: now,
     };
 
-    let push = Request::with_header(RequestKind::PushReplyMessageToClient, &pushed)
+    let push = Request::with_header(RequestCode::PushReplyMessageToClient, &pushed)
         .with_body(reply.body.to_vec());
     let failed = || format!("push reply message to {requester}fail.");
     let response = target.call(&push, PUSH_TIMEOUT).await.map_err(|_| failed())?;

@@ -73,7 +73,7 @@ fn send_back(
     request: &Frame,
 ) -> Result<Submitted, Reply> {
     let header: SendMessageBackHeader = request.header()?;
-    let config = broker.settings();
+    let config = broker.config();
     let group = Some(&header.group).filter(|group| !group.is_empty());
     let group = group.and_then(|group| broker.groups.get_or_create(&config, group));
     let group = group.ok_or_else(|| group_not_exist(&header.group))?;

@@ -16,7 +16,7 @@ const FLUSH_CHECK: Duration = Duration::from_millis(200);
 /// Saves the progress every `flushDelayOffsetInterval`, after the deliveries that it includes are
 /// flushed.
 pub async fn keep_saved(broker: Arc<Broker>) {
-    let period = broker.settings().flush_delay_offset_interval.max(1).unsigned_abs();
+    let period = broker.config().flush_delay_offset_interval.max(1).unsigned_abs();
     loop {
         tokio::time::sleep(Duration::from_millis(period)).await;
         let Some(table) = broker.delay.unsaved() else { continue };

@@ -16,7 +16,7 @@ use rmq_remoting::connection::Connection;
 /// Apache continues there when it becomes a master.
 pub(crate) fn checkpoint(broker: &Broker, _: &Arc<Connection>, _: &Frame) -> Reply {
     let progress = broker.delay.timer_progress();
-    let slot = i64::from(broker.settings().timer_precision_ms.max(1));
+    let slot = i64::from(broker.config().timer_precision_ms.max(1));
     let time = progress.until.0 / slot * slot;
     let next = progress.next.0;
     let mut body = Vec::new();

@@ -40,7 +40,7 @@ use rmq_protocol::message::properties::{property, property_value, with_propertie
 use rmq_protocol::message::record::{Record, offset_message_id, parse_offset_message_id};
 use rmq_protocol::name_rules::{CHECK_MAX_TIME_TOPIC, HALF_TOPIC, OP_HALF_TOPIC};
 use rmq_protocol::names::{PhysicalOffset, QueueId, QueueOffset};
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_remoting::connection::Connection;
 use rmq_store::{ReadLimits, ReadStatus, Store, StoreError};
@@ -59,7 +59,7 @@ pub async fn run(broker: Arc<Broker>, mut stop: watch::Receiver<bool>) {
     let mut changes = broker.live_config.changes();
     let mut last = Instant::now();
     loop {
-        let interval = broker.settings().transaction_check_interval.max(1).unsigned_abs();
+        let interval = broker.config().transaction_check_interval.max(1).unsigned_abs();
         let pause = Duration::from_millis(interval).saturating_sub(last.elapsed());
         tokio::select! {
             () = tokio::time::sleep(pause) => {}
@@ -224,7 +224,7 @@ impl<'b> Round<'b> {
     /// stores it again for a later round, or ends the round because it is too new.
     fn check_half(&mut self, half: &Record<'_>) -> Result<Verdict, NotDelivered> {
         let broker = self.broker;
-        let config = broker.settings();
+        let config = broker.config();
         let store = &broker.store;
 
         // The lock is held until the copy is recorded, so that no decision arrives in between.
@@ -280,7 +280,7 @@ impl<'b> Round<'b> {
             None => {}
         }
 
-        let longest_ms = i64::from(broker.settings().transaction_max_unasked_hours) * MS_PER_HOUR;
+        let longest_ms = i64::from(broker.config().transaction_max_unasked_hours) * MS_PER_HOUR;
         match producer_for(&broker.producers, broker.acl.as_deref(), half) {
             Some(producer) => self.ask(&mut ledger, half, next_times(times), &producer)?,
             None if old_ms > longest_ms => {
@@ -421,7 +421,7 @@ fn producer_for(
         acl.is_none_or(|acl| {
             let access_key = member.access_key.as_deref();
             let peer = member.connection.peer().ip();
-            let checks = acl.checks(&|| RequestKind::EndTransaction.code().to_string());
+            let checks = acl.checks(&|| RequestCode::EndTransaction.code().to_string());
             acl.check_topic(VerifiedClient { access_key, peer, checks }, topic, Actions::PUB)
                 .is_ok()
         })
@@ -447,7 +447,7 @@ fn ask_producer(producer: &Connection, half: &Record<'_>) {
     let mut body = Vec::new();
     if real.encode(&mut body).is_ok() {
         let request =
-            Request::with_header(RequestKind::CheckTransactionState, &header).with_body(body);
+            Request::with_header(RequestCode::CheckTransactionState, &header).with_body(body);
         producer.send_oneway(&request);
     }
 }

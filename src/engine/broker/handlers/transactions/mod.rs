@@ -21,7 +21,7 @@ use rmq_util::tasks::spawn;
 pub fn end(broker: &Arc<Broker>, connection: &Arc<Connection>, request: Frame) {
     let (header, decision) = match decode(&request) {
         Ok((header, Some(decision))) => (header, decision),
-        Ok(_) if broker.settings().is_slave() => {
+        Ok(_) if broker.config().is_slave() => {
             return connection
                 .reply(&request, &Reply::refuse(ResponseCode::SlaveNotAvailable, NO_REMARK));
         }

@@ -106,7 +106,7 @@ pub fn confirm_progress(
     broker.offsets.touch();
     let has_cursors_saved = save_moves(broker);
     if let Some(place) = broker.group.get()
-        && !broker.settings().is_slave()
+        && !broker.config().is_slave()
     {
         let moved = topics.iter().map(|topic| (topic.clone(), group.clone()));
         place.changes.record_progress(|changed| changed.offsets.extend(moved));

@@ -34,9 +34,8 @@ pub fn begin(broker: &Arc<Broker>, added: Vec<(TopicName, Range<i32>)>) {
             let others = ask_other_brokers(broker.clone(), topic.clone(), deadline);
             incomplete_topics += usize::from(!others.is_complete);
             // The group is created as at its first request, if that is allowed.
-            let is_allowed = |group: &GroupName| {
-                broker.groups.get_or_create(&broker.settings(), group).is_some()
-            };
+            let is_allowed =
+                |group: &GroupName| broker.groups.get_or_create(&broker.config(), group).is_some();
             groups.extend(others.groups.into_iter().filter(is_allowed));
         }
         for group in groups.into_iter().filter(|group| is_of_users(&broker.groups, group)) {
@@ -104,7 +103,7 @@ async fn add_groups_of_others(
     topic: &TopicName,
     groups: &mut Vec<GroupName>,
 ) -> bool {
-    let config = broker.settings();
+    let config = broker.config();
     let mut is_complete = true;
     let brokers = broker.announcer().route(topic).await.unwrap_or_default().broker_datas;
     for address in brokers

@@ -70,7 +70,7 @@ fn load<T: Body>(path: &Path) -> io::Result<Option<T>> {
 
 /// Adopts the offsets of Apache, if it has written its file after rmq. Call it at the start.
 pub fn take_over(broker: &Broker) -> Result<(), StartError> {
-    let config = broker.settings();
+    let config = broker.config();
     let path = config.root().join(OFFSETS_FILE);
     let file = match load::<OffsetsFile>(&path) {
         Ok(Some(file)) if !file.is_from_rmq => file,
@@ -115,7 +115,7 @@ pub fn take_over(broker: &Broker) -> Result<(), StartError> {
 
 /// Writes Apache's file of offsets, if Apache would read it or if it would become outdated.
 pub fn save_offsets(broker: &Broker) {
-    let config = broker.settings();
+    let config = broker.config();
     let is_from_rmq = || {
         let file = load::<OffsetsFile>(&config.root().join(OFFSETS_FILE));
         file.is_ok_and(|file| file.is_some_and(|file| file.is_from_rmq))
@@ -128,7 +128,7 @@ pub fn save_offsets(broker: &Broker) {
 fn write_offsets(broker: &Broker) {
     let offsets = &broker.offsets;
     let file = OffsetsFile::of(offsets.to_table().offset_table, offsets.light.whole().offsets);
-    if let Err(error) = file.save(broker.settings().root()) {
+    if let Err(error) = file.save(broker.config().root()) {
         tracing::warn!(%error, "the offsets are not saved for Apache");
     }
 }
@@ -138,11 +138,11 @@ pub fn hand_over_if_quick(broker: &Broker) {
     let store = &broker.store;
     let log_len = store.max_physical_offset().since(store.min_physical_offset());
     let is_quick = log_len <= QUICK_LOG_LEN && store.light().count() <= QUICK_QUEUES;
-    if !is_quick || !broker.settings().enable_lmq {
+    if !is_quick || !broker.config().enable_lmq {
         return;
     }
 
-    let prepared = Inspector::open(broker.settings().store_config()).and_then(|closed| {
+    let prepared = Inspector::open(broker.config().store_config()).and_then(|closed| {
         if closed.had_light_folders()? { hand_over(closed, &mut drop).map(drop) } else { Ok(()) }
     });
     if let Err(error) = prepared {

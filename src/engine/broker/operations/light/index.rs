@@ -14,7 +14,7 @@ const CATCH_UP: Duration = Duration::from_secs(3);
 
 /// Configures which light queues the store keeps, and whom it wakes for their messages. Call it once.
 pub fn begin(broker: &Broker, pulls: Wakeups) {
-    let config = broker.settings();
+    let config = broker.config();
     let index = broker.store.light();
     if config.enable_lmq && config.enable_multi_dispatch {
         index.include_plain();

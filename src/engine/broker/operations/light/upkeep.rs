@@ -18,7 +18,7 @@ pub async fn run(broker: Arc<Broker>) {
     let began = Instant::now();
     let mut last_expiry = Instant::now();
     loop {
-        let config = Arc::clone(&broker.settings());
+        let config = Arc::clone(&broker.config());
         let period = Duration::from_millis(config.lite_ttl_check_interval.max(100));
         tokio::time::sleep(period.min(TOPICS_PERIOD)).await;
 

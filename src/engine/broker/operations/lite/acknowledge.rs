@@ -107,7 +107,7 @@ impl LiteDeliveries<'_> {
     }
 
     fn named_by(&self, handle: &ReceiptHandle) -> Result<Delivery, NotAcknowledged> {
-        if handle.broker_name != self.broker.settings().broker_name {
+        if handle.broker_name != self.broker.config().broker_name {
             return Err(NotAcknowledged::Foreign);
         }
         let at = handle.physical_offset.ok_or(NotAcknowledged::Stale)?;

@@ -265,7 +265,7 @@ impl Request {
             return Err(Some(debt.min(Duration::from_secs(1)) + spread));
         }
 
-        let limits = meter.narrow(read_limits(&broker.settings(), self.max));
+        let limits = meter.narrow(read_limits(&broker.config(), self.max));
         let mut budget =
             ReadBudget { messages: limits.max_messages, bytes: limits.memory_bytes.max(1) };
         let mut receipt = LiteReceipt {

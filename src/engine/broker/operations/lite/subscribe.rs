@@ -118,7 +118,7 @@ impl Subscriber<'_> {
     fn check_quota(&self, before: usize, after: usize) -> Result<(), Reply> {
         let refuse = |remark| Err(Reply::refuse(ResponseCode::LITE_SUBSCRIPTION_QUOTA, remark));
         let quota = self.group.lite_quota();
-        let limit = self.broker.settings().max_lite_subscription_count;
+        let limit = self.broker.config().max_lite_subscription_count;
         if after <= before {
             return Ok(());
         }

@@ -116,7 +116,7 @@ impl Deliveries<'_> {
     }
 
     fn named_by(&self, handle: &ReceiptHandle) -> Result<(Place, Delivery), NotAcknowledged> {
-        if handle.broker_name != self.config.in_use().broker_name {
+        if handle.broker_name != self.config.current().broker_name {
             return Err(NotAcknowledged::Foreign);
         }
         let delivery = Delivery::new(handle.queue_offset, handle.pop_time, handle.invisible_ms);

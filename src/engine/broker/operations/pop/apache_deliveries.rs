@@ -26,7 +26,7 @@ use rmq_store::Store;
 pub fn take_over(broker: &Broker) {
     let store = &*broker.store;
     let offsets = &broker.offsets;
-    let config = broker.settings();
+    let config = broker.config();
     // Apache drops this flag when it writes the offsets, so it is set only if rmq was the last
     // master.
     if offsets.agrees_with_cursors() {

@@ -173,7 +173,7 @@ pub fn first_selected(
     let subscription = broker.consumers.subscription(group, topic)?.subscription;
     let expression = broker.filters.get(group, topic).and_then(|filter| filter.expression.clone());
     let filter = MessageFilter::new(subscription, expression);
-    let read = broker.store.read(topic, queue, from, &read_limits(&broker.settings(), 1), &filter);
+    let read = broker.store.read(topic, queue, from, &read_limits(&broker.config(), 1), &filter);
     Record::decode(read.records.first()?).ok().map(|record| record.queue_offset)
 }
 

@@ -116,7 +116,7 @@ impl<'b> Observer<'b> {
     ) -> Option<Self> {
         let settings = broker.topics.get(topic)?;
         // An operator pauses consumers by withdrawing one of these.
-        let may_consume = settings.perm & broker.settings().broker_permission & PERM_READ != 0
+        let may_consume = settings.perm & broker.config().broker_permission & PERM_READ != 0
             && broker.groups.get(group).is_some_and(|settings| {
                 settings.consume_enable && !settings.forbidden_topics.contains(topic.as_str())
             });
@@ -290,7 +290,7 @@ impl<'b> Observer<'b> {
     }
 
     fn locker(&self, queue_id: QueueId) -> Option<ClientId> {
-        let broker_name = self.broker.settings().broker_name.as_str().into();
+        let broker_name = self.broker.config().broker_name.as_str().into();
         let queue = MessageQueue { broker_name, queue_id, topic: self.topic.clone() };
         self.broker.order_locks.owner(self.group, &queue, self.now)
     }

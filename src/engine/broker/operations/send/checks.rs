@@ -184,7 +184,7 @@ pub fn create_topics<'f>(
     announcer: Announcer<'_>,
     sends: impl Iterator<Item = SendMessageHeader<'f>>,
 ) {
-    let config = announcer.config.in_use();
+    let config = announcer.config.current();
     let topics = announcer.topics;
     let new = sends.filter_map(|header| {
         let default_topic = &header.default_topic;
@@ -207,7 +207,7 @@ pub fn prepare(
     groups: &Groups,
     send: &Outgoing<'_>,
 ) -> Result<(), Reply> {
-    let config = announcer.config.in_use();
+    let config = announcer.config.current();
     let header = &send.header;
     // The topic was not created by `create_topics`. On a disk that ignores letter case, the cause
     // can be another topic with the same folder, which the remark then names.

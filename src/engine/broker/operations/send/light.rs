@@ -41,7 +41,7 @@ pub fn in_lite_topic(
         return Err(refuse_redirect());
     }
 
-    let config = broker.settings();
+    let config = broker.config();
     check_lite_name(name, config.max_lite_topic_size)
         .map_err(|error| illegal(error.to_string()))?;
     check_capacity(broker, LightName::lite(parent, name))?;
@@ -51,7 +51,7 @@ pub fn in_lite_topic(
 /// The `properties` of a message for an ordinary topic, with its places in the light queues that they list.
 /// Offsets from the producer are dropped, because they could end a queue.
 pub fn in_listed_queues(broker: &Broker, properties: &str) -> Result<String, Reply> {
-    let config = broker.settings();
+    let config = broker.config();
     if !config.enable_multi_dispatch {
         return Ok(light::with_places(properties, &[]));
     }
@@ -76,7 +76,7 @@ fn check_capacity(broker: &Broker, name: LightName<'_>) -> Result<(), Reply> {
     if !index.is_current() {
         return Err(busy(CATCHING_UP));
     }
-    let (key, limit) = broker.settings().light_queue_limit();
+    let (key, limit) = broker.config().light_queue_limit();
     if index.would_exceed(name, limit) {
         let remark = format!("the broker has {limit} light queues and lite topics ({key})");
         return Err(Reply::refuse(ResponseCode::LIGHT_QUEUE_QUOTA, remark));

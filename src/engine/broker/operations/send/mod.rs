@@ -104,7 +104,7 @@ impl<'b, R> Sends<'b, R> {
     pub fn new(broker: &'b Arc<Broker>, expected: (usize, usize)) -> Self {
         Self {
             broker,
-            config: broker.settings(),
+            config: broker.config(),
             records: Vec::new(),
             entries: Entries::default(),
             waiting: SmallVec::new(),

@@ -76,7 +76,7 @@ pub fn replicate(broker: &Broker) -> Result<(), NotPut> {
         }
         return Ok(());
     }
-    if broker.settings().is_slave() {
+    if broker.config().is_slave() {
         return Ok(());
     }
 
@@ -93,7 +93,7 @@ pub fn replicate(broker: &Broker) -> Result<(), NotPut> {
 ///
 /// Skips a lost or unreadable state record, applies the others, and then returns the error.
 fn replay(broker: &Broker) -> Result<(), MissingRecord> {
-    if broker.settings().enable_dleger_commit_log {
+    if broker.config().enable_dleger_commit_log {
         return Ok(());
     }
     let losses = &broker.offsets.losses;

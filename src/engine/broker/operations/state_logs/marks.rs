@@ -24,7 +24,7 @@ impl StateLog for Marks {
     fn load(&self, broker: &Broker) -> Result<(), MissingRecord> {
         let result = read_newest(broker, &mut broker.state_logs.marks.lock());
         // Outside a failover group, the next start would not know that the table is lost.
-        if !broker.settings().enable_dleger_commit_log {
+        if !broker.config().enable_dleger_commit_log {
             save(broker);
         }
         result
@@ -122,7 +122,7 @@ pub fn save(broker: &Broker) {
 
 /// Like [`save`], and also appends the marks if their state record is before `log_start`.
 fn save_from(broker: &Broker, log_start: PhysicalOffset) {
-    if !*broker.pops.is_ready.borrow() && broker.settings().is_slave() {
+    if !*broker.pops.is_ready.borrow() && broker.config().is_slave() {
         return follow_or_log(broker);
     }
     if broker.marks.is_outdated() {

@@ -34,7 +34,7 @@ fn is_usable_by_apache(store: &Store, config: &BrokerConfig) -> bool {
 /// it before timer messages are delivered.
 pub fn take_over(broker: &Broker) {
     let store = &*broker.store;
-    let config = broker.settings();
+    let config = broker.config();
     if !is_usable_by_apache(store, &config) {
         return;
     }
@@ -50,7 +50,7 @@ pub fn take_over(broker: &Broker) {
 /// A checkpoint that names the oldest waiting timer message, if the saved one names an earlier message.
 pub fn advanced(broker: &Broker) -> Option<Checkpoint> {
     let store = &*broker.store;
-    let config = broker.settings();
+    let config = broker.config();
     let delivered = broker.timers.state.lock().as_ref()?.delivered().clone();
 
     // Apache replaces a time that is too old for its wheel.
@@ -72,7 +72,7 @@ pub fn advanced(broker: &Broker) -> Option<Checkpoint> {
 /// Writes the result of [`advanced`]. Call it when the log is flushed as far as it was then.
 pub fn save(broker: &Broker, checkpoint: Checkpoint) {
     // If this overwrites the checkpoint of a stop, Apache repeats messages but loses none.
-    if let Err(error) = checkpoint.write(broker.settings().root()) {
+    if let Err(error) = checkpoint.write(broker.config().root()) {
         tracing::warn!(%error, "the timer files for Apache 5 are outdated");
     }
 }
@@ -80,7 +80,7 @@ pub fn save(broker: &Broker, checkpoint: Checkpoint) {
 /// Lists the waiting messages for Apache. Call it when nothing is appended any more.
 pub fn hand_over(broker: &Broker) {
     let store = &*broker.store;
-    let config = broker.settings();
+    let config = broker.config();
     if !is_usable_by_apache(store, &config) {
         return;
     }

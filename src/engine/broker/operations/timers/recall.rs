@@ -20,11 +20,11 @@ use rmq_util::clock::TimestampMs;
 /// Recalls the message of `topic` that `handle` names. Returns its id. Blocks.
 pub fn recall(broker: &Broker, topic: &str, handle: &str) -> Result<String, Refusal> {
     let refuse = |remark: &'static str| Refusal::new(ResponseCode::SystemError, remark);
-    if broker.settings().is_slave() {
+    if broker.config().is_slave() {
         let remark = "messages are recalled on the master, this is a slave";
         return Err(Refusal::new(ResponseCode::ServiceNotAvailable, remark));
     }
-    if TimestampMs::now().0 < broker.settings().start_accept_send_request_time_stamp {
+    if TimestampMs::now().0 < broker.config().start_accept_send_request_time_stamp {
         let remark = "the broker accepts no recalls before startAcceptSendRequestTimeStamp";
         return Err(Refusal::new(ResponseCode::ServiceNotAvailable, remark));
     }
@@ -36,7 +36,7 @@ pub fn recall(broker: &Broker, topic: &str, handle: &str) -> Result<String, Refu
     }
 
     // Without the index, a state record for an unknown message is stored and has no effect.
-    let due = if broker.settings().message_index_enable {
+    let due = if broker.config().message_index_enable {
         due_of(&broker.store, &handle)?.ok_or_else(|| refuse("there is no such message"))?
     } else {
         handle.due

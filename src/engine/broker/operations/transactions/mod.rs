@@ -73,7 +73,7 @@ impl Submitted {
                 known.unwrap_or(Err(NotPut::Unknown))
             }
         };
-        stored.map_err(|error| not_ended(&self.broker.settings(), &error).into())
+        stored.map_err(|error| not_ended(&self.broker.config(), &error).into())
     }
 }
 
@@ -122,7 +122,7 @@ pub fn decide(
     header: &EndTransactionHeader,
     decision: Decision,
 ) -> Result<Option<Submitted>, Refusal> {
-    if broker.settings().is_slave() {
+    if broker.config().is_slave() {
         return Err(Refusal::new(ResponseCode::SlaveNotAvailable, NO_REMARK));
     }
     // Cleaning may just have taken the half message out of the log. The next round of deliveries
@@ -155,7 +155,7 @@ pub fn decide_at_once(
     header: &EndTransactionHeader,
     decision: Decision,
 ) -> Option<Result<Option<Submitted>, Refusal>> {
-    if broker.settings().is_slave() || !broker.store.rescued().is_empty() {
+    if broker.config().is_slave() || !broker.store.rescued().is_empty() {
         return None;
     }
     let bytes = broker.store.record_in_memory(header.commit_log_offset)?;
@@ -186,7 +186,7 @@ fn submit(
     }
 
     let mut puts =
-        broker.appender.flushed().for_client(Class::Transaction.queue_timeout(&broker.settings()));
+        broker.appender.flushed().for_client(Class::Transaction.queue_timeout(&broker.config()));
     // A purge or deletion of the topic counts from the time of the send, not from that of a later
     // copy. The commit of such a message succeeds, but delivers nothing.
     let first_copy = Record { physical_offset: half.origin, ..record.clone() };
@@ -199,7 +199,7 @@ fn submit(
     let added =
         added.and_then(|()| add_done(&mut puts, &broker.appender, current.offset, delivers));
     let submitted = added.map_err(NotPut::from).and_then(|()| puts.submit());
-    let outcome = submitted.map_err(|error| not_ended(&broker.settings(), &error))?;
+    let outcome = submitted.map_err(|error| not_ended(&broker.config(), &error))?;
 
     ledger.end(current.offset, Some(decision));
     broker.stats.events.count(real_topic(record), |totals| match decision {

@@ -55,7 +55,7 @@ pub fn readable_with_id(store: &Store, topic: &str, id: &str) -> (Vec<Bytes>, Op
     let begin = TimestampMs(0);
     let end = TimestampMs(i64::MAX);
     let (IndexQuery { mut records, .. }, failure) =
-        store.search_index((topic, id), MAX_COPIES, (begin, end));
+        store.query_index(topic, id, MAX_COPIES, begin, end);
     records.retain(|bytes| {
         let record = Record::decode(bytes);
         record.is_ok_and(|r| property_value(r.properties, property::UNIQUE_KEY) == Some(id))

@@ -26,7 +26,7 @@ pub struct Groups {
 }
 
 impl Groups {
-    pub(crate) fn open_in(folder: &TableFolder) -> io::Result<Self> {
+    pub fn open(folder: &TableFolder) -> io::Result<Self> {
         let built_in =
             BUILT_IN_GROUPS.map(|name| (GroupName::from(name), SubscriptionGroupConfig::new(name)));
         let file = folder.file("subscriptionGroup.json");
@@ -40,7 +40,7 @@ impl Groups {
 
     /// The settings of `group`. Creates missing ones if that is allowed (`broker.md` 5.6), and then
     /// writes the file. `None` means code 26 (SUBSCRIPTION_GROUP_NOT_EXIST).
-    pub(crate) fn get_or_create(
+    pub fn get_or_create(
         &self,
         config: &BrokerConfig,
         group: &str,

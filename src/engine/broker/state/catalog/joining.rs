@@ -11,7 +11,6 @@ use rmq_protocol::bodies::growing::JOINING;
 use rmq_protocol::name_rules::SELF_TEST_TOPIC;
 
 impl Topics {
-    #[doc(hidden)]
     pub fn is_joining(&self) -> bool {
         self.get(SELF_TEST_TOPIC).is_some_and(|topic| topic.attributes.contains_key(JOINING))
     }

@@ -4,7 +4,6 @@
 
 pub(crate) mod first_messages;
 mod found_files;
-mod frozen;
 mod group_queue_map;
 pub mod groups;
 mod joining;
@@ -68,7 +67,7 @@ pub struct Topics {
 }
 
 impl Topics {
-    pub(crate) fn open_in(
+    pub fn open(
         folder: &TableFolder,
         config: &BrokerConfig,
         registration: Wake,
@@ -138,7 +137,7 @@ impl Topics {
     }
 
     /// The settings with which a send creates `topic`, if the rules in `broker.md` 5.3 allow that.
-    pub(crate) fn created_by_send(
+    pub fn created_by_send(
         &self,
         config: &BrokerConfig,
         topic: &str,

@@ -75,7 +75,7 @@ pub struct Offsets {
 
 impl Offsets {
     /// Loads `consumerOffset.json` from `folder`. Without the file, the table is empty. Blocks.
-    pub(crate) fn open_in(folder: &TableFolder, config: &BrokerConfig) -> io::Result<Self> {
+    pub fn open(folder: &TableFolder, config: &BrokerConfig) -> io::Result<Self> {
         let mut file = folder.file("consumerOffset.json");
         let (mut saved, unknown_keys) = file.load_json::<MarkedTable>()?;
         let light = LightOffsets::default();

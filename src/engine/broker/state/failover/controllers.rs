@@ -11,7 +11,7 @@ use crate::config::keys::BrokerConfig;
 use crate::state::registration::name_lookup::{look_up, one_for_each_server};
 use rmq_protocol::bodies::pair::{self, ANNOUNCE, Announcement, AnnouncementReply};
 use rmq_protocol::frame::Request;
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_remoting::client::Client;
 use rmq_remoting::tls::ClientTls;
@@ -54,7 +54,7 @@ impl Controllers {
         announcement: &Announcement,
     ) -> Vec<ControllerResponse> {
         let request =
-            Request::of(RequestKind::Other(ANNOUNCE)).with_body(pair::encode(announcement));
+            Request::of(RequestCode::Other(ANNOUNCE)).with_body(pair::encode(announcement));
         let configured = addresses(config).await;
         let controllers = self.to_call(&configured);
         let results =

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::GroupPlace;
 use rmq_consensus::transport::for_broker;
 use rmq_protocol::frame::Request;
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_util::tasks::join_all;
 
@@ -40,7 +40,7 @@ impl GroupPlace {
     /// Why the member at `address` cannot lead. An earlier version does not know the request, and
     /// counts as fit.
     async fn obstacle_of(&self, address: &str) -> Option<String> {
-        let request = for_broker(&Request::of(RequestKind::Other(ASK_FIT)));
+        let request = for_broker(&Request::of(RequestCode::Other(ASK_FIT)));
         match self.keys.client().call(address, &request, self.member.timing.scaled(TIMEOUT)).await {
             Ok(response) if response.response_code() != ResponseCode::ServiceNotAvailable => None,
             Ok(response) => Some(response.remark.as_deref().unwrap_or_default().to_owned()),

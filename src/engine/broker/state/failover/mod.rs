@@ -94,7 +94,7 @@ impl GroupPlace {
 
     /// Configures how a member in controller mode behaves while its other copy is away.
     pub(crate) fn apply_rules_for_one_copy(&self, config: &LiveConfig) {
-        let keys = config.in_use();
+        let keys = config.current();
         let refuses_messages = keys.needs_two_copies();
         self.member.set_rules_for_one_copy(keys.longest_wait_for_copy(), refuses_messages);
     }

@@ -26,7 +26,7 @@ use rmq_protocol::bodies::snapshots::MemberProfile;
 use rmq_protocol::frame::Request;
 use rmq_protocol::headers::clients::ConsumerGroupHeader;
 use rmq_protocol::names::{ClientId, GroupName, TopicName};
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_remoting::connection::Connection;
 use rmq_remoting::limits;
 use rmq_remoting::limits::memory::{EXPRESSION_FACTOR, Room, Taken};
@@ -513,7 +513,7 @@ fn memory_of(subscription: &SubscriptionData) -> usize {
 /// Pushes NOTIFY_CONSUMER_IDS_CHANGED (40).
 fn notify_members(group: &GroupName, members: &[Arc<Connection>]) {
     let header = ConsumerGroupHeader { consumer_group: group.clone() };
-    let request = Request::with_header(RequestKind::NotifyConsumerIdsChanged, &header);
+    let request = Request::with_header(RequestCode::NotifyConsumerIdsChanged, &header);
     for member in members {
         member.send_oneway(&request);
     }

@@ -73,8 +73,8 @@ impl Announcer<'_> {
         let mut kept = HashMap::<String, AbortHandle>::new();
         let mut changes = config.changes();
         let configured = || {
-            let looks_up = config.in_use().fetch_name_srv_addr_by_dns_lookup;
-            NameLookup::new(NameServerList::of(&config.in_use()), looks_up)
+            let looks_up = config.current().fetch_name_srv_addr_by_dns_lookup;
+            NameLookup::new(NameServerList::of(&config.current()), looks_up)
         };
         let mut list = configured();
 
@@ -123,7 +123,7 @@ impl Announcer<'_> {
             let lacks_topics =
                 self.registration.record(server, &result) && self.topics.version() != version;
 
-            let config = self.config.in_use();
+            let config = self.config.current();
             let wait = if result.is_ok() {
                 quick_attempts = 0;
                 let period = config.register_name_server_period.clamp(MIN_PERIOD_MS, MAX_PERIOD_MS);
@@ -160,7 +160,7 @@ impl Announcer<'_> {
         server: &str,
         unchanged_on: Option<u64>,
     ) -> Result<u64, RegisterError> {
-        let config = self.config.in_use();
+        let config = self.config.current();
         let timeout = timeout_of(&config);
         let connection = self.registration.client.connection(server, timeout).await?;
         let is_unchanged = unchanged_on == Some(connection.id());
@@ -244,7 +244,7 @@ impl Announcer<'_> {
             return;
         }
 
-        let config = self.config.in_use();
+        let config = self.config.current();
         let mut part = TopicConfig::to_file(topics);
         part.data_version = version_of_part(topics.version);
         let request = Arc::new(self.register_request(&config, part));

@@ -40,7 +40,7 @@ use rmq_protocol::headers::register::{
 };
 use rmq_protocol::message::record::body_crc;
 use rmq_protocol::names::{BrokerName, ClusterName, TopicName};
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_remoting::client::Client;
 use rmq_remoting::connection::{CallError, Connection, Router};
@@ -291,7 +291,7 @@ impl Registration {
         };
 
         let mut request =
-            Request::with_header(RequestKind::RegisterBroker, &header).with_body(body);
+            Request::with_header(RequestCode::RegisterBroker, &header).with_body(body);
         // The name server keeps such an address in the routes during an election.
         if group_address(config).is_some() {
             request.fields.set(IS_GROUP_ADDRESS, "true");
@@ -312,7 +312,7 @@ impl Registration {
     /// Unregisters from all name servers that know this broker (104), and closes the connections.
     pub(crate) async fn unregister_all(&self, config: &BrokerConfig) {
         let request =
-            Arc::new(Request::with_header(RequestKind::UnregisterBroker, &identity(config)));
+            Arc::new(Request::with_header(RequestCode::UnregisterBroker, &identity(config)));
         let mut calls = JoinSet::new();
         let servers = std::mem::take(&mut *self.servers.lock());
         for NameServer { address: server, .. } in
@@ -337,7 +337,7 @@ async fn knows_version(
     config: &BrokerConfig,
     version: &DataVersion,
 ) -> Result<bool, RegisterError> {
-    let request = Request::with_header(RequestKind::QueryDataVersion, &identity(config));
+    let request = Request::with_header(RequestCode::QueryDataVersion, &identity(config));
     let request = request.with_body(version.encode());
     let response = accepted(connection.call(&request, timeout_of(config)).await?)?;
     Ok(response.header::<QueryDataVersionReply>().is_ok_and(|reply| !reply.changed))
@@ -371,7 +371,7 @@ fn unregister_follower(config: &BrokerConfig) -> Option<Request> {
         broker_id,
         ..identity(config)
     };
-    Some(Request::with_header(RequestKind::UnregisterBroker, &header))
+    Some(Request::with_header(RequestCode::UnregisterBroker, &header))
 }
 
 fn identity(config: &BrokerConfig) -> BrokerIdentityHeader {

@@ -9,6 +9,7 @@ use std::time::Duration;
 use crate::config::addresses;
 use crate::config::keys::BrokerConfig;
 use rmq_remoting::address_server::{AddressServer, DEFAULT_DOMAIN, DEFAULT_SUBGROUP, REFRESH};
+use rmq_remoting::dial::Dialer;
 
 /// Pause after a failed request to an address server, as long as it has not returned any list.
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
@@ -66,7 +67,8 @@ impl NameServerList {
         loop {
             tokio::time::sleep(*pause).await;
             *pause = REFRESH;
-            let problem = match server.fetch().await.map(|text| addresses(&text)) {
+            let problem = match server.fetch(&Dialer::default()).await.map(|text| addresses(&text))
+            {
                 Ok(list) if list.is_empty() || list == *known => continue,
                 Ok(list) => {
                     tracing::info!(%server, name_servers = list.join(";"), "name servers");

@@ -18,7 +18,7 @@ use rmq_protocol::headers::groups::{GetConsumeStatsHeader, GroupHeader};
 use rmq_protocol::headers::rmq_only::EXISTING_ONLY;
 use rmq_protocol::headers::topics::TopicHeader;
 use rmq_protocol::names::{BrokerName, GroupName, TopicName};
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::signature::Credentials;
 use rmq_remoting::client::Client;
 use rmq_remoting::forwarding::last_known::{LastKnown, LookupResult, NoResponse, decoded};
@@ -59,7 +59,7 @@ impl Others {
             let client = Client::between_nodes(account, self.tls.clone());
             let addresses = broker.broker_addrs.clone();
             let request = Request::with_header(
-                RequestKind::GetTopicConfig,
+                RequestCode::GetTopicConfig,
                 &TopicHeader { topic: topic.into() },
             );
             async move {
@@ -83,7 +83,7 @@ impl Others {
         account: Option<Credentials>,
     ) -> Result<Arc<SubscriptionGroupConfig>, NoResponse> {
         let header = GroupHeader { group: group.clone() };
-        let mut request = Request::with_header(RequestKind::GetGroupConfig, &header);
+        let mut request = Request::with_header(RequestCode::GetGroupConfig, &header);
         request.fields.set(EXISTING_ONLY, true.to_string());
         let client = Client::between_nodes(account, self.tls.clone());
         let response = client.call(address, &request, REQUEST_TIMEOUT).await.or(Err(NoResponse))?;
@@ -104,12 +104,12 @@ impl Others {
         };
         let header = TopicHeader { topic: topic.clone() };
         let response =
-            call(Request::with_header(RequestKind::QueryTopicConsumeByWho, &header)).await?;
+            call(Request::with_header(RequestCode::QueryTopicConsumeByWho, &header)).await?;
         // The list also has groups that broadcast.
         for group in &decoded::<GroupList>(&response)?.ok_or(NoResponse)?.group_list {
             let header = GetConsumeStatsHeader { consumer_group: group.clone(), topic: None };
             let response =
-                call(Request::with_header(RequestKind::GetConsumeStats, &header)).await?;
+                call(Request::with_header(RequestCode::GetConsumeStats, &header)).await?;
             let stats = decoded::<ConsumeStats>(&response)?.ok_or(NoResponse)?;
             if stats.offset_table.keys().any(|queue| queue.topic == *topic) {
                 found.push(group.clone());

@@ -61,7 +61,7 @@ impl Announcer<'_> {
     /// Like [`Announcer::known_route`] at any age. Also fails while this broker has name servers,
     /// but does not know their addresses yet.
     pub async fn certain_route(&self, topic: &str) -> LookupResult<TopicRouteData> {
-        let config = self.config.in_use();
+        let config = self.config.current();
         let is_named = config.namesrv_addr.as_deref().is_some_and(|list| !list.trim().is_empty());
         let has_name_servers = is_named || config.fetch_namesrv_addr_by_address_server;
         if has_name_servers {
@@ -110,7 +110,7 @@ impl Announcer<'_> {
     /// are incomplete.
     fn fetch_route(&self, request: &Request) -> BoxFuture<'static, LookupResult<TopicRouteData>> {
         let servers = self.registration.status();
-        let timeout = timeout_of(&self.config.in_use());
+        let timeout = timeout_of(&self.config.current());
         let has_servers = !servers.is_empty();
         let known = servers.into_iter().filter(|(_, knows)| *knows).zip(0..);
         let calls = Vec::from_iter(known.map(|((server, _), index)| {

@@ -10,13 +10,13 @@ use crate::state::catalog::slave_progress::MasterVersions;
 use crate::state::failover::changes::Changes;
 use rmq_protocol::bodies::BodyError;
 use rmq_protocol::names::{PhysicalOffset, TopicName};
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 
 /// How a slave gets a table.
 #[derive(Clone, Copy)]
 pub struct Copying {
     /// Apache's brokers serve these requests too.
-    pub requests: &'static [RequestKind],
+    pub requests: &'static [RequestCode],
     /// Gets the body of the response to each request, in the same order.
     pub decode: fn(&[Bytes]) -> Result<MasterCopy, BodyError>,
 }

@@ -43,13 +43,12 @@ impl OpenedTables {
 
         let users = Users::open(&folder, config)?;
         let acl = access_control(&folder, config, users.as_ref())?;
-        let topics =
-            Topics::open_in(&folder, config, registration).map_err(failed("topics.json"))?;
-        let groups = Groups::open_in(&folder).map_err(failed("subscriptionGroup.json"))?;
-        let offsets = Offsets::open_in(&folder, config).map_err(failed("consumerOffset.json"))?;
-        let filters = Filters::open_in(&folder, config, TimestampMs::now())
+        let topics = Topics::open(&folder, config, registration).map_err(failed("topics.json"))?;
+        let groups = Groups::open(&folder).map_err(failed("subscriptionGroup.json"))?;
+        let offsets = Offsets::open(&folder, config).map_err(failed("consumerOffset.json"))?;
+        let filters = Filters::open(&folder, config, TimestampMs::now())
             .map_err(failed("consumerFilter.json"))?;
-        let delay = Delay::open_in(&folder, config).map_err(failed("delayOffset.json"))?;
+        let delay = Delay::open(&folder, config).map_err(failed("delayOffset.json"))?;
 
         let delay = Arc::new(delay);
         let filters = Arc::new(filters);

@@ -51,7 +51,7 @@ pub fn queue_of(level: i32) -> QueueId {
 }
 
 impl Delay {
-    pub(crate) fn open_in(folder: &TableFolder, config: &BrokerConfig) -> io::Result<Self> {
+    pub fn open(folder: &TableFolder, config: &BrokerConfig) -> io::Result<Self> {
         let mut file = folder.file("delayOffset.json");
         let (saved, unknown_keys) = file.load_json::<DelayOffsetTable>()?;
         let levels = config.delay_levels().map_err(io::Error::other)?;

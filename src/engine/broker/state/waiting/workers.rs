@@ -16,7 +16,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use super::busy::{OVERLOAD, busy, timeout_clean_queue};
 use crate::config::keys::BrokerConfig;
 use rmq_protocol::frame::{Frame, Reply};
-use rmq_protocol::request::kinds::{Execution, RequestKind};
+use rmq_protocol::request::codes::{Execution, RequestCode};
 use rmq_remoting::connection::Connection;
 use rmq_util::tasks::spawn_blocking;
 
@@ -48,11 +48,11 @@ const CLASSES: [Class; 6] =
     [Class::Send, Class::Pull, Class::Heartbeat, Class::Transaction, Class::Query, Class::Other];
 
 impl Class {
-    fn of(code: RequestKind) -> Self {
+    fn of(code: RequestCode) -> Self {
         match code {
-            RequestKind::ConsumerSendMsgBack => Self::Send,
-            RequestKind::HeartBeat => Self::Heartbeat,
-            RequestKind::EndTransaction => Self::Transaction,
+            RequestCode::ConsumerSendMsgBack => Self::Send,
+            RequestCode::HeartBeat => Self::Heartbeat,
+            RequestCode::EndTransaction => Self::Transaction,
             code => match code.execution() {
                 Execution::Send => Self::Send,
                 Execution::Pull => Self::Pull,
@@ -199,7 +199,7 @@ impl BlockingLanes {
         job: Job,
     ) {
         let Some(first) = requests.first() else { return };
-        let class = Class::of(first.request_kind());
+        let class = Class::of(first.request_code());
         let weight: usize =
             requests.iter().map(|request| 1 + request.wire_len() / BYTES_PER_PERMIT).sum();
         let weight = u32::try_from(weight).unwrap_or(u32::MAX);

@@ -68,6 +68,7 @@ impl Awaited {
 
 impl Delivery {
     /// Starts to consume a message. Returns `None` if its queue was released.
+    #[doc(hidden)]
     pub fn start(
         waiting: WaitingMessage,
         retries: Option<Arc<Retries>>,

@@ -16,7 +16,7 @@ use rmq_protocol::headers::messages::send_back::SendMessageBackHeader;
 use rmq_protocol::message::properties::property;
 use rmq_protocol::message::received::ReceivedMessage;
 use rmq_protocol::names::{GroupName, MessageQueue, TopicName, retry_topic};
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_util::tasks::spawn;
 
 /// Timeout for sending a message back to its broker.
@@ -78,7 +78,7 @@ impl Retries {
             unit_mode: false,
             max_reconsume_times: Some(self.max_attempts),
         };
-        let request = Request::with_header(RequestKind::ConsumerSendMsgBack, &header);
+        let request = Request::with_header(RequestCode::ConsumerSendMsgBack, &header);
 
         let broker = &queue.broker_name;
         let sent = match self.session.master_of(queue).await {

@@ -14,7 +14,7 @@ use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::groups::lock_batch::{LockBatchBody, LockBatchReply};
 use rmq_protocol::frame::Request;
 use rmq_protocol::names::{BrokerName, GroupName, MessageQueue};
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 
 /// Timeout of lock requests (`RebalanceImpl.lock`).
 const TIMEOUT: Duration = Duration::from_secs(1);
@@ -41,7 +41,7 @@ impl QueueLocks {
     pub async fn lock(&self, queues: &[MessageQueue]) -> BTreeSet<MessageQueue> {
         let mut locked = BTreeSet::new();
         for (broker, queues) in by_broker(queues.iter().cloned()) {
-            match self.request(&broker, queues, RequestKind::LockBatchMq).await {
+            match self.request(&broker, queues, RequestCode::LockBatchMq).await {
                 Ok(granted) => locked.extend(granted),
                 Err(error) => tracing::warn!(%broker, %error, "queues not locked"),
             }
@@ -52,7 +52,7 @@ impl QueueLocks {
     /// Releases the locks of `queues`. A lock that cannot be released expires after 60 s.
     pub async fn unlock(&self, queues: impl IntoIterator<Item = MessageQueue>) {
         for (broker, queues) in by_broker(queues) {
-            if let Err(error) = self.request(&broker, queues, RequestKind::UnlockBatchMq).await {
+            if let Err(error) = self.request(&broker, queues, RequestCode::UnlockBatchMq).await {
                 tracing::warn!(%broker, %error, "queues not unlocked");
             }
         }
@@ -66,7 +66,7 @@ impl QueueLocks {
             // A renewal could otherwise lock a queue again after its lock was released.
             let kept = assigned.all().into_iter().filter(|process| !process.is_dropped());
             for (broker, queues) in by_broker(kept.map(|process| process.queue.clone())) {
-                match self.request(&broker, queues.clone(), RequestKind::LockBatchMq).await {
+                match self.request(&broker, queues.clone(), RequestCode::LockBatchMq).await {
                     Ok(granted) => apply_renewal(&assigned, &queues, &granted),
                     Err(error) => tracing::warn!(%broker, %error, "locks not renewed"),
                 }
@@ -80,7 +80,7 @@ impl QueueLocks {
         &self,
         broker: &BrokerName,
         queues: Vec<MessageQueue>,
-        code: RequestKind,
+        code: RequestCode,
     ) -> Result<BTreeSet<MessageQueue>> {
         let address = self.session.routes.master_address(broker)?;
         let body = LockBatchBody {
@@ -91,7 +91,7 @@ impl QueueLocks {
         let request = Request::of(code).with_body(body.encode());
         let response = self.session.ask_within(&address, Some(broker), &request, TIMEOUT).await?;
 
-        if code == RequestKind::UnlockBatchMq {
+        if code == RequestCode::UnlockBatchMq {
             return Ok(BTreeSet::new());
         }
         let reply =

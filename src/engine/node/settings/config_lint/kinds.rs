@@ -84,7 +84,7 @@ impl FileKind {
 }
 
 fn check_name_server(options: &NamesrvOptions) -> Result<Vec<Warning>, Box<dyn std::error::Error>> {
-    let (config, warnings) = options.checked()?;
+    let (config, warnings) = options.load()?;
     ServerTls::open(config.tls.with_file()?)?;
     Ok(warnings)
 }

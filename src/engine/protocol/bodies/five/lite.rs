@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::bodies::impl_body;
-use crate::bodies::stats::{OffsetWrapper, TopicOffset};
+use crate::bodies::stats::{QueueProgress, TopicOffset};
 use crate::names::{ClientId, GroupName, TopicName};
 use rmq_util::clock::TimestampMs;
 
@@ -95,7 +95,7 @@ pub struct LiteGroup {
     pub lag_timestamp_top_k: Vec<LiteLag>,
     pub lite_topic: Option<String>,
     /// Progress in the lite topic that the request names.
-    pub lite_topic_offset_wrapper: Option<OffsetWrapper>,
+    pub lite_topic_offset_wrapper: Option<QueueProgress>,
     pub parent_topic: TopicName,
     pub total_lag_count: i64,
 }

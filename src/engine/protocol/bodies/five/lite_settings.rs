@@ -61,7 +61,6 @@ fn number(attributes: &BTreeMap<String, String>, name: &str) -> Option<i64> {
     attributes.get(name)?.parse().ok()
 }
 
-#[doc(hidden)]
 impl TopicConfig {
     /// Whether the topic is a parent of lite topics.
     pub fn is_lite(&self) -> bool {

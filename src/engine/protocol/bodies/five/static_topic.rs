@@ -52,7 +52,7 @@ pub struct Mapping {
 }
 
 /// The summary of a [`Mapping`] in a route.
-#[derive(Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct RouteMapping {
     pub bname: BrokerName,

@@ -75,7 +75,6 @@ pub struct GroupLog {
     /// End of the bytes of the previous process, which may have acknowledged them just before it ended.
     pub(crate) inherited: Mutex<PhysicalOffset>,
     /// After a crash: the offset from which recovery may have computed checksums from unverified bytes.
-    #[doc(hidden)]
     pub recovered_from: Option<PhysicalOffset>,
     /// The latest term. Locked before the writer.
     pub(crate) term: Mutex<u64>,
@@ -98,13 +97,11 @@ impl GroupLog {
     }
 
     /// End of the part of the log that consumers can see.
-    #[doc(hidden)]
     pub fn committed(&self) -> PhysicalOffset {
         self.log.readable_end()
     }
 
     /// Why this broker would refuse messages as the leader.
-    #[doc(hidden)]
     pub fn obstacle(&self) -> Option<RefusedReason> {
         /// How long a failure counts if no other append shows whether the disk has recovered.
         const REMEMBERED: Duration = Duration::from_secs(30);
@@ -148,7 +145,6 @@ impl GroupLog {
     }
 
     /// Requests the repair of a piece that does not have the `checksum` of its entry.
-    #[doc(hidden)]
     pub fn suspect(&self, start: PhysicalOffset, len: u32, checksum: u32) {
         let damaged = &self.log.damaged;
         let end = start.plus(len.into());
@@ -306,7 +302,6 @@ impl GroupLog {
 
     /// While `are_too_few`, refuses messages. Uncommitted messages get [`AppendStatus::NotCommitted`],
     /// although they may still be committed.
-    #[doc(hidden)]
     pub fn set_too_few_copies(&self, are_too_few: bool) {
         let were_too_few = self.refusals.set_too_few_copies(are_too_few);
         if are_too_few && !were_too_few {

@@ -29,7 +29,6 @@ pub struct Queue {
     pub dirty: AtomicBool,
     pub retired: AtomicBool,
     /// Set when the offsets start at 0 again, because the master has created the topic again.
-    #[doc(hidden)]
     pub has_restarted: AtomicBool,
     /// Locked by every thread that changes the queue's files or adds units.
     pub files: Mutex<FileRange>,
@@ -91,12 +90,10 @@ impl Queue {
     }
 
     /// Offset of the first message that readers get: [`Queue::min`], or a later one after a purge.
-    #[doc(hidden)]
     pub fn start(&self) -> QueueOffset {
         self.min().max(self.purged_to())
     }
 
-    #[doc(hidden)]
     pub fn purged_to(&self) -> QueueOffset {
         QueueOffset(self.purged.load(Ordering::Acquire)).min(self.max())
     }

@@ -97,7 +97,7 @@ fn edit_topic(broker: &Broker, name: &str, edit: &dyn Fn(&mut Attributes)) -> Re
 
 fn edit_group(broker: &Broker, name: &str, edit: &dyn Fn(&mut Attributes)) -> Result<(), Reply> {
     // The group is created if necessary, because its members may have used only other brokers so far.
-    let exists = broker.groups.get_or_create(&broker.settings(), name).is_some()
+    let exists = broker.groups.get_or_create(&broker.config(), name).is_some()
         && is_of_users(&broker.groups, name)
         && broker.groups.table().change(|groups| {
             let Some(group) = groups.get_mut(name) else { return false };

@@ -62,7 +62,7 @@ pub fn purge(
 
 /// On a `SYNC_MASTER`, waits until a slave has the whole log.
 fn await_slave(broker: &Broker) -> Result<(), Reply> {
-    let config = broker.settings();
+    let config = broker.config();
     if config.broker_role != BrokerRole::SyncMaster || broker.group.get().is_some() {
         return Ok(());
     }

@@ -57,7 +57,7 @@ async fn handle_introduction(
     let pair = place.pair.as_deref().ok_or_else(|| Reply::not_supported(request.code))?;
 
     let is_listed =
-        broker.settings().slave_allow_list.as_ref().is_none_or(|list| list.contains(peer));
+        broker.config().slave_allow_list.as_ref().is_none_or(|list| list.contains(peer));
     let allowed = if is_listed {
         place.keys.check(request, peer)
     } else {
@@ -101,7 +101,7 @@ async fn handle_introduction(
 
 /// Remembers the controllers of another member if it shares none with this member, for the health report.
 fn record_controllers(broker: &Broker, pair: &Pair, theirs: &str) {
-    let configured = broker.settings().controllers();
+    let configured = broker.config().controllers();
     let has_common = addresses(theirs).iter().any(|controller| configured.contains(controller));
     *pair.other_controllers.lock() = (!has_common).then(|| theirs.to_owned());
 }

@@ -18,7 +18,7 @@ use rmq_protocol::bodies::pair::{
     self, Announcement, Caller, INTRODUCE, Introduction, Standing, Welcome,
 };
 use rmq_protocol::frame::Request;
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_remoting::client::Client;
 
@@ -33,7 +33,7 @@ enum JoinError {
 }
 
 fn announcement(broker: &Broker, standing: Standing) -> Announcement {
-    let config = broker.settings();
+    let config = broker.config();
     Announcement {
         broker_name: config.broker_name.clone(),
         address: config.ha_address(),
@@ -49,8 +49,8 @@ async fn introduce(
     to: &str,
     caller: Caller,
 ) -> Result<Welcome, JoinError> {
-    let config = broker.settings();
-    let votes = !broker.settings().async_learner;
+    let config = broker.config();
+    let votes = !broker.config().async_learner;
     let introduction = Introduction {
         broker_name: config.broker_name.clone(),
         address: config.ha_address(),
@@ -59,7 +59,7 @@ async fn introduce(
     };
     drop(config);
 
-    let request = Request::of(RequestKind::Other(INTRODUCE)).with_body(pair::encode(&introduction));
+    let request = Request::of(RequestCode::Other(INTRODUCE)).with_body(pair::encode(&introduction));
     let response = client.call(to, &request, TIMEOUT).await;
     let response = response.map_err(|error| JoinError::NotNow(error.to_string()))?;
     if let Some(pair) = broker.registration.pair.get() {

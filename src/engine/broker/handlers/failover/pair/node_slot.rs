@@ -90,7 +90,7 @@ async fn check_identity(
     controllers: &Controllers,
     known: &PairIdentity,
 ) -> io::Result<Vec<ControllerResponse>> {
-    let name = broker.settings().broker_name.clone();
+    let name = broker.config().broker_name.clone();
     if known.broker_name != name {
         return Err(io::Error::other(format!(
             "the store belongs to {}, not to {name}: correct brokerName or storePathRootDir",
@@ -103,7 +103,7 @@ async fn check_identity(
 
     // Without a rank, no other broker supports this one as a founder.
     let request = announcement(broker, Standing::New { rank: None, supports: None });
-    let config = Arc::clone(&broker.settings());
+    let config = Arc::clone(&broker.config());
     let mut conflicting_controller = None;
     let mut is_confirmed = false;
     let responses = controllers.announce(&config, &request).await;
@@ -158,7 +158,7 @@ impl<'b> NewBroker<'b> {
         was_master: bool,
         on_wait: Option<oneshot::Sender<()>>,
     ) -> io::Result<Self> {
-        let config = broker.settings();
+        let config = broker.config();
         let log = broker.store.group_log().ok_or(io::ErrorKind::Unsupported)?;
         let epochs = apache_epochs::read(&config.epoch_file(), log.end())?;
 
@@ -210,7 +210,7 @@ impl<'b> NewBroker<'b> {
             self.log.cut(from).map_err(io::Error::other)?;
         }
 
-        let config = self.broker.settings();
+        let config = self.broker.config();
         let broker_name = config.broker_name.clone();
         let identity = PairIdentity {
             broker_name,
@@ -221,7 +221,7 @@ impl<'b> NewBroker<'b> {
             is_left_behind: false,
         };
         journal.enrol(identity.clone(), term, self.log.end() > self.log.start())?;
-        apache_epochs::retire(&self.broker.settings().epoch_file())?;
+        apache_epochs::retire(&self.broker.config().epoch_file())?;
         Ok(identity)
     }
 
@@ -229,10 +229,10 @@ impl<'b> NewBroker<'b> {
     /// member admits it. Fails if a member refuses it.
     async fn wait(&mut self, controllers: &Controllers) -> io::Result<Welcome> {
         let broker = self.broker;
-        let dir = broker.settings().root().join(GROUP_DIR);
+        let dir = broker.config().root().join(GROUP_DIR);
         let client =
             MemberKeys::open(broker.acl.clone(), broker.registration.tls(), &dir)?.client();
-        let config = Arc::clone(&broker.settings());
+        let config = Arc::clone(&broker.config());
         let began = Instant::now();
         let mut reminder = began + FIRST_REMINDER;
 
@@ -305,7 +305,7 @@ impl<'b> NewBroker<'b> {
     }
 
     fn explain(&self, wait: &Awaited) -> String {
-        let name = self.broker.settings().broker_name.clone();
+        let name = self.broker.config().broker_name.clone();
         match wait {
             Awaited::Controller => "no controller in controllerAddr answers".to_owned(),
             Awaited::Members(controller) => format!(

@@ -21,7 +21,7 @@ pub fn health(broker: &Broker) -> Option<PairHealth> {
     let other_controllers = place.pair.as_ref()?.other_controllers.lock().clone();
     let witness = place.member.needed_controller();
     let mut health = PairHealth { witness, other_controllers, ..PairHealth::default() };
-    let config = broker.settings();
+    let config = broker.config();
     // Only the leader knows the state of the copies.
     let redundancy = match place.member.redundancy() {
         Some(redundancy) if !config.is_slave() => redundancy,
@@ -50,7 +50,7 @@ pub fn health(broker: &Broker) -> Option<PairHealth> {
     }
 
     if redundancy.in_sync.is_empty() {
-        health.alone = if broker.settings().needs_two_copies() {
+        health.alone = if broker.config().needs_two_copies() {
             Some(Alone::RefusesSends)
         } else {
             (config.wanted_copies().max(voters) > 1).then_some(Alone::Serves)
@@ -97,7 +97,7 @@ pub fn epochs(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<R
     }
     epoch_list.append(&mut term_epochs);
 
-    let config = broker.settings();
+    let config = broker.config();
     let epochs = Epochs {
         broker_id: config.broker_id,
         broker_name: config.broker_name.as_str().into(),

@@ -53,7 +53,7 @@ impl MemberUpkeep {
     fn standing(&self) -> Standing {
         let member = &self.place.member;
         let leadership = *self.place.leadership.borrow();
-        let serves = leadership.is_mine && !self.broker.settings().is_slave();
+        let serves = leadership.is_mine && !self.broker.config().is_slave();
         let leading = match member.redundancy() {
             Some(redundancy) if serves => Some(Leading {
                 epoch: self.pair.epoch(leadership.term),
@@ -67,7 +67,7 @@ impl MemberUpkeep {
 
     async fn announce(&self) -> Infallible {
         loop {
-            let config = Arc::clone(&self.broker.settings());
+            let config = Arc::clone(&self.broker.config());
             let announced = announcement(&self.broker, self.standing());
             let next = Instant::now() + config.announcement_period();
             let responses = self.controllers.announce(&config, &announced).await;
@@ -150,12 +150,12 @@ impl MemberUpkeep {
                 group: self.pair.group(),
                 member: member.storage.member,
                 has_caught_up: had_caught_up,
-                controllers: self.broker.settings().controllers().join(";"),
+                controllers: self.broker.config().controllers().join(";"),
             };
 
             let mut others = self.hints.lock().clone();
             others.extend(member.members().into_values());
-            others.remove(&self.broker.settings().ha_address());
+            others.remove(&self.broker.config().ha_address());
             let client = self.place.keys.client();
             let introductions =
                 others.iter().map(|to| introduce(&self.broker, &client, to, caller.clone()));

@@ -17,7 +17,7 @@ use crate::state::registration::name_lookup::NameLookup;
 use crate::state::registration::name_server_list::NameServerList;
 use rmq_protocol::bodies::pair::{self, WaitingBroker};
 use rmq_protocol::frame::{Frame, Reply, Request};
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_remoting::client::Client;
 use rmq_remoting::connection::{Connection, Router};
@@ -43,7 +43,7 @@ struct Reason(Mutex<String>);
 
 impl WaitNotice {
     pub async fn open(broker: &Broker, reason: String) -> io::Result<Self> {
-        let config = Arc::clone(&broker.settings());
+        let config = Arc::clone(&broker.config());
         let client = Client::between_nodes(None, broker.registration.tls());
         let reason = Arc::new(Reason(Mutex::new(reason)));
         let address = listen_address(&config, config.listen_port).map_err(io::Error::other)?;
@@ -75,7 +75,7 @@ async fn report(config: Arc<BrokerConfig>, client: Arc<Client>, reason: Arc<Reas
             address: config.broker_address(),
             reason: reason.0.lock().clone(),
         };
-        let request = Request::of(RequestKind::NoteWaitingBroker).with_body(pair::encode(&waiting));
+        let request = Request::of(RequestCode::NoteWaitingBroker).with_body(pair::encode(&waiting));
         // A name server of Apache refuses the report. The log and the client port also show the reason.
         join_all(name_servers.iter().map(|address| client.call(address, &request, PERIOD))).await;
         tokio::time::sleep(PERIOD).await;

@@ -103,7 +103,7 @@ pub fn repeat<Q: Message + Clone + 'static>(call: Call, name: &'static str, requ
         return;
     }
     if is_master(&call.broker) {
-        call.session.links.remove(&call.broker.settings().broker_name);
+        call.session.links.remove(&call.broker.config().broker_name);
         if call.session.links.all().is_empty() {
             return;
         }

@@ -62,7 +62,7 @@ impl Placement {
         let is_lite = settings.as_ref().is_some_and(|settings| settings.is_lite());
         let entrance = if is_lite { Entrance::Broker } else { call.origin.entrance };
         let is_placed = call.origin.is_placed;
-        let local_name = BrokerName::from(broker.settings().broker_name.as_str());
+        let local_name = BrokerName::from(broker.config().broker_name.as_str());
 
         let route = broker.announcer().certain_route(topic).await;
         let is_route_unknown = route.is_err();

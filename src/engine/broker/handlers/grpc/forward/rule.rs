@@ -125,7 +125,7 @@ pub async fn elsewhere(
     topic: &str,
     route: &TopicRouteData,
 ) -> Result<Rule, NoResponse> {
-    let local_name = broker.settings().broker_name.clone();
+    let local_name = broker.config().broker_name.clone();
     for other in route.broker_datas.iter().filter(|other| *other.broker_name != *local_name) {
         let account = broker.acl.as_ref().and_then(|acl| acl.own_credentials());
         let Some(settings) = broker.registration.others.topic(other, topic, account).await? else {

@@ -49,7 +49,7 @@ struct NextHop {
 pub fn is_master(broker: &Broker) -> bool {
     let serves =
         |group: &GroupPlace| *broker.pops.is_ready.borrow() && !group.is_leader_changing(false);
-    !broker.settings().is_slave() && broker.group.get().is_none_or(serves)
+    !broker.config().is_slave() && broker.group.get().is_none_or(serves)
 }
 
 /// The attempts to reach the master of a broker.
@@ -72,9 +72,7 @@ pub struct Search<'a> {
 impl<'a> Search<'a> {
     pub fn new(call: &'a Call, topic: &'a str, target: Target<'a>) -> Self {
         let target = match target {
-            Target::Named(name)
-                if name.is_empty() || name == call.broker.settings().broker_name =>
-            {
+            Target::Named(name) if name.is_empty() || name == call.broker.config().broker_name => {
                 Target::OwnMaster
             }
             Target::AnyMaster(_) if call.origin.is_placed => Target::OwnMaster,
@@ -187,7 +185,7 @@ impl<'a> Search<'a> {
         let other = self.liveness().any_master(
             &route,
             permission,
-            &self.call.broker.settings().broker_name,
+            &self.call.broker.config().broker_name,
         )?;
         self.hop_to(&route, other, 0).await
     }
@@ -198,7 +196,7 @@ impl<'a> Search<'a> {
             return Some(hop);
         }
         let route = self.route(true).await?;
-        if route.broker(&self.call.broker.settings().broker_name).is_some() {
+        if route.broker(&self.call.broker.config().broker_name).is_some() {
             return None;
         }
         let allowed =
@@ -214,7 +212,7 @@ impl<'a> Search<'a> {
         failed: usize,
     ) -> Option<NextHop> {
         let member = self.liveness().member_of(broker, failed)?;
-        let config = Arc::clone(&self.call.broker.settings());
+        let config = Arc::clone(&self.call.broker.config());
         let address =
             self.call.broker.registration.others.grpc_address(route, member, &config).await;
         Some(NextHop {
@@ -231,7 +229,7 @@ impl<'a> Search<'a> {
             ),
             None => NodeAddress::of(broker.registration.master().borrow().as_deref()?),
         };
-        Some(NextHop { broker: broker.settings().broker_name.clone(), node })
+        Some(NextHop { broker: broker.config().broker_name.clone(), node })
     }
 
     /// Waits for `work`. Returns `None` at the deadline, if the node hangs, or if the group has replaced a

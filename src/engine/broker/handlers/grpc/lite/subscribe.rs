@@ -164,7 +164,7 @@ impl LiteConsumer {
 
     fn other_brokers(&self, route: &TopicRouteData) -> BTreeSet<BrokerName> {
         let names = route.broker_datas.iter().map(|broker| broker.broker_name.clone());
-        names.filter(|name| **name != *self.call.broker.settings().broker_name).collect()
+        names.filter(|name| **name != *self.call.broker.config().broker_name).collect()
     }
 
     /// The subscriptions of the client on this master.
@@ -272,7 +272,7 @@ async fn change_here(
     }
 
     let change = change_of(request)?;
-    let config = Arc::clone(&call.broker.settings());
+    let config = Arc::clone(&call.broker.config());
     if request.names.len() as u64 > config.max_lite_subscription_count {
         return Err(status(
             Code::LiteSubscriptionQuotaExceeded,

@@ -90,7 +90,7 @@ impl Route {
         ) {
             (Ok(Some(route)), _) => route,
             // The name servers do not know the topic or do not respond, but this broker has it.
-            (_, Some(topic)) => own_route(&call.broker.settings(), topic).into(),
+            (_, Some(topic)) => own_route(&call.broker.config(), topic).into(),
             (Ok(None), None) => {
                 return Err(status(
                     Code::TopicNotFound,
@@ -105,7 +105,7 @@ impl Route {
         let is_lite = settings.is_some_and(|settings| settings.is_lite());
         let route = for_local_proxy(call, local_topic.as_ref(), route).await?;
 
-        let config = call.broker.settings();
+        let config = call.broker.config();
         let is_alone = route.broker_datas.len() == 1;
         let accepts_address_lists = accepts_address_lists(&call.session);
         let lists_members = accepts_address_lists && config.group_address.is_none();
@@ -196,7 +196,7 @@ async fn for_local_proxy(
     route: Arc<TopicRouteData>,
 ) -> Result<Arc<TopicRouteData>, Status> {
     let broker = &call.broker;
-    let port = call.broker.settings().grpc_server_port;
+    let port = call.broker.config().grpc_server_port;
     if call.origin.hops > 0 || port == 0 || (local_topic.is_some() && route.broker_datas.len() == 1)
     {
         return Ok(route);
@@ -219,7 +219,7 @@ async fn for_local_proxy(
     if call.origin.ends.local.port() == port && broker.group.get().is_none() {
         let route = &*route;
         let others = &broker.registration.others;
-        let config = &Arc::clone(&broker.settings());
+        let config = &Arc::clone(&broker.config());
         let masters = changed
             .broker_datas
             .iter_mut()

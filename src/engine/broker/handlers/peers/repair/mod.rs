@@ -20,7 +20,7 @@ use rmq_protocol::frame::{Frame, Request};
 use rmq_protocol::headers::messages::query::ViewMessageHeader;
 use rmq_protocol::headers::rmq_only::ReadLogHeader;
 use rmq_protocol::names::PhysicalOffset;
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_remoting::client::Client;
 use rmq_remoting::connection::{CallError, NoRequests};
@@ -63,7 +63,7 @@ pub async fn run(broker: Arc<Broker>) {
     let maintenance = broker.store.repairer();
     let mut last_logged = None;
     loop {
-        let config = broker.settings().clone();
+        let config = broker.config().clone();
         maintenance.set_scrubbing(
             config.scrub_bytes_per_second,
             Duration::from_secs(config.scrub_interval_hours.max(1).saturating_mul(3600)),
@@ -88,7 +88,7 @@ pub async fn run(broker: Arc<Broker>) {
 /// Outside a failover group, records how many copies exist. Otherwise a slave that is down would be unknown.
 async fn count_copies(broker: &Broker) {
     let health_file = &broker.store.repairer().repair.health_file;
-    let config = broker.settings();
+    let config = broker.config();
     let seen = broker.acknowledged.connected().max(config.is_slave().into());
     if config.enable_dleger_commit_log || seen <= health_file.get().copies {
         return;
@@ -100,7 +100,7 @@ async fn count_copies(broker: &Broker) {
 
 /// The addresses of the other brokers with this name, as far as the name servers know them.
 async fn registered(broker: &Broker) -> BTreeSet<String> {
-    let config = broker.settings().clone();
+    let config = broker.config().clone();
     // Every broker has a topic with its name.
     let route = broker.announcer().route(&config.broker_name).await;
     let brokers = route.into_iter().flat_map(|route| route.broker_datas);
@@ -144,12 +144,12 @@ impl Replicas {
         }
 
         let mut addresses = registered(broker).await;
-        if addresses.is_empty() && broker.settings().is_slave() {
+        if addresses.is_empty() && broker.config().is_slave() {
             addresses.extend(broker.registration.master().borrow().clone());
         }
         let known = broker.store.repairer().repair.health_file.get().copies;
         let is_complete =
-            addresses.len() >= known.max(1) && !broker.settings().enable_dleger_commit_log;
+            addresses.len() >= known.max(1) && !broker.config().enable_dleger_commit_log;
         let credentials = broker.acl.as_ref().and_then(|acl| acl.own_credentials());
         let client = Client::secured(Arc::new(NoRequests), credentials, broker.registration.tls());
         Self { client, addresses, are_members: false, is_complete }
@@ -230,14 +230,14 @@ impl Replicas {
         {
             let header = ReadLogHeader { offset, length: range.end.since(offset) };
             let mut response =
-                self.call(address, Request::with_header(RequestKind::ReadLog, &header)).await?;
+                self.call(address, Request::with_header(RequestCode::ReadLog, &header)).await?;
             if response.response_code() == ResponseCode::RequestCodeNotSupported {
                 // Apache and version 0.1.0 can send one record at a time.
                 response = self
                     .call(
                         address,
                         Request::with_header(
-                            RequestKind::ViewMessageById,
+                            RequestCode::ViewMessageById,
                             &ViewMessageHeader { offset },
                         ),
                     )

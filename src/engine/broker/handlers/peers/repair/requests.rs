@@ -23,7 +23,7 @@ pub fn read_log(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result
 
 /// SCRUB_STORE (51111): starts a check of the whole store.
 pub fn scrub(broker: &Broker, _: &Arc<Connection>, _: &Frame) -> Reply {
-    if broker.settings().scrub_bytes_per_second == 0 {
+    if broker.config().scrub_bytes_per_second == 0 {
         return Reply::refuse(
             ResponseCode::SystemError,
             "the check is switched off: scrubBytesPerSecond is 0",

@@ -237,7 +237,7 @@ pub async fn admit(
     broker: &Arc<Broker>,
     subscription: Subscription<'_>,
 ) -> Result<(Arc<SubscriptionGroupConfig>, MessageFilter), Reply> {
-    if broker.settings().is_slave() {
+    if broker.config().is_slave() {
         let remark = "a slave delivers no messages that are acknowledged one by one";
         return Err(Reply::refuse(ResponseCode::ServiceNotAvailable, remark));
     }
@@ -262,13 +262,13 @@ pub async fn admit(
         ..PullMessageHeader::default()
     };
 
-    let check = || check(broker, &broker.settings(), &pull, peer, ReadMode::Pop);
+    let check = || check(broker, &broker.config(), &pull, peer, ReadMode::Pop);
     let mut checked = check();
     if matches!(checked, Err(NotServed::UnknownGroup)) {
         let broker = broker.clone();
         let group = group.to_owned();
         let created =
-            spawn_blocking(move || create_group(&broker.groups, &broker.settings(), &group)).await;
+            spawn_blocking(move || create_group(&broker.groups, &broker.config(), &group)).await;
         created.map_err(|panic| Reply::refuse(ResponseCode::SystemError, panic.to_string()))??;
         checked = check();
     }
@@ -410,7 +410,7 @@ impl Request {
             }
         }
 
-        let setting_ms = self.broker.settings().gather_messages_millis;
+        let setting_ms = self.broker.config().gather_messages_millis;
         let arriving = Arriving { wanted, waiting };
         let pause = self.broker.keeping_up.pause(&self.group.group_name, arriving, setting_ms)?;
         (Instant::now() + pause < deadline).then_some(pause)
@@ -555,7 +555,7 @@ impl Request {
         if !is_by_priority {
             // Starts at another queue each time, so that all queues are consumed.
             ids.rotate_left(rand::random_range(0..ids.len().max(1)));
-        } else if self.broker.settings().priority_order_asc {
+        } else if self.broker.config().priority_order_asc {
             ids.reverse();
         }
     }
@@ -602,7 +602,7 @@ impl Request {
             },
             recipient: &self.recipient,
             is_online: &is_online,
-            limits: meter.narrow(read_limits(&broker.settings(), self.max)),
+            limits: meter.narrow(read_limits(&broker.config(), self.max)),
             invisible_ms: self.invisible_ms,
             max_retries: self.group.retry_max_times,
             now: broker.pops.now(),

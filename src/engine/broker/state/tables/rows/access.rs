@@ -12,7 +12,7 @@ use crate::state::tables::sharing::Watcher;
 use crate::state::tables::{FlushLog, Follower, Kind, NotApplied, Presence, Rules, Table};
 use rmq_protocol::bodies::users::UserTable;
 use rmq_protocol::bodies::{Body, BodyError};
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 
 impl Table for Users {
     fn file(&self) -> &TableFile {
@@ -33,7 +33,7 @@ impl Table for Users {
 
     fn copying(&self) -> Option<Copying> {
         Some(Copying {
-            requests: &[RequestKind::ListUsers, RequestKind::ListAcls],
+            requests: &[RequestCode::ListUsers, RequestCode::ListAcls],
             decode: |responses| {
                 let table =
                     UserTable::join(decode_list(&responses[0])?, decode_list(&responses[1])?);

@@ -9,7 +9,7 @@ use crate::state::tables::{FlushLog, Follower, Kind, NotApplied, Presence, Rules
 use crate::state::timers::levels::Delay;
 use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::groups::offsets::DelayOffsetTable;
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 
 impl Table for Delay {
     fn file(&self) -> &TableFile {
@@ -34,7 +34,7 @@ impl Table for Delay {
 
     fn copying(&self) -> Option<Copying> {
         Some(Copying {
-            requests: &[RequestKind::GetAllDelayOffset],
+            requests: &[RequestCode::GetAllDelayOffset],
             decode: |responses| {
                 let table = DelayOffsetTable::decode(&responses[0])?;
                 let adopt = |tables: Tables<'_>| {

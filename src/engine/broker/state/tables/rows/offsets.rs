@@ -22,7 +22,7 @@ use crate::state::transactions::CHECK_GROUP;
 use rmq_protocol::bodies::groups::offsets::ConsumerOffsetTable;
 use rmq_protocol::bodies::{Body, BodyError};
 use rmq_protocol::name_rules::{HALF_TOPIC, OP_HALF_TOPIC};
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 
 impl Table for Offsets {
     fn file(&self) -> &TableFile {
@@ -42,7 +42,7 @@ impl Table for Offsets {
     }
 
     fn copying(&self) -> Option<Copying> {
-        Some(Copying { requests: &[RequestKind::GetAllConsumerOffset], decode: decode_copy })
+        Some(Copying { requests: &[RequestCode::GetAllConsumerOffset], decode: decode_copy })
     }
 
     /// The offsets themselves return as the progress that groups have made on the slave.

@@ -23,7 +23,7 @@ use rmq_protocol::bodies::groups::subscription_group::{
     SubscriptionGroupConfig, SubscriptionGroupTable,
 };
 use rmq_protocol::bodies::topic_config::{TopicConfig, TopicConfigTable};
-use rmq_protocol::request::kinds::RequestKind;
+use rmq_protocol::request::codes::RequestCode;
 
 const RULES: Rules = Rules { kind: Kind::Settings, is_confirmed: true, presence: Presence::Always };
 
@@ -48,7 +48,7 @@ impl Table for Topics {
 
     fn copying(&self) -> Option<Copying> {
         Some(Copying {
-            requests: &[RequestKind::GetAllTopicConfig],
+            requests: &[RequestCode::GetAllTopicConfig],
             decode: |responses| {
                 let TopicsWithAges { data_version, topic_config_table, topic_ages, deleted_topics } =
                     Body::decode(&responses[0])?;
@@ -120,7 +120,7 @@ impl Table for Groups {
 
     fn copying(&self) -> Option<Copying> {
         Some(Copying {
-            requests: &[RequestKind::GetAllSubscriptionGroupConfig],
+            requests: &[RequestCode::GetAllSubscriptionGroupConfig],
             decode: |responses| {
                 let table = SubscriptionGroupTable::decode(&responses[0])?;
                 let version = Some(Version::Groups(table.data_version.counter));

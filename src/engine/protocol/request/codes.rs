@@ -1,13 +1,30 @@
-//! The request codes that programs use. The enum is frozen, so a request without a variant is
-//! [`RequestCode::Unknown`] with its number.
+//! The request table lists every request code, the functions that handle the request, and the
+//! threads on which these functions run.
+//!
+//! [`for_each_request!`] passes the rows to a callback macro. A row has the form
+//!
+//! `code Name "APACHE_NAME" execution namesrv [handler] broker [handler] client [handler];`
+//!
+//! A handler is the path of a function. Most paths begin in the server's module or its handlers:
+//! `admin::topics::update` in the column `broker` is in `engine/broker/handlers/admin/topics.rs`. For the
+//! other paths, see the `use` lines of the router, such as `engine/broker/handlers/requests/router.rs`. `-`
+//! means that this server or client has no handler and responds with code 3. `execution` applies to
+//! name servers and brokers:
+//!
+//! | execution | the handler runs |
+//! |-----------|------------------|
+//! | `send`    | in the task of the connection; adds the message to those that were read together |
+//! | `pull`    | in the task of the connection; the response may wait for a message |
+//! | `now`     | in the task of the connection; must not access files |
+//! | `query`   | on a limited number of threads that may read files |
+//! | `admin`   | on a limited number of threads that may read and write files |
+//! | `later`   | in the task of the connection; responds after an append or the response of another client |
+//!
+//! Two other tables also have a row for each code. `acl_rule.rs` lists the rights that a request
+//! needs if access control is on. `tests/wire/table.rs` lists the types of the header and the body,
+//! for the request and for its response.
 
-use super::acl_rule::AclRule;
-use super::ext::Header;
-use super::kinds::{Execution, RequestKind};
-use crate::frame::{Frame, Request};
-
-/// Calls `$callback! { [$($head)*] rows }`. These rows are the variants of [`RequestCode`], which
-/// programs can match in full, so they are frozen.
+/// Calls `$callback! { [$($head)*] rows }`.
 #[macro_export]
 macro_rules! for_each_request {
     ($callback:ident $($head:tt)*) => {
@@ -111,9 +128,11 @@ macro_rules! for_each_request {
             400 QueryAssignment "QUERY_ASSIGNMENT" later namesrv [-] broker [pop::receive_mode::query] client [-];
             401 SetReceiveMode "SET_MESSAGE_REQUEST_MODE" admin namesrv [-] broker [pop::receive_mode::set] client [-];
             402 GetAllReceiveModes "GET_ALL_MESSAGE_REQUEST_MODE" now namesrv [-] broker [pop::receive_mode::all] client [-];
+            513 UpdateStaticTopic "UPDATE_AND_CREATE_STATIC_TOPIC" admin namesrv [-] broker [admin::topics::update_static] client [-];
             901 GetBrokerMemberGroup "GET_BROKER_MEMBER_GROUP" now namesrv [handlers::members] broker [-] client [-];
             904 BrokerHeartbeat "BROKER_HEARTBEAT" now namesrv [handlers::heartbeat] broker [-] client [-];
             907 GetReplicationStatus "GET_BROKER_HA_STATUS" now namesrv [-] broker [admin::replication::status] client [-];
+            1007 GetEpochs "GET_BROKER_EPOCH_CACHE" query namesrv [-] broker [pair::reports::epochs] client [-];
             3001 CreateUser "AUTH_CREATE_USER" admin namesrv [-] broker [admin::users::change] client [-];
             3002 UpdateUser "AUTH_UPDATE_USER" admin namesrv [-] broker [admin::users::change] client [-];
             3003 DeleteUser "AUTH_DELETE_USER" admin namesrv [-] broker [admin::users::change] client [-];
@@ -124,105 +143,142 @@ macro_rules! for_each_request {
             3008 DeleteAcl "AUTH_DELETE_ACL" admin namesrv [-] broker [admin::users::change] client [-];
             3009 GetAcl "AUTH_GET_ACL" admin namesrv [-] broker [admin::users::policies] client [-];
             3010 ListAcls "AUTH_LIST_ACL" admin namesrv [-] broker [admin::users::all_policies] client [-];
+            5002 DeleteTopicList "DELETE_TOPIC_IN_BROKER_LIST" admin namesrv [-] broker [admin::topics::delete_all] client [-];
+            5003 DeleteGroupList "DELETE_SUBSCRIPTION_GROUP_LIST" admin namesrv [-] broker [admin::groups::delete_all] client [-];
+            51005 TransferLeader "LEADERSHIP_TRANSFER" later namesrv [-] broker [members::transfer] client [-];
+            51010 ChangeGroupMembers "CHANGE_GROUP_MEMBERS" later namesrv [-] broker [members::change_members] client [-];
+            51110 ReadLog "READ_LOG" query namesrv [-] broker [repair::requests::read_log] client [-];
+            51111 ScrubStore "SCRUB_STORE" now namesrv [-] broker [repair::requests::scrub] client [-];
+            51112 SkipDamaged "SKIP_DAMAGED" admin namesrv [-] broker [repair::requests::skip] client [-];
+            51121 SurveyTopics "SURVEY_TOPICS" query namesrv [-] broker [admin::snapshots::topics] client [-];
+            51122 SurveyGroup "SURVEY_GROUP" query namesrv [-] broker [admin::snapshots::group] client [-];
+            51123 SurveyMessage "SURVEY_MESSAGE" query namesrv [-] broker [admin::snapshots::message] client [-];
+            51124 AcknowledgeLosses "ACKNOWLEDGE_LOSSES" admin namesrv [-] broker [offsets::interventions::acknowledge] client [-];
+            51125 UnblockQueue "UNBLOCK_QUEUE" admin namesrv [-] broker [offsets::interventions::unblock] client [-];
+            51126 SurveyNamesrv "SURVEY_NAMESRV" admin namesrv [handlers::survey] broker [-] client [-];
+            51127 ForgetBroker "FORGET_BROKER" admin namesrv [handlers::forget_broker] broker [-] client [-];
+            51128 SurveyGroups "SURVEY_GROUPS" query namesrv [-] broker [admin::snapshots::groups] client [-];
+            51129 PurgeTopic "PURGE_TOPIC" admin namesrv [-] broker [admin::policies::space::purge] client [-];
+            51130 PreviewPurge "PREVIEW_PURGE" query namesrv [-] broker [admin::policies::space::preview] client [-];
+            51131 SetPolicy "SET_POLICY" admin namesrv [-] broker [admin::policies::set] client [-];
+            51132 SurveyPolicies "SURVEY_POLICIES" query namesrv [-] broker [admin::policies::survey] client [-];
+            51133 SurveySpace "SURVEY_SPACE" query namesrv [-] broker [admin::policies::space::survey] client [-];
+            51134 AddTopics "ADD_TOPICS" admin namesrv [-] broker [admin::topics::add_with_readers] client [-];
+            51135 SurveyReader "SURVEY_READER" query namesrv [-] broker [admin::retiring::reader] client [-];
+            51136 ReleaseMessages "RELEASE_MESSAGES" admin namesrv [-] broker [admin::retiring::release] client [-];
+            51137 SurveyQueues "SURVEY_QUEUES" query namesrv [-] broker [admin::topic_snapshots::queues] client [-];
+            51138 SurveyTraffic "SURVEY_TRAFFIC" query namesrv [-] broker [admin::topic_snapshots::traffic] client [-];
+            51139 SurveyKey "SURVEY_KEY" query namesrv [-] broker [admin::topic_snapshots::key] client [-];
+            51152 NoteWaitingBroker "NOTE_WAITING_BROKER" now namesrv [handlers::record_waiting] broker [-] client [-];
             200050 PopMessage "POP_MESSAGE" later namesrv [-] broker [pop::serve] client [-];
             200051 AckMessage "ACK_MESSAGE" now namesrv [-] broker [pop::acknowledge::ack] client [-];
             200052 PeekMessage "PEEK_MESSAGE" later namesrv [-] broker [pop::serve] client [-];
             200053 ChangeInvisibleTime "CHANGE_MESSAGE_INVISIBLETIME" now namesrv [-] broker [pop::acknowledge::change] client [-];
             200054 Notification "NOTIFICATION" later namesrv [-] broker [pop::serve] client [-];
             200055 PollingInfo "POLLING_INFO" now namesrv [-] broker [pop::peek::waiting] client [-];
+            200074 GetBrokerLiteInfo "GET_BROKER_LITE_INFO" admin namesrv [-] broker [admin::lite::broker] client [-];
+            200075 GetParentTopicInfo "GET_PARENT_TOPIC_INFO" admin namesrv [-] broker [admin::lite::parent] client [-];
+            200076 GetLiteTopicInfo "GET_LITE_TOPIC_INFO" admin namesrv [-] broker [admin::lite::topic] client [-];
+            200077 GetLiteClientInfo "GET_LITE_CLIENT_INFO" admin namesrv [-] broker [admin::lite::client] client [-];
+            200078 GetLiteGroupInfo "GET_LITE_GROUP_INFO" admin namesrv [-] broker [admin::lite::group] client [-];
+            200079 TriggerLiteDispatch "TRIGGER_LITE_DISPATCH" admin namesrv [-] broker [admin::lite::dispatch] client [-];
             200151 BatchAckMessage "BATCH_ACK_MESSAGE" now namesrv [-] broker [pop::acknowledge::ack_all] client [-];
-            51005 TransferLeader "LEADERSHIP_TRANSFER" later namesrv [-] broker [members::transfer] client [-];
-            51010 ChangeGroupMembers "CHANGE_GROUP_MEMBERS" later namesrv [-] broker [members::change_members] client [-];
         }
+    };
+}
+pub use for_each_request;
+
+/// Where the handler of a request runs; see the table at the top of this module.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Execution {
+    /// Appended together with other sends.
+    Send,
+    /// Reads a queue and may wait for a message.
+    Pull,
+    /// Uses memory only.
+    Now,
+    /// Reads files.
+    Query,
+    /// Reads and writes files.
+    Admin,
+    /// Responds after an append or after the response of another client.
+    Later,
+}
+
+macro_rules! execution {
+    (send) => {
+        Execution::Send
+    };
+    (pull) => {
+        Execution::Pull
+    };
+    (now) => {
+        Execution::Now
+    };
+    (query) => {
+        Execution::Query
+    };
+    (admin) => {
+        Execution::Admin
+    };
+    (later) => {
+        Execution::Later
     };
 }
 
 macro_rules! define_codes {
     ([] $($code:literal $name:ident $apache:literal $execution:ident
-        namesrv [$($n:tt)*] broker [$($b:tt)*] client [$($c:tt)*];)*) => {
-        /// Code of a request.
+        namesrv [$($n:tt)*] broker $b:tt client $c:tt;)*) => {
+        /// What a request asks for.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
         pub enum RequestCode {
             $( #[doc = $apache] $name, )*
-            /// A code that has no variant.
-            Unknown(i32),
-        }
-
-        impl RequestCode {
-            /// All codes in the table.
-            pub const ALL: &[RequestCode] = &[$( RequestCode::$name, )*];
-
-            /// The number on the wire.
-            pub fn code(self) -> i32 {
-                match self { $( Self::$name => $code, )* Self::Unknown(code) => code }
-            }
+            /// A code without a row. Controllers and the ports of failover groups have such codes.
+            Other(i32),
         }
 
         impl From<i32> for RequestCode {
             fn from(code: i32) -> Self {
-                match code { $( $code => Self::$name, )* other => Self::Unknown(other) }
+                match code { $( $code => Self::$name, )* other => Self::Other(other) }
+            }
+        }
+
+        impl RequestCode {
+            /// All codes that have a row.
+            pub const ALL: &[Self] = &[$( Self::$name, )*];
+
+            /// The number on the wire.
+            pub fn code(self) -> i32 {
+                match self { $( Self::$name => $code, )* Self::Other(code) => code }
+            }
+
+            /// The name of the request in Apache's source, such as `SEND_MESSAGE`.
+            pub fn name(self) -> &'static str {
+                match self { $( Self::$name => $apache, )* Self::Other(_) => "UNKNOWN" }
+            }
+
+            /// Whether the request has a row.
+            pub fn is_known(self) -> bool {
+                !matches!(self, Self::Other(_))
+            }
+
+            /// Whether name servers handle the request, and not brokers.
+            pub fn is_for_name_servers(self) -> bool {
+                match self {
+                    $( Self::$name => stringify!($($n)*) != "-", )*
+                    Self::Other(_) => false,
+                }
+            }
+
+            /// Where the handler of the request runs.
+            pub fn execution(self) -> Execution {
+                match self {
+                    $( Self::$name => execution!($execution), )*
+                    Self::Other(_) => Execution::Now,
+                }
             }
         }
     };
 }
 
 for_each_request!(define_codes);
-
-impl RequestCode {
-    /// The name Apache's `RequestCode` gives it.
-    pub fn name(self) -> &'static str {
-        RequestKind::from(self).name()
-    }
-
-    /// Whether name servers handle the request, and not brokers.
-    pub fn is_for_name_servers(self) -> bool {
-        RequestKind::from(self).is_for_name_servers()
-    }
-
-    /// Where the handler of the request runs.
-    pub fn execution(self) -> Execution {
-        RequestKind::from(self).execution()
-    }
-
-    /// The right that the request needs if access control is on.
-    pub fn acl_rule(self) -> AclRule {
-        RequestKind::from(self).acl_rule()
-    }
-}
-
-impl RequestKind {
-    /// The value for a public field.
-    pub fn to_code(self) -> RequestCode {
-        self.code().into()
-    }
-}
-
-impl From<RequestCode> for RequestKind {
-    fn from(code: RequestCode) -> Self {
-        code.code().into()
-    }
-}
-
-impl Frame {
-    /// The code of a request.
-    pub fn request_code(&self) -> RequestCode {
-        self.code.into()
-    }
-}
-
-impl Request {
-    /// A request with a typed header and no body.
-    pub fn new<'a>(code: RequestCode, header: &impl Header<'a>) -> Self {
-        Self::with_header(code.into(), header)
-    }
-
-    /// A request whose header fields have short names (310, 320).
-    pub fn short<'a>(code: RequestCode, header: &impl Header<'a>) -> Self {
-        Self::with_short_header(code.into(), header)
-    }
-
-    /// A request without header fields.
-    pub fn bare(code: RequestCode) -> Self {
-        Self { code, ..Self::of(code.into()) }
-    }
-}

@@ -1,3 +1,0 @@
-//! The released paths below `rmq::commands::table`.
-
-pub use rmq_commands::table::COMMANDS;
