@@ -13,7 +13,7 @@ use self::Equivalent::{Hint, Words};
 #[derive(Clone, Copy)]
 enum Equivalent {
     /// The words of rmq that replace the spelling. For an option, the row applies only to commands
-    /// that have the first of these words.
+    /// that have the first of these words. A final `@` goes before the value of the option.
     Words(&'static str),
     /// There is no exact equivalent. The user gets this hint.
     Hint(&'static str),
@@ -80,6 +80,9 @@ const OPTIONS: &[(&str, Equivalent)] = &[
     ("--max-deliver, --max-retries", Words("--retries")),
     ("--to-file", Words("--from-file")),
     ("--to-datetime", Words("--to")),
+    ("--to-earliest", Words("--to first")),
+    ("--to-latest", Words("--to last")),
+    ("--to-offset", Words("--to @")),
     ("--topics", Words("--topic")),
     ("--force, --no-confirm", Hint("--yes answers all questions")),
     ("--execute", Hint("changes need no option; --dry-run only shows them")),
@@ -236,18 +239,22 @@ fn for_option(arguments: &[OsString], command: &Command, option: &str) -> Option
     let position = arguments
         .iter()
         .position(|word| word == option || word.to_string_lossy().starts_with(&with_value))?;
-    let mut replacement = Vec::from_iter(words.split(' ').map(OsString::from));
-    if let Some(value) =
-        arguments[position].to_str().and_then(|word| word.strip_prefix(&with_value))
-    {
-        if replacement.len() > 1 {
-            return None;
+    let value = arguments[position].to_str().and_then(|word| word.strip_prefix(&with_value));
+
+    let mut end = position;
+    let replacement = match (words.strip_suffix(" @"), value) {
+        (Some(ours), Some(value)) => vec![format!("{ours}=@{value}")],
+        (Some(ours), None) => {
+            end += 1;
+            vec![format!("{ours}=@{}", arguments.get(end)?.to_str()?)]
         }
-        replacement[0].push(format!("={value}"));
-    }
+        (None, Some(_)) if words.contains(' ') => return None,
+        (None, Some(value)) => vec![format!("{words}={value}")],
+        (None, None) => words.split(' ').map(str::to_owned).collect(),
+    };
 
     let mut arguments = arguments.to_vec();
-    arguments.splice(position..=position, replacement);
+    arguments.splice(position..=end, replacement.into_iter().map(OsString::from));
     Some(Remedy::Arguments(arguments))
 }
 
@@ -278,6 +285,10 @@ mod tests {
             ("status", "cluster health"),
             ("-n lag lag --json", "group lag -n lag -o json"),
             ("group -q seek G --topics T --to start", "offset reset -q G T --to start"),
+            ("offset reset G T --to-earliest", "offset reset G T --to first"),
+            ("offset reset G T --to-latest", "offset reset G T --to last"),
+            ("offset reset G --to-offset 7 T", "offset reset G --to @7 T"),
+            ("offset reset G T --to-offset=7", "offset reset G T --to @7"),
             ("dlq purge G --all", "dlq discard G --all"),
             ("topics add T --partitions=3", "topic create T --queues 3"),
             ("stream edit T --max-age 1h", "topic update T --retention 1h"),
@@ -300,6 +311,7 @@ mod tests {
             ("topic create T --replicas 3", "slaves"),
             ("consume T -o beginning", "--from"),
             ("group list --partitions 3", "unexpected argument"),
+            ("offset reset G T --to-offset", "unexpected argument"),
         ] {
             let refusal = meaning(theirs).unwrap_err();
             assert!(refusal.contains(hint), "{refusal}");

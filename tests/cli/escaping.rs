@@ -15,7 +15,7 @@ fn text_of_users_stays_text() {
     assert!(!shown.contains('\x1b') && shown.contains(" k\\n1\n"), "{shown}");
     assert!(world.tried("topic status a|b").unwrap_err().contains("rmq topic create 'a|b'"));
     world.ok("group create a|b");
-    world.ok("offset reset a|b Text --new --to-earliest --yes");
+    world.ok("offset reset a|b Text --new --to first --yes");
     assert!(world.ok("doctor").contains("`rmq group delete 'a|b'`"));
     assert!(world.rmq(&["kv", "put", "n", "k", "=v  "]).status.success());
     assert!(world.ok("kv list n -o csv").ends_with(",'=v  \n"));

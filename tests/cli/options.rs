@@ -1,7 +1,6 @@
 //! Checks the aliases of options and columns, and that a command offers and accepts only the global
 //! options that apply to it.
 
-use crate::support::waiting::until_ok;
 use crate::world::{World, assert_ends};
 
 #[test]
@@ -39,18 +38,6 @@ fn help_shows_only_the_options_that_apply() {
         assert_eq!(shown, expected, "{line}");
     }
     world.ok("version --tls -n far.invalid");
-}
-
-#[test]
-fn old_names_are_aliases() {
-    let world = World::with_cluster();
-    // The statistics can change between two calls.
-    until_ok(|| {
-        let [old, new] = ["HOURS,IN", "OLDEST(h),IN/s"]
-            .map(|names| world.ok(&format!("cluster list --columns {names}")));
-        if old == new { Ok(()) } else { Err(format!("{old} differs from {new}")) }
-    });
-    assert_eq!(world.ok("completions bash --static"), world.ok("completions bash"));
 }
 
 #[test]

@@ -61,7 +61,6 @@ pub struct Row {
     /// Documents that `-o json` prints.
     pub json: &'static [JsonForm],
     more_help: &'static str,
-    is_hidden: bool,
     /// Whether the command only reads, although it is no view.
     is_reading: bool,
     scope: Scope,
@@ -97,7 +96,6 @@ pub const fn command<C: Command>(path: &'static str, mqadmin: &'static str) -> R
         exits: C::EXITS,
         json: C::JSON,
         more_help: C::MORE_HELP,
-        is_hidden: false,
         is_reading: false,
         scope: Scope::Connected,
         augment: C::augment_args,
@@ -138,11 +136,6 @@ impl Row {
     /// Adds another name of the command, in one word.
     pub const fn alias(self, alias: &'static str) -> Self {
         Self { alias: Some(alias), ..self }
-    }
-
-    /// For a command that only repeats another one: leaves it out of the lists in help texts.
-    pub const fn hidden(self) -> Self {
-        Self { is_hidden: true, ..self }
     }
 
     /// For a command that only reads, and is no view: gives it `--allow-partial`.
@@ -222,11 +215,7 @@ impl Row {
 
         // `augment_args` replaces the help text of the command by that of `ViewArgs`. With a long
         // help text, clap would print each option of `--help` on several lines.
-        spellings::added_to(parser)
-            .hide(self.is_hidden)
-            .about(about)
-            .long_about(None)
-            .after_help(tail)
+        spellings::added_to(parser).about(about).long_about(None).after_help(tail)
     }
 
     pub fn examples_text(&self) -> String {

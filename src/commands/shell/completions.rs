@@ -19,9 +19,6 @@ pub struct Completions {
     /// Shell that runs the script
     #[arg(value_enum, value_name = "SHELL")]
     shell: Shell,
-    /// Has no effect: every script can be installed as a file
-    #[arg(long = "static", hide = true)]
-    _is_static: bool,
 }
 
 /// Returns the completion script for `shell`.

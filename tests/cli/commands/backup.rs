@@ -28,7 +28,7 @@ fn backed_up(world: World) -> (World, Vec<u8>) {
     world.ok("topic create Orders --queues 3");
     produce_numbered(&world, "Orders", 0..orders());
     world.ok("group create billing");
-    world.ok("offset reset billing Orders --to-offset 123 --new --yes");
+    world.ok("offset reset billing Orders --to @123 --new --yes");
     let file = world.run("backup create -");
     assert_ends(&file, 0, &format!("Wrote {} messages", orders()));
     (world, file.stdout)
@@ -111,7 +111,7 @@ fn offsets_wait_until_the_copies_are_in_their_queues() {
     source.ok("produce Orders %i --count 10 --batch 10");
     until_stored(&source, "Orders", 10);
     source.ok("group create billing");
-    source.ok("offset reset billing Orders --to-offset 7 --new --yes");
+    source.ok("offset reset billing Orders --to @7 --new --yes");
     source.ok("backup create all.rmq");
     // While this file has the name of their folder, the broker cannot create the queues.
     let store = jsonl_rows(&target, "broker config get storePathRootDir");
@@ -148,7 +148,7 @@ fn a_backup_continues_an_earlier_one() {
     let target = World::with_cluster();
     fs::write(source.path().join("1.rmq"), file).expect("a file");
     produce_numbered(&source, "Orders", orders()..orders() + 100);
-    source.ok(&format!("offset reset billing Orders --to-offset {} --yes", orders() / 3 + 10));
+    source.ok(&format!("offset reset billing Orders --to @{} --yes", orders() / 3 + 10));
     assert_eq!(jsonl_rows(&source, "backup create 2.rmq --since 1.rmq")[0]["messages"], 100);
     let restore = |files| source.run(&format!("backup restore {files} -n {}", target.namesrv()));
     assert_ends(&restore("2.rmq"), 1, "Orders");

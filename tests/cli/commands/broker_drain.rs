@@ -20,14 +20,14 @@ fn a_drained_broker_stays_read_only_and_ends_empty() {
     world.ok("topic create Orders --queues 2");
     produce_numbered(&world, "Orders", 0..10);
     world.ok("group create billing");
-    world.ok("offset reset billing Orders --to-offset 2 --new --yes");
+    world.ok("offset reset billing Orders --to @2 --new --yes");
     assert_eq!(total(&world, "broker drain broker-a --yes", "messages"), 6);
     assert_ends(&world.run("broker drain broker-a --wait --patience 100ms"), 4, "not drained");
     world.ok("down");
     world.ok("up");
     assert!(world.tried("produce Orders late").is_err());
-    world.ok("offset reset billing --all-topics --queue 0 --to-latest --yes");
+    world.ok("offset reset billing --all-topics --queue 0 --to last --yes");
     assert_eq!(total(&world, "broker drain broker-a", "messages"), 3);
-    world.ok("offset reset billing --all-topics --to-latest --yes");
+    world.ok("offset reset billing --all-topics --to last --yes");
     world.ok("broker drain broker-a --wait --idle 1ms");
 }

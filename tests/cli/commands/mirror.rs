@@ -209,7 +209,7 @@ fn a_killed_mirror_continues_and_finishes() {
     }
     // The group has 100 messages left in each of the three queues.
     let offset = 4 * step / 3 - 100;
-    source.ok(&format!("offset reset billing Orders --to-offset {offset} --new --yes"));
+    source.ok(&format!("offset reset billing Orders --to @{offset} --new --yes"));
     source.ok("produce Orders reminder --at 2h");
     let states = jsonl_rows(&source, &format!("{line} --finish --idle 1s"));
     let last = states.last().expect("a state");
@@ -245,7 +245,7 @@ fn a_mirror_waits_for_brokers_and_follows_topics_and_offsets() {
     assert_eq!(messages_by_queue(&target, "Orders"), messages_by_queue(&source, "Orders"));
     source.ok("group create billing");
     for offset in [100, 40] {
-        source.ok(&format!("offset reset billing Orders --to-offset {offset} --new --yes"));
+        source.ok(&format!("offset reset billing Orders --to @{offset} --new --yes"));
         let lag = || total(&target, "group progress billing", "diff");
         until("the group has moved", || lag() == 300 - 2 * offset);
     }

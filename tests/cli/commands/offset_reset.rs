@@ -96,10 +96,8 @@ fn a_time_selects_no_earlier_message() {
         json_when_ready(&world, "message list Timed")[0]["storeTimestamp"].as_i64().unwrap();
     for (time, bodies, offset) in [(stored, "one\n", 0), (stored + 1, "", 1)] {
         assert_eq!(world.ok(&format!("consume Timed --exit-at-end --from {time}")), bodies);
-        let moves = json_when_ready(
-            &world,
-            &format!("offset reset g Timed --new --dry-run --to-time {time}"),
-        );
+        let moves =
+            json_when_ready(&world, &format!("offset reset g Timed --new --dry-run --to {time}"));
         assert_eq!(sum(&moves, "after"), offset);
     }
     assert_eq!(world.ok("consume Timed --to now"), "one\n");

@@ -25,7 +25,7 @@ fn queues_with_unconsumed_messages_are_removed_only_after_a_confirmation() {
     until_stored(&world, "Orders", 5);
     world.ok("topic update Orders --queues 3");
     world.ok("group create billing");
-    world.ok("offset reset billing Orders --queue 2 --to-offset 2 --new --yes");
+    world.ok("offset reset billing Orders --queue 2 --to @2 --new --yes");
     for line in [
         "topic update Orders --queues 2",
         "topic create Orders --queues 2 --update",
@@ -39,7 +39,7 @@ fn queues_with_unconsumed_messages_are_removed_only_after_a_confirmation() {
             );
         }
     }
-    world.ok("offset reset billing Orders --to-latest --yes");
+    world.ok("offset reset billing Orders --to last --yes");
     world.ok("topic update Orders --queues 2");
 }
 

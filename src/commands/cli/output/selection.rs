@@ -9,23 +9,6 @@ use super::view::{Grid, Heading};
 use crate::error::{CommandError, CommandResult};
 use crate::values::duration;
 
-/// Headings of earlier releases, each with the heading that replaces it.
-#[rustfmt::skip]
-const RENAMED: &[(&str, &str)] = &[
-    ("AT", "LOG OFFSET"), ("BEHIND", "LAG(bytes)"), ("BEHIND", "BEHIND(s)"), ("BEHIND", "LAG"),
-    ("BODY", "BODY SIZE"), ("BROADCASTS", "BROADCASTING"), ("BY", "CHANGE"),
-    ("COMMIT", "COMMITTED"), ("CONSUMER", "OFFSET"), ("CONSUMES", "ENABLED"), ("COST", "DURATION"),
-    ("DOES", "DESCRIPTION"), ("END", "MAX"), ("FROM", "SENDER"), ("HELD", "CACHED"), ("HELP", "FIX"),
-    ("HOURS", "OLDEST(h)"), ("IN", "IN/s"), ("KEPT IN", "BACKUP"), ("LAST", "LAST MESSAGE"),
-    ("NAMED", "OVERRIDES"), ("NOTIFIES", "NOTIFY MEMBERS"), ("OK/s", "CONSUMED/s"),
-    ("ON", "RESOURCE"), ("ON THE DEVICE UP TO", "FLUSHED UP TO"), ("OUT", "OUT/s"),
-    ("PULLS", "PULL QUEUE"), ("READ", "READ QUEUES"), ("READS", "READ FROM"),
-    ("RIGHT", "PERMISSION"), ("SENDS", "SEND QUEUE"), ("STORED AT", "BROKER"),
-    ("TIME(ms)", "CONSUME(ms)"), ("TPS", "CONSUMED/s"), ("TRY", "ATTEMPT"),
-    ("UNSIGNED FROM", "WHITE LIST"), ("VERDICT", "RESULT"), ("WAIT(ms)", "SEND WAIT(ms)"),
-    ("WHAT", "FILES"), ("WHAT", "NAME"), ("WRITE", "WRITE QUEUES"),
-];
-
 /// Options of commands that show a view.
 #[derive(Clone, Debug, Default, clap::Args)]
 #[command(next_help_heading = "Output options")]
@@ -99,10 +82,7 @@ impl ViewArgs {
 }
 
 fn find(headings: &[Heading], name: &str) -> CommandResult<usize> {
-    let position =
-        |name: &str| headings.iter().position(|heading| heading.name.eq_ignore_ascii_case(name));
-    let mut renamed = RENAMED.iter().filter(|(old, _)| old.eq_ignore_ascii_case(name));
-    let found = position(name).or_else(|| renamed.find_map(|(_, new)| position(new)));
+    let found = headings.iter().position(|heading| heading.name.eq_ignore_ascii_case(name));
     found.ok_or_else(|| unknown(name, headings.iter().map(|heading| heading.name)))
 }
 

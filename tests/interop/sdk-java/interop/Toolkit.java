@@ -65,7 +65,7 @@ public final class Toolkit {
         cluster.ok("group create " + name);
         until("the route", () -> cluster.run("topic route " + name).code() == 0);
         cluster.ok("produce " + name + " last");
-        cluster.ok("offset reset " + name + " " + name + " --new --to-offset 0");
+        cluster.ok("offset reset " + name + " " + name + " --new --to @0");
         Check.Body isHeld = () -> until("drain names the group", () -> cluster.ok("broker drain broker-a --dry-run").contains(name));
         if (overGrpc) {
             try (var receiver = cluster.receiver(name, name)) {

@@ -90,7 +90,7 @@ final class ToolkitMove implements Runnable {
     /** The first two messages become dead letters, and the last consumed one is retried. */
     private void consumeSome(String group, boolean overGrpc) throws Exception {
         from.ok("group create " + group);
-        from.ok("offset reset " + group + " " + topic + " --new --to-offset " + (overGrpc ? 0 : CONSUMED));
+        from.ok("offset reset " + group + " " + topic + " --new --to @" + (overGrpc ? 0 : CONSUMED));
         var puller = from.puller(group);
         // A pull asks for the route only once, and hides why that has failed.
         var client = puller.getDefaultMQPullConsumerImpl().getRebalanceImpl().getmQClientFactory();
