@@ -36,6 +36,7 @@ mod java_settings;
 mod json;
 mod json_schema;
 mod library;
+mod logging;
 mod many_brokers;
 mod options;
 mod prepared;

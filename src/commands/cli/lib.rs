@@ -21,7 +21,6 @@ pub mod invocation;
 pub mod java;
 pub mod lines;
 mod local_contexts;
-mod log_targets;
 pub mod logging;
 mod node_errors;
 pub mod output;

@@ -11,14 +11,12 @@ use tracing_subscriber::util::SubscriberInitExt;
 
 use super::error::{CommandError, CommandResult};
 use super::invocation::Cli;
-use super::log_targets::{Filter, Lines};
 use crate::output::{self, Printer, log_files};
 use rmq_node::settings::Warning;
 use rmq_util::text::INPUT_LOG;
 use rmq_util::text::escaping::one_line;
 
-/// Environment variable with the log level, such as `debug`, or `rmq::engine::client=trace` for one
-/// module.
+/// Environment variable with the log level, such as `debug`, or `rmq_client=trace` for one module.
 pub const LOG_VARIABLE: &str = "RMQ_LOG";
 
 /// Also writes the output of a server to the files of its `roles`, if it has a folder for them.
@@ -37,7 +35,8 @@ pub fn start(cli: &Cli, is_node: bool) -> CommandResult {
     let from_environment = std::env::var(LOG_VARIABLE).ok().filter(|text| !text.trim().is_empty());
     let has_log = is_node || cli.global.verbose > 0 || from_environment.is_some();
     let directives = match (cli.global.verbose, from_environment, is_node) {
-        (0, Some(text), _) => text,
+        // The manual also allows `rmq::engine::store` for the crate `rmq_store`.
+        (0, Some(text), _) => text.replace("rmq::engine::", "rmq_"),
         (0, None, false) => "error".to_owned(),
         (0, None, true) | (1, ..) => "info".to_owned(),
         (2, ..) => "debug".to_owned(),
@@ -49,12 +48,11 @@ pub fn start(cli: &Cli, is_node: bool) -> CommandResult {
     let input = if cli.global.quiet { "error" } else { "warn" };
     // The Raft library warns of each request that does not reach another broker.
     let directives = format!("openraft=error,{INPUT_LOG}={input},{directives}");
-    let targets: Targets = directives.parse().map_err(|error| {
+    let filter: Targets = directives.parse().map_err(|error| {
         CommandError::usage(format!("{LOG_VARIABLE}=`{directives}` is no log level"))
             .because(error)
             .hint("write error, warn, info, debug or trace")
     })?;
-    let filter = Filter(targets);
 
     if !has_log {
         let out = cli.out.with_format(cli.out.format());
@@ -71,12 +69,10 @@ pub fn start(cli: &Cli, is_node: bool) -> CommandResult {
         }
     });
 
-    let format = tracing_subscriber::fmt::format()
-        .with_ansi(output::log_is_coloured(cli.global.color))
-        .with_target(is_node || cli.global.verbose > 1);
     tracing_subscriber::fmt()
+        .with_ansi(output::log_is_coloured(cli.global.color))
+        .with_target(is_node || cli.global.verbose > 1)
         .fmt_fields(fields.delimited(" "))
-        .event_format(Lines(format))
         .with_max_level(LevelFilter::TRACE)
         .with_writer(|| log_files::Copied(output::log_stream()))
         .finish()

@@ -9,7 +9,6 @@ mod data;
 mod definitions;
 mod http;
 mod lite;
-mod log_targets;
 mod policies;
 mod users;
 

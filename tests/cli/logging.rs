@@ -1,4 +1,4 @@
-//! Checks that `RMQ_LOG` selects events by their released targets, and that the log shows these.
+//! Checks that `RMQ_LOG` selects events by their modules, and that the log names these.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -23,10 +23,12 @@ fn targets_with(directives: &str) -> BTreeSet<String> {
 }
 
 #[test]
-fn a_released_target_selects_the_events_of_its_module() {
-    let targets = targets_with("rmq::engine::store=trace");
-    assert!(targets.contains("rmq::engine::store::recovery::recover"), "{targets:?}");
-    assert!(targets.iter().all(|target| target.starts_with("rmq::engine::store")), "{targets:?}");
+fn both_spellings_of_the_manual_select_the_events_of_a_module() {
+    for directives in ["rmq_store=trace", "rmq::engine::store=trace"] {
+        let targets = targets_with(directives);
+        assert!(targets.contains("rmq_store::recovery::recover"), "{targets:?}");
+        assert!(targets.iter().all(|target| target.starts_with("rmq_store")), "{targets:?}");
+    }
 }
 
 #[test]
@@ -38,6 +40,6 @@ fn the_longer_target_overrides_the_shorter_one() {
 
 #[test]
 fn a_field_selects_the_events_that_have_it() {
-    let targets = targets_with("rmq::engine[{log_end}]=info");
-    assert_eq!(Vec::from_iter(targets), ["rmq::engine::store::recovery::recover"]);
+    let targets = targets_with("rmq[{log_end}]=info");
+    assert_eq!(Vec::from_iter(targets), ["rmq_store::recovery::recover"]);
 }
