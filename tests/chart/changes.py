@@ -145,10 +145,6 @@ class Changes(unittest.TestCase):
         master, slave = (old["StatefulSet"][name] for name in ("rmq-broker", "rmq-broker-slave1"))
         self.assertNotIn("updateStrategy", master["spec"])
         self.assertEqual(slave["spec"]["updateStrategy"]["type"], "OnDelete")
-        slave["spec"]["updateStrategy"] = {"rollingUpdate": {"partition": 0}}
-        release(SLAVES, over=old)
-        slave["metadata"]["managedFields"] = [{"operation": "Apply"}]
-        self.refused("patch statefulset rmq-broker-slave1 ", SLAVES, over=old)
 
     def test_false_and_zero_are_settings(self) -> None:
         sets = release(

@@ -26,15 +26,11 @@ released() {
   local slaves=set=rmq-broker-slave1 brokers=app.kubernetes.io/component=broker before
   pod=rmq-broker-0
   remove
-  git -C "$root" archive 17a4d60 deploy/helm | tar -x -C "$work"
+  git -C "$root" archive a200a84f deploy/helm | tar -x -C "$work"
   chart=$work/deploy/helm/rmq change --set brokers.mode=slaves,brokers.maxReplicas=3,apply.prune=true "$(topics Orders)"
   send Orders
 
   before=$(of_pods $slaves metadata.uid)
-  if [[ $(helm version --short) != v3* ]]; then
-    refused "together with their masters"
-    follow_steps
-  fi
   local image=$image-next
   change
   expect "slaves stay while masters are replaced" "$before" "$(of_pods $slaves metadata.uid)"

@@ -226,7 +226,6 @@ pub fn unregister_broker(
 
 /// SURVEY_NAMESRV (51126).
 pub(super) fn survey(server: &NameServer, _: &Arc<Connection>, _: &Frame) -> Reply {
-    let registered = server.routes.read().cluster_info().broker_addr_table.into_keys().collect();
     let shared_names = server.routes.read().shared_names();
     let (vanished, stopped) = server.absences.vanished_and_restarting(TimestampMs::now());
     let absent = server.absences.absent_masters(&server.routes.read(), None);
@@ -238,7 +237,6 @@ pub(super) fn survey(server: &NameServer, _: &Arc<Connection>, _: &Frame) -> Rep
             stopped_masters: server.absences.stopped_masters(),
             without_master: absent.into_iter().map(|master| master.name).collect(),
             retired: server.absences.retired(),
-            registered,
             shared_names,
             waiting: server.pairs.waiting(Instant::now()),
             certificate_expires,

@@ -116,10 +116,7 @@ impl Disguise {
 
         let mut body = response.body_bytes();
         if is_for_name_server || request.request_code() == RequestCode::GetBrokerConfig {
-            let mut text = String::from_utf8_lossy(&body)
-                .replace("bindAddress", "#")
-                .replace("orderMessageEnable", "#")
-                .replace("autoJoinCluster", "#");
+            let mut text = String::from_utf8_lossy(&body).into_owned();
             for broker in &self.brokers {
                 text = text.replace(&broker.address, &self.address);
             }

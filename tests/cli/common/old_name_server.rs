@@ -52,9 +52,9 @@ fn relay(
     });
 }
 
-/// Takes the signs of rmq out of a response: the order of its settings, the absent masters and its abilities.
+/// Takes the signs of rmq out of a response: the absent masters and its abilities.
 fn disguised(mut response: Vec<u8>) -> Option<Vec<u8>> {
-    for key in [&b"orderMessageEnable="[..], b"absentMasters", b"rmqAbilities"] {
+    for key in [&b"absentMasters"[..], b"rmqAbilities"] {
         if let Some(at) = response.windows(key.len()).position(|text| text == key) {
             response[at] = b'#';
         }

@@ -113,21 +113,6 @@ With brokers.mode={{ .root.Values.brokers.mode }}, {{ join ", " $changed }} cann
 {{- end }}
 {{- end }}
 
-{{- /* Slaves of chart 0.1.0 have a default `rollingUpdate`, which the server-side apply of Helm 4 cannot remove. */}}
-{{- define "rmq.guardSlaves" -}}
-{{- $sets := list -}}
-{{- range $set := .sets }}{{ with get $.StatefulSet $set.name -}}
-  {{- if and $set.slaves (.spec.updateStrategy).rollingUpdate -}}
-    {{- range .metadata.managedFields }}{{ if eq .operation "Apply" }}{{ $sets = append $sets $set.name }}{{ end }}{{ end -}}
-  {{- end -}}
-{{- end }}{{ end -}}
-
-{{- if $sets }}
-The slaves would restart together with their masters. Run this and repeat the upgrade:
-  kubectl -n {{ .root.Release.Namespace }} patch statefulset {{ uniq $sets | join " " }} -p '{"spec":{"updateStrategy":{"type":"OnDelete","rollingUpdate":null}}}'
-{{- end }}
-{{- end }}
-
 {{- /*
 The members of a group must start in parallel. Kubernetes then replaces them from the last to the first, and waits
 only for those that it has replaced: a member that is down does not keep it from stopping a later one.
@@ -164,6 +149,6 @@ After that upgrade, this replaces that member first, and then the others:
 {{- $namesrv := dict "root" . "key" "namesrv" "persistence" (include "rmq.namesrvPersistence" . | fromYaml) "sets" (list (dict "name" (printf "%s-namesrv" (include "rmq.name" .)))) }}
 {{- $installed := include "rmq.installed" . | fromJson }}
 {{- range list $brokers $namesrv }}{{ include "rmq.overlay" (list . $installed) }}{{ end }}
-{{- with include "rmq.guardKindOfGroup" $brokers | default (print (include "rmq.guardBrokers" $brokers) (include "rmq.guardMajority" $brokers) (include "rmq.guardSlaves" $brokers) (include "rmq.guardVolumes" $brokers) (include "rmq.guardVolumes" $namesrv)) }}
+{{- with include "rmq.guardKindOfGroup" $brokers | default (print (include "rmq.guardBrokers" $brokers) (include "rmq.guardMajority" $brokers) (include "rmq.guardVolumes" $brokers) (include "rmq.guardVolumes" $namesrv)) }}
 {{- fail (print "nothing was changed." .) }}
 {{- end }}

@@ -102,7 +102,7 @@ async fn damage_of(admin: &Admin, brokers: &[BrokerAt]) -> CommandResult<Vec<Dam
         let health = admin.health_report(&broker.address).await?;
         let unknown = || {
             CommandError::failed(format!("{} does not check its store", broker.address))
-            .hint("this needs rmq 0.1.1 or newer; `rmq store verify` checks the store of any stopped broker")
+            .hint("only brokers of rmq do this; `rmq store verify` checks the store of any stopped broker")
         };
         rows.push(DamageRow {
             remaining_bytes: health.scrub.ok_or_else(unknown)?.remaining_bytes,

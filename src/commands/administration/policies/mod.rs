@@ -39,7 +39,7 @@ pub(crate) fn summary(policies: &Attributes) -> Option<String> {
 
 pub(super) fn only_on_rmq(broker: &BrokerAt) -> CommandError {
     CommandError::failed(format!("{} at {} cannot do this", broker.name, broker.address))
-        .because("it is a broker of Apache, or of rmq 0.1.0; nothing was changed")
+        .because("it is a broker of Apache; nothing was changed")
 }
 
 /// The selected masters; with a `topic`, those that have it. At least one is registered.

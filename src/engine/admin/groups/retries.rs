@@ -226,7 +226,7 @@ impl Retries {
         }
         for master in admin.for_auxiliary_query().view_of_topic(parent).await?.masters().present() {
             let BrokerAt { name, address, .. } = &master;
-            if !admin.abilities(address).await?.resends_to_lite_groups {
+            if !admin.abilities(address).await?.is_rmq() {
                 return Err(self.refusal(&format!(
                     "is a lite group, and {name} cannot resend to only one; use `rmq dlq export`"
                 )));

@@ -336,13 +336,7 @@ impl Admin {
         };
 
         let is_apache = match self.snapshot_of::<GroupOnBroker>(broker, request).await {
-            Ok(Some(mut groups)) => {
-                // Earlier releases do not report the status.
-                if groups.iter().any(|group| group.status == GroupStatus::Unknown) {
-                    add_statuses(&mut groups, self.table_for_statuses(broker).await?);
-                }
-                return Ok(BrokerGroups { groups, is_apache: false });
-            }
+            Ok(Some(groups)) => return Ok(BrokerGroups { groups, is_apache: false }),
             Ok(None) => true,
             // The account may have the permission for each single group.
             Err(error) if error.is_refused() && only.is_none() => false,

@@ -15,7 +15,6 @@ use rmq_protocol::bodies::route::ClusterInfo;
 use rmq_protocol::frame::Request;
 use rmq_protocol::names::BrokerName;
 use rmq_protocol::request::codes::RequestCode;
-use rmq_util::tasks::join_all;
 
 /// The responses of the name servers, with the masters that they lack.
 pub(crate) struct ResponsesWithAbsent {
@@ -91,8 +90,8 @@ impl Admin {
     async fn ask_name_servers(&self, mut request: Request) -> Result<ResponsesWithAbsent> {
         request.fields.set(ABSENT_MASTERS, true.to_string());
         let responses = self.session.namesrv.call_all(&request).await?;
-        let lists = responses.each.iter().map(|response| self.absent_at(request.code, response));
-        let lists = join_all(lists).await.into_iter().collect::<Result<Vec<_>>>()?;
+        let lists = responses.each.iter().map(|response| absent_in(request.code, response));
+        let lists = lists.collect::<Result<Vec<_>>>()?;
 
         let mut absent: Vec<AbsentMaster> = Vec::new();
         let mut disputed = BTreeSet::new();
@@ -111,35 +110,14 @@ impl Admin {
         let remembers_brokers = lists.iter().all(Option::is_some);
         Ok(ResponsesWithAbsent { responses, absent, remembers_brokers, disputed })
     }
+}
 
-    /// The masters that one name server reports as absent; `None` if it remembers no brokers.
-    async fn absent_at(
-        &self,
-        request: RequestCode,
-        NamesrvResponse { address, frame }: &NamesrvResponse,
-    ) -> Result<Option<Vec<AbsentMaster>>> {
-        let list = frame.fields().get(ABSENT_MASTERS).map_err(unreadable(request, address))?;
-        let Some(list) = list else { return self.absent_in_snapshot(address).await };
-        serde_json::from_str(&list)
-            .map_err(|error| ClientError::bad_response(request, address, error))
-    }
-
-    /// Name servers before 0.1.3 report absent brokers only in their snapshot. Returns `None` for
-    /// Apache's name servers.
-    async fn absent_in_snapshot(&self, address: &str) -> Result<Option<Vec<AbsentMaster>>> {
-        let snapshot = match self.name_server_snapshot(address).await {
-            Ok(Some(snapshot)) => snapshot,
-            Ok(None) => return Ok(None),
-            Err(error) if error.is_refused() => {
-                self.warn(format!("absent brokers are unknown: {error}"));
-                return Ok(None);
-            }
-            Err(error) => return Err(error),
-        };
-        let stopped = snapshot.stopped_masters.iter().map(|node| node.as_master(Absence::Stopped));
-        let vanished = snapshot.vanished.iter().map(|node| node.as_master(Absence::Vanished));
-        let absent =
-            stopped.chain(vanished).filter(|master| !snapshot.registered.contains(&master.name));
-        Ok(Some(absent.collect()))
-    }
+/// The masters that one name server reports as absent; `None` if it remembers no brokers.
+fn absent_in(
+    request: RequestCode,
+    NamesrvResponse { address, frame }: &NamesrvResponse,
+) -> Result<Option<Vec<AbsentMaster>>> {
+    let list = frame.fields().get(ABSENT_MASTERS).map_err(unreadable(request, address))?;
+    let Some(list) = list else { return Ok(None) };
+    serde_json::from_str(&list).map_err(|error| ClientError::bad_response(request, address, error))
 }

@@ -43,7 +43,7 @@ pub fn reader(broker: &Broker, group: &GroupName, topic: &TopicName) -> Reader {
         has_left: broker.consumers.has_left(group, topic),
         awaits_members: presence::awaits_members(broker),
         queues: ids.iter().map(|id| unread_queue(broker, group, topic, *id)).collect(),
-        first_reads: Some(first_reads(broker, group, topic)),
+        first_reads: first_reads(broker, group, topic),
     }
 }
 

@@ -2,8 +2,7 @@
 //!
 //! Old releases of Apache never respond to a request that they do not know, so the client cannot simply try a
 //! request. A session requests the settings of each server once, and again after it has lost a connection.
-//! The header of the response contains the release. Servers of rmq also list their abilities there; those
-//! before 0.1.3 are recognized by their settings.
+//! The header of the response contains the release. Servers of rmq add the field [`ABILITIES`].
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
@@ -13,18 +12,11 @@ use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 
 use rmq_protocol::frame::Frame;
-use rmq_protocol::request::availability::{
-    ABILITIES, Availability, RELEASE_MESSAGES, REPORT_LIGHT_QUEUES, RESEND_LITE, Release,
-    USE_NAME_SERVER,
-};
+use rmq_protocol::request::availability::{ABILITIES, Availability, Release, USE_NAME_SERVER};
 use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_protocol::version::CURRENT_VERSION;
 use rmq_util::properties;
-
-/// The name servers of rmq before 0.1.3 list these settings in a row. Those of Apache use the order of a hash table.
-const ORDER_OF_RMQ: [&str; 4] =
-    ["clusterTest", "orderMessageEnable", "listenPort", "serverWorkerThreads"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ServerKind {
@@ -45,10 +37,6 @@ pub struct Abilities {
     release: Release,
     /// Whether a reset can name a queue and an offset. Other brokers ignore both, and reset all queues.
     pub resets_single_queues: bool,
-    /// Whether the broker has the requests with which a retirement moves messages.
-    pub can_release_messages: bool,
-    pub reports_light_queues: bool,
-    pub resends_to_lite_groups: bool,
     /// Whether the settings show that the accounts of ACL 1.0 are off.
     lacks_accounts: bool,
     /// Whether the settings show that the broker has no store for the users of ACL 2.0.
@@ -58,49 +46,32 @@ pub struct Abilities {
 }
 
 impl Abilities {
-    /// Derives the abilities of a server from its `response` to the `request` for its settings. The response
+    /// Derives the abilities of a server from its `response` to the request for its settings. The response
     /// can be an error.
-    pub(super) fn of(request: RequestCode, response: &Frame) -> Self {
+    pub(super) fn of(response: &Frame) -> Self {
         let list = properties::parse(&String::from_utf8_lossy(response.body()));
-        let keys = Vec::from_iter(list.iter().map(|setting| setting.key.as_str()));
         let settings: BTreeMap<&str, &str> =
             list.iter().map(|setting| (setting.key.as_str(), setting.value.as_str())).collect();
 
-        let declared = response.fields().get(ABILITIES).ok().flatten();
         let has_settings = response.response_code() == ResponseCode::Success;
         let release = Release(response.version);
-        let has_sign_of_rmq = if request.is_for_name_servers() {
-            keys.windows(ORDER_OF_RMQ.len()).any(|row| row == ORDER_OF_RMQ)
-        } else {
-            keys.contains(&"bindAddress")
-        };
 
-        // rmq reports `CURRENT_VERSION`, the version of Apache 4.9.7, so only the settings can
-        // distinguish these two. `syncBrokerMetadataPeriod` is a setting of Apache 5.
-        let kind = if declared.is_some() {
+        // rmq reports `CURRENT_VERSION`, the version of Apache 4.9.7. A refusal has no further field, so it does
+        // not distinguish these two. `syncBrokerMetadataPeriod` is a setting of Apache 5.
+        let kind = if matches!(response.fields().get(ABILITIES), Ok(Some(_))) {
             ServerKind::Rmq
         } else if response.response_code() == ResponseCode::RequestCodeNotSupported {
             ServerKind::Proxy
-        } else if release >= Release::new(5, 0, 0) || keys.contains(&"syncBrokerMetadataPeriod") {
+        } else if release >= Release::new(5, 0, 0)
+            || settings.contains_key("syncBrokerMetadataPeriod")
+        {
             ServerKind::Apache5
-        } else if response.version != CURRENT_VERSION {
-            ServerKind::Apache4
-        } else if has_sign_of_rmq {
-            ServerKind::Rmq
-        } else if has_settings {
+        } else if response.version != CURRENT_VERSION || has_settings {
             ServerKind::Apache4
         } else {
             ServerKind::Undisclosed
         };
 
-        let declares = |ability: &str| {
-            declared.iter().any(|names| names.split(',').any(|name| name == ability))
-        };
-        // For rmq before 0.1.3, which declares nothing, a setting shows the ability.
-        let has = |ability: &str, old_setting: &str| match &declared {
-            Some(_) => declares(ability),
-            None => kind == ServerKind::Rmq && keys.contains(&old_setting),
-        };
         let resets_itself = match settings.get("useServerSideResetOffset") {
             Some(value) => *value == "true",
             None => release >= Release::new(5, 1, 0),
@@ -110,9 +81,6 @@ impl Abilities {
             kind,
             release,
             resets_single_queues: kind == ServerKind::Rmq || resets_itself,
-            can_release_messages: has(RELEASE_MESSAGES, "autoJoinCluster"),
-            reports_light_queues: has(REPORT_LIGHT_QUEUES, "maxLightQueues"),
-            resends_to_lite_groups: declares(RESEND_LITE),
             lacks_accounts: settings.get("aclEnable") == Some(&"false"),
             lacks_users: has_settings
                 && release >= Release::new(5, 3, 0)
@@ -121,6 +89,10 @@ impl Abilities {
                     .is_none_or(|class| class.is_empty()),
             creates_no_groups: settings.get("autoCreateSubscriptionGroup") == Some(&"false"),
         }
+    }
+
+    pub fn is_rmq(self) -> bool {
+        self.kind == ServerKind::Rmq
     }
 
     pub(super) fn is_apache(self) -> bool {

@@ -151,7 +151,7 @@ impl Session {
                     return Err(error);
                 }
             }
-            Ok(Abilities::of(settings, &response))
+            Ok(Abilities::of(&response))
         })
     }
 

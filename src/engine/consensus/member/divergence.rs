@@ -20,7 +20,7 @@ pub(super) const DIVERGED: &str = "the logs of this broker and of its group have
 
 /// Pause between two comparisons of the same logs.
 const PAUSE: Duration = Duration::from_millis(50);
-/// Time within which a leader with the shorter log stops. A leader of version 0.1.3 never does.
+/// Time within which a leader with the shorter log stops.
 const LEADER_STOPS: Duration = Duration::from_secs(3);
 
 impl Member {

@@ -132,8 +132,7 @@ impl Member {
     }
 }
 
-/// The Raft library and the Raft log rely on this order. A leader of an earlier release can leave a gap
-/// after it has removed old entries.
+/// The Raft library and the Raft log rely on this order.
 fn is_consecutive(rpc: &AppendEntriesRequest<Types>) -> bool {
     let mut previous = rpc.prev_log_id;
     for entry in &rpc.entries {

@@ -72,13 +72,7 @@ fn a_member_that_refuses_its_leader_has_one_finding_which_keeps_its_store() {
         let mut facts = pair();
         set_statistic(&mut facts, 0, "pairAlone", "serves");
         set_statistic(&mut facts, 0, "groupMembersSilent", "n1");
-        // As version 0.1.3 reports it.
-        set_statistic(
-            &mut facts,
-            1,
-            "groupAbstains",
-            &format!("{CONTRADICTION}: give it an empty one"),
-        );
+        set_statistic(&mut facts, 1, "groupAbstains", CONTRADICTION);
         report_of(&mut facts, 1).replica = Some(Replica { master: 1000, slave });
         assert_eq!(codes(&facts), ["member-diverged"]);
         assert!(fix_of(&facts, "member-diverged").starts_with("Do not delete the store of n1"));

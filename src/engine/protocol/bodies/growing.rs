@@ -29,7 +29,7 @@ pub struct GroupModes {
     pub in_order: Readers,
 }
 
-/// When a master has got a topic. A broker before 0.1.4 knows that only for the time since its start.
+/// When a master has got a topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct TopicAge {
@@ -77,8 +77,7 @@ pub struct Reader {
     /// Whether the broker has started so recently that running members may not have connected again.
     pub awaits_members: bool,
     pub queues: Vec<UnreadQueue>,
-    /// `None` from a broker before 0.1.3.
-    pub first_reads: Option<FirstReads>,
+    pub first_reads: FirstReads,
 }
 
 /// How far a group has begun to read a topic that accepts no messages yet.

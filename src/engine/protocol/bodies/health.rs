@@ -35,7 +35,7 @@ const PAIR_ALONE: &str = "pairAlone";
 const PAIR_OTHER_CONTROLLERS: &str = "pairOtherControllers";
 
 /// The text with which a member refuses a leader with another log, and explains why it then abstains. Leaders
-/// and the doctor compare the text. Version 0.1.3 appends more text to it.
+/// and the doctor compare the text.
 pub const CONTRADICTION: &str =
     "this member has committed entries that the leader lacks, and does not follow it";
 

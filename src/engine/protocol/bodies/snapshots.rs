@@ -412,8 +412,6 @@ pub struct NamesrvSurvey {
     pub without_master: Vec<BrokerName>,
     /// Names of the brokers that are empty and about to be removed.
     pub retired: Vec<BrokerName>,
-    /// The broker names of which any node is registered.
-    pub registered: Vec<BrokerName>,
     pub shared_names: Vec<SharedName>,
     /// New brokers in controller mode that have no group yet.
     pub waiting: Vec<super::pair::WaitingBroker>,

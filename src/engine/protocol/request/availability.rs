@@ -9,7 +9,7 @@ use super::ext::FieldList;
 use crate::version::version_name;
 
 /// The field with which a client asks a server of rmq for its abilities, in the request for its settings. The
-/// response has the same field, with names separated by commas.
+/// response has the same field, with names separated by commas. The commands of version 0.1.4 need these names.
 pub const ABILITIES: &str = "rmqAbilities";
 /// The broker has the requests with which a retirement moves messages.
 pub const RELEASE_MESSAGES: &str = "release-messages";

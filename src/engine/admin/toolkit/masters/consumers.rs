@@ -90,13 +90,13 @@ impl NewQueues<'_> {
         group: &OnlineGroup,
     ) -> Result<bool> {
         let reader = reader(admin, self.master, name, self.topic).await?;
-        match reader.and_then(|reader| reader.first_reads) {
+        match reader.map(|reader| reader.first_reads) {
             // Each member keeps its own offsets, and may begin a queue at its end.
             Some(reads) if group.broadcasts => {
                 Ok(group.members.is_subset(&reads.members_in_all_queues))
             }
             Some(reads) => Ok(reads.covers_all_queues),
-            // The broker does not show pulls. Members that are connected have had the time to find the queues.
+            // Apache does not show pulls. Members that are connected have had the time to find the queues.
             None if self.age < TIME_TO_FIND_QUEUES => Ok(false),
             None => {
                 let online = admin.members_at(name, &self.master.address).await?;
@@ -130,14 +130,14 @@ pub(super) async fn are_members_known(
     Ok(!is_any_awaiting)
 }
 
-/// `None` from a broker of Apache or of an earlier rmq.
+/// `None` from a broker of Apache.
 async fn reader(
     admin: &Admin,
     master: &BrokerAt,
     group: &GroupName,
     topic: &TopicName,
 ) -> Result<Option<Reader>> {
-    if !admin.abilities(&master.address).await?.can_release_messages {
+    if !admin.abilities(&master.address).await?.is_rmq() {
         return Ok(None);
     }
     let header = GroupTopicHeader { group: group.clone(), topic: topic.clone(), readable: None };

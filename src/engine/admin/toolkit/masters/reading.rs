@@ -134,8 +134,7 @@ impl Master {
         for setting in admin.settings_at(&master.at.address).await? {
             master.config.insert(setting.key, setting.value);
         }
-        master.can_release_messages =
-            admin.abilities(&master.at.address).await?.can_release_messages;
+        master.can_release_messages = admin.abilities(&master.at.address).await?.is_rmq();
 
         master.read_catalog(admin).await?;
         master.read_limits(admin).await?;

@@ -4,7 +4,7 @@
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Obstacle {
     Transaction,
-    /// The retiring broker, or every other master, runs Apache or an earlier version of rmq.
+    /// The retiring broker, or every other master, runs Apache.
     OtherBroker,
     NoTimers,
     InOrder,
@@ -24,7 +24,7 @@ impl Obstacle {
     pub fn words(self) -> &'static str {
         match self {
             Self::Transaction => "only their producers can end them",
-            Self::OtherBroker => "a move needs this version of rmq on both brokers",
+            Self::OtherBroker => "a move needs rmq on both brokers",
             Self::NoTimers => "no other master has timerWheelEnable",
             Self::InOrder => "the group consumes in order",
             Self::Forbidden => "the group may not read the topic",

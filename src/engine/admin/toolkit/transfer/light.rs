@@ -30,7 +30,7 @@ impl ClusterHandle {
         let value = |key| properties::value(&settings, key);
         let is_enabled =
             value("enableLmq") == Some("true") && value("enableMultiDispatch") == Some("true");
-        let reports = self.abilities(broker).await?.reports_light_queues;
+        let reports = self.abilities(broker).await?.is_rmq();
         if is_enabled && !reports {
             return Ok(LightContent::Unknown);
         }

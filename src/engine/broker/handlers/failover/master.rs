@@ -8,7 +8,6 @@ use std::time::{Duration, Instant};
 use crate::Broker;
 use crate::config::keys::BrokerConfig;
 use crate::state::failover::{GroupPlace, Master};
-use crate::state::registration::Registration;
 use rmq_consensus::leader::Leadership;
 use rmq_consensus::transport::{CLIENT_ADDRESS, for_broker};
 use rmq_consensus::types::MemberId;
@@ -54,7 +53,7 @@ pub async fn watch(broker: Arc<Broker>, place: GroupPlace) {
             if let Some(leader) = remote_leader
                 && resolved.is_none()
             {
-                let address = address_of(&place, &broker.registration, leader).await;
+                let address = address_of(&place, leader).await;
                 publish(&place, Master::At(address.into()));
                 resolved = Some((term, remote_leader));
             }
@@ -92,7 +91,7 @@ fn publish(place: &GroupPlace, new: Master) {
 }
 
 /// Requests the client address of `leader`, and retries until that succeeds.
-async fn address_of(place: &GroupPlace, registration: &Registration, leader: MemberId) -> String {
+async fn address_of(place: &GroupPlace, leader: MemberId) -> String {
     let request = for_broker(&Request::of(RequestCode::Other(ASK_MASTER)));
     let mut pause = MIN_PAUSE;
     loop {
@@ -109,15 +108,9 @@ async fn address_of(place: &GroupPlace, registration: &Registration, leader: Mem
             continue;
         };
 
-        let address = match response.response_code() {
-            ResponseCode::Success => String::from_utf8(response.body().to_vec()).ok(),
-            // An earlier release does not know the request. The name servers learn its address after a moment.
-            ResponseCode::RequestCodeNotSupported if pause == MAX_PAUSE => {
-                registration.master().borrow().clone()
-            }
-            _ => None,
-        };
-        if let Some(address) = address {
+        if response.response_code() == ResponseCode::Success
+            && let Ok(address) = String::from_utf8(response.body().to_vec())
+        {
             return address;
         }
     }

@@ -46,8 +46,6 @@ pub async fn end(call: Call, request: EndTransactionRequest) -> Result<StatusRes
     call.caller.check(topic, Actions::PUB).map_err(refused)?;
     let (id, broker) = request.id_and_broker();
     let broker = broker.unwrap_or_default();
-    // Earlier releases only understand the id without the broker.
-    let request = &EndTransactionRequest { transaction_id: id.to_owned(), ..request.clone() };
 
     let here = || async {
         // A call for a broker that is not in the route falls back to this broker, which lacks the
@@ -76,7 +74,12 @@ pub async fn end(call: Call, request: EndTransactionRequest) -> Result<StatusRes
     };
     forward::serve_unary(
         &call,
-        RoutedCall { name: "EndTransaction", request, topic, target: Target::Named(broker) },
+        RoutedCall {
+            name: "EndTransaction",
+            request: &request,
+            topic,
+            target: Target::Named(broker),
+        },
         here,
     )
     .await

@@ -68,7 +68,7 @@ impl MoveHistory {
 
     /// Whether `group` was moved in `topic` after a slave had `seen` that many moves.
     pub fn has_moved_since(&self, group: &str, topic: &str, seen: Option<u64>) -> bool {
-        // The slave runs an earlier version, or has counted the moves of another master.
+        // The slave knows no number, or has counted the moves of another master.
         let seen = seen.filter(|seen| *seen <= self.count).unwrap_or(self.count_at_start);
         if seen < self.dropped {
             return true;

@@ -22,8 +22,8 @@ pub struct Consumed {
     /// The offset that the group had before; `None` if the client has chosen where to begin.
     pub from: Option<QueueOffset>,
     pub to: QueueOffset,
-    /// The number of moves on the master that the slave knew of when this part began. Versions before
-    /// 0.1.4 do not count them.
+    /// The number of moves on the master that the slave knew of when this part began. `None` if the
+    /// master has reported no number, or the saved file has none.
     #[serde(default, rename = "movesSeen", skip_serializing_if = "Option::is_none")]
     pub moves_seen: Option<u64>,
 }

@@ -36,10 +36,9 @@ pub type AgeTable = BTreeMap<TopicName, TopicAge>;
 pub struct TopicsWithAges {
     pub data_version: DataVersion,
     pub topic_config_table: BTreeMap<TopicName, TopicConfig>,
-    /// Empty from a master of Apache or before 0.1.4.
+    /// Empty from a master of Apache.
     pub topic_ages: AgeTable,
-    /// Deleted topics, each with the end of the log at its deletion. Empty from a master of Apache or
-    /// before 0.1.4.
+    /// Deleted topics, each with the end of the log at its deletion. Empty from a master of Apache.
     pub deleted_topics: BTreeMap<TopicName, PhysicalOffset>,
 }
 

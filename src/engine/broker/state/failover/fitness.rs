@@ -37,8 +37,7 @@ impl GroupPlace {
         (fit, reason)
     }
 
-    /// Why the member at `address` cannot lead. An earlier version does not know the request, and
-    /// counts as fit.
+    /// Why the member at `address` cannot lead; `None` if it can.
     async fn obstacle_of(&self, address: &str) -> Option<String> {
         let request = for_broker(&Request::of(RequestCode::Other(ASK_FIT)));
         match self.keys.client().call(address, &request, self.member.timing.scaled(TIMEOUT)).await {

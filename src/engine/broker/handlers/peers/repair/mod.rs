@@ -232,7 +232,7 @@ impl Replicas {
             let mut response =
                 self.call(address, Request::with_header(RequestCode::ReadLog, &header)).await?;
             if response.response_code() == ResponseCode::RequestCodeNotSupported {
-                // Apache and version 0.1.0 can send one record at a time.
+                // Apache can send one record at a time.
                 response = self
                     .call(
                         address,
