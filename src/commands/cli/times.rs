@@ -1,23 +1,20 @@
 //! Parses the durations and times that users type, for commands and for the web console.
 
-use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use jiff::civil::{Date, DateTime, Time};
-use jiff::tz::{AmbiguousOffset, Offset, TimeZone};
-use jiff::{Timestamp, Zoned};
+use jiff::fmt::friendly::SpanParser;
+use jiff::fmt::strtime::BrokenDownTime;
+use jiff::tz::{AmbiguousOffset, TimeZone};
+use jiff::{SpanRelativeTo, Timestamp, Zoned};
 
 use rmq_util::clock::TimestampMs;
 use rmq_util::time_zone;
 
-/// Units of durations, with their length in milliseconds.
-const UNITS: [(&[&str], u64); 5] = [
-    (&["ms"], 1),
-    (&["s", "sec", "second", "seconds"], 1000),
-    (&["m", "min", "minute", "minutes"], 60_000),
-    (&["h", "hour", "hours"], 3_600_000),
-    (&["d", "day", "days"], 86_400_000),
-];
+/// Formats of dates with separators. The first format that fits applies.
+const DATES: [&str; 4] = ["%Y-%m-%d", "%Y/%m/%d", "%Y.%m.%d", "%Y年%m月%d"];
+/// Formats of times of day with colons.
+const CLOCKS: [&str; 5] = ["%I:%M:%S%.f %p", "%I:%M %p", "%H:%M:%S,%f", "%H:%M:%S%.f", "%H:%M"];
 /// Names of days, with their distance from today.
 const DAYS: [(&str, i64); 6] =
     [("yesterday", -1), ("today", 0), ("tomorrow", 1), ("昨天", -1), ("今天", 0), ("明天", 1)];
@@ -33,21 +30,16 @@ pub(crate) enum Tense {
 /// Why a text is not a time; `None` if it has no known form.
 type Problem = Option<String>;
 
-/// Parses one or more numbers with units, such as `1h30m`.
+/// Parses one or more numbers with units, such as `1h30m`, to whole milliseconds. Months and years
+/// have no fixed length, and are refused.
 pub(crate) fn duration_with_units(text: &str) -> Option<Duration> {
-    let mut rest = Rest(text);
-    let mut total: u64 = 0;
-    loop {
-        let number: u64 = rest.take(|c| c.is_ascii_digit()).parse().ok()?;
-        rest.skip_spaces();
-        let unit = rest.take(|c| c.is_ascii_alphabetic());
-        let (_, unit_ms) = UNITS.iter().find(|(names, _)| names.contains(&unit))?;
-        total = total.checked_add(number.checked_mul(*unit_ms)?)?;
-        rest.skip_spaces();
-        if rest.0.is_empty() {
-            return Some(Duration::from_millis(total));
-        }
+    // jiff would take `14:00:00` for a duration, and `1,500ms` for 1.5 ms.
+    if text.contains([':', ',']) {
+        return None;
     }
+    let span = SpanParser::new().parse_span(text.trim()).ok()?;
+    let duration = span.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?;
+    duration.as_millis().try_into().ok().map(Duration::from_millis)
 }
 
 /// Parses a time. Without a zone, it is in the zone of `now`.
@@ -91,17 +83,17 @@ fn instant(text: &str, tense: Tense, now: &Zoned) -> Result<Timestamp, Problem> 
         return Ok(time);
     }
 
-    let mut rest = Rest(text);
-    let day = DAYS.iter().find(|(name, _)| rest.skip_word(name)).map(|(_, distance)| *distance);
-    let date = if day.is_none() { rest.date()? } else { None };
+    let mut rest = text;
+    let day = DAYS.iter().find(|(name, _)| skip_word(&mut rest, name)).map(|(_, days)| *days);
+    let date = if day.is_none() { take_date(&mut rest)? } else { None };
     // Skip the separator between date and time. mqadmin writes `#`.
-    rest.take(|c| " Tt#_".contains(c));
-    let clock = rest.clock(date.is_some())?;
+    rest = rest.trim_start_matches([' ', 'T', 't', '#', '_']);
+    let clock = take_clock(&mut rest, date.is_some())?;
     if day.is_none() && date.is_none() && clock.is_none() {
         return Err(None);
     }
 
-    let zone = zone(rest.0.trim())?.unwrap_or_else(|| now.time_zone().clone());
+    let zone = zone(rest.trim())?.unwrap_or_else(|| now.time_zone().clone());
     let here = zone.to_datetime(now.timestamp());
     let clock = clock.unwrap_or(Time::midnight());
 
@@ -152,28 +144,19 @@ fn zone(name: &str) -> Result<Option<TimeZone>, Problem> {
         return Ok(None);
     }
 
-    let mut rest = Rest(name);
-    let is_utc = ["UTC", "GMT", "Z"].iter().any(|word| rest.skip_word(word));
-    let sign = match rest.take(|c| c == '+' || c == '-') {
-        "" if is_utc && rest.0.is_empty() => return Ok(Some(TimeZone::UTC)),
-        "+" => 1,
-        "-" => -1,
+    let mut rest = name;
+    let is_utc = ["UTC", "GMT", "Z"].iter().any(|word| skip_word(&mut rest, word));
+    let zone = if is_utc && rest.is_empty() {
+        Some(TimeZone::UTC)
+    } else if name.contains('/') {
+        TimeZone::get(name).ok()
+    } else {
         // Abbreviations are ambiguous: CST is used in China, Cuba and the United States.
-        _ => {
-            let known = if name.contains('/') { TimeZone::get(name).ok() } else { None };
-            let unknown = || format!("`{name}` is not a zone such as Z, +08:00 or Asia/Shanghai");
-            return known.map(Some).ok_or_else(|| Some(unknown()));
-        }
+        let offset = time_zone::parse_offset(rest);
+        offset.filter(|offset| offset.seconds().abs() < 15 * 3600).map(TimeZone::fixed)
     };
-
-    let hours = rest.number(1..=2).ok_or(None)?;
-    rest.skip_word(":");
-    let minutes = rest.number(2..=2).unwrap_or(0);
-    let offset = Offset::from_seconds(sign * (hours * 60 + minutes) * 60).map_err(|_| None)?;
-    if !rest.0.is_empty() || hours > 14 || minutes >= 60 {
-        return Err(None);
-    }
-    Ok(Some(TimeZone::fixed(offset)))
+    let unknown = || format!("`{name}` is not a zone such as Z, +08:00 or Asia/Shanghai");
+    zone.map(Some).ok_or_else(|| Some(unknown()))
 }
 
 fn unambiguous(local: DateTime, zone: &TimeZone) -> Result<Timestamp, Problem> {
@@ -190,110 +173,79 @@ fn unambiguous(local: DateTime, zone: &TimeZone) -> Result<Timestamp, Problem> {
     }
 }
 
-/// The part of a text that is not parsed yet.
-struct Rest<'t>(&'t str);
-
-impl<'t> Rest<'t> {
-    fn take(&mut self, is_wanted: impl Fn(char) -> bool) -> &'t str {
-        let (taken, rest) = self.0.split_at(self.0.find(|c| !is_wanted(c)).unwrap_or(self.0.len()));
-        self.0 = rest;
-        taken
+/// Removes `word` from the start of `rest`, ignoring case. Returns whether it was there.
+fn skip_word(rest: &mut &str, word: &str) -> bool {
+    let found = rest.get(..word.len()).is_some_and(|start| start.eq_ignore_ascii_case(word));
+    if found {
+        *rest = &rest[word.len()..];
     }
+    found
+}
 
-    fn skip_spaces(&mut self) {
-        self.0 = self.0.trim_start();
-    }
+fn leading_digits(text: &str) -> usize {
+    text.bytes().take_while(u8::is_ascii_digit).count()
+}
 
-    fn skip_word(&mut self, word: &str) -> bool {
-        match self.0.split_at_checked(word.len()) {
-            Some((start, rest)) if start.eq_ignore_ascii_case(word) => {
-                self.0 = rest;
-                true
-            }
-            _ => false,
-        }
-    }
-
-    /// Number of digits at the start.
-    fn digits(&self) -> usize {
-        self.0.bytes().take_while(u8::is_ascii_digit).count()
-    }
-
-    /// Takes a number with as many digits as `len` allows.
-    fn number(&mut self, len: RangeInclusive<usize>) -> Option<i32> {
-        let (digits, rest) = self.0.split_at(self.digits().min(*len.end()));
-        if !len.contains(&digits.len()) {
+/// Parses and removes the start of `rest`, with the first of `formats` that fits.
+fn take(rest: &mut &str, formats: &[&str]) -> Option<BrokenDownTime> {
+    formats.iter().find_map(|format| {
+        let (parsed, length) = BrokenDownTime::parse_prefix(format, *rest).ok()?;
+        // The first letters of `America/Lima` do not mean "before noon".
+        if format.ends_with("%p") && rest[length..].starts_with(char::is_alphabetic) {
             return None;
         }
-        let number = digits.parse().ok()?;
-        self.0 = rest;
-        Some(number)
-    }
+        *rest = &rest[length..];
+        Some(parsed)
+    })
+}
 
-    /// Takes a date; `None` if the text begins with a time of day.
-    fn date(&mut self) -> Result<Option<Date>, Problem> {
-        let is_separator = |c: char| "-/.年月".contains(c);
-        let parts = match self.digits() {
-            8 | 10 | 12 | 14 | 17 => [4, 2, 2].map(|len| self.number(len..=len)),
-            4 => [4..=4, 1..=2, 1..=2].map(|len| {
-                self.take(is_separator);
-                let is_year = *len.end() == 4;
-                let number = self.number(len);
-                // No further digit may follow a month or a day.
-                if is_year || self.digits() == 0 { number } else { None }
-            }),
-            len @ (1 | 2) if self.0[len..].starts_with(is_separator) => {
-                return Err(Some("day and month can be confused; begin with the year".to_owned()));
-            }
-            _ => return Ok(None),
-        };
-
-        self.skip_word("日");
-        let [Some(year), Some(month), Some(day)] = parts else { return Err(None) };
-        // The numbers have few digits.
-        let date = Date::new(year as i16, month as i8, day as i8).ok();
-        date.map(Some)
-            .ok_or_else(|| Some(format!("the year {year} has no day {day} in month {month}")))
-    }
-
-    /// Takes a time of day, if there is one. After a date, it needs no colons.
-    fn clock(&mut self, follows_date: bool) -> Result<Option<Time>, Problem> {
-        let has_colon = self.0[self.digits()..].starts_with(':');
-        let mut parts = [0; 4];
-        match self.digits() {
-            0 => return Ok(None),
-            1 | 2 if has_colon => {
-                parts[0] = self.number(1..=2).ok_or(None)?;
-                // mqadmin writes the milliseconds after a third colon.
-                for (part, len) in parts[1..].iter_mut().zip([2, 2, 3]) {
-                    if self.skip_word(":") {
-                        *part = self.number(1..=len).ok_or(None)?;
-                    }
-                }
-            }
-            2 | 4 | 6 | 9 if follows_date => {
-                parts = [2, 2, 2, 3].map(|len| self.number(len..=len).unwrap_or(0));
-            }
-            _ => return Err(None),
+/// Takes a date; `None` if the text begins with a time of day.
+fn take_date(rest: &mut &str) -> Result<Option<Date>, Problem> {
+    let digits = leading_digits(rest);
+    let has_separator = rest[digits..].starts_with(['-', '/', '.', '年', '月']);
+    let parsed = match (digits, has_separator) {
+        (8 | 10 | 12 | 14 | 17, _) => take(rest, &["%Y%m%d"]),
+        (4, true) => take(rest, &DATES),
+        (1 | 2, true) => {
+            return Err(Some("day and month can be confused; begin with the year".to_owned()));
         }
+        _ => return Ok(None),
+    };
 
-        let [mut hour, minute, second, mut millis] = parts;
-        if self.skip_word(".") || self.skip_word(",") {
-            let fraction = format!("{:0<3.3}", self.take(|c| c.is_ascii_digit()));
-            millis = fraction.parse().map_err(|_| None)?;
+    // No further digit may follow a day with a separator.
+    let parsed = parsed.filter(|_| digits != 4 || leading_digits(rest) == 0);
+    skip_word(rest, "日");
+    let date = parsed.and_then(|parsed| parsed.to_date().ok());
+    date.map(Some)
+        .ok_or_else(|| Some("there is no such date; write year, month and day".to_owned()))
+}
+
+/// Takes a time of day, if there is one. After a date, it needs no colons.
+fn take_clock(rest: &mut &str, follows_date: bool) -> Result<Option<Time>, Problem> {
+    let digits = leading_digits(rest);
+    let formats: &[&str] = match digits {
+        0 => return Ok(None),
+        1 | 2 if rest[digits..].starts_with(':') => &CLOCKS,
+        2 if follows_date => &["%I %p", "%H"],
+        4 if follows_date => &["%I%M %p", "%H%M"],
+        6 if follows_date => &["%H%M%S%.f"],
+        9 if follows_date => &["%H%M%S%f"],
+        _ => return Err(None),
+    };
+
+    let time = take(rest, formats).and_then(|parsed| {
+        let time = parsed.to_time().ok()?;
+        if !skip_word(rest, ":") {
+            return Some(time);
         }
-
-        self.skip_spaces();
-        let half = self.0.split(' ').next().unwrap_or_default().to_ascii_lowercase();
-        if (half == "am" || half == "pm") && (1..=12).contains(&hour) && self.skip_word(&half) {
-            hour = hour % 12 + if half == "pm" { 12 } else { 0 };
-        }
-
-        // The numbers have few digits.
-        let time = Time::new(hour as i8, minute as i8, second as i8, millis * 1_000_000).ok();
-        time.map(Some)
-            .ok_or_else(|| Some(format!("no day has the time {hour}:{minute:02}:{second:02}")))
-    }
+        // mqadmin writes a number of milliseconds after the seconds, so `:5` is no fraction.
+        parsed.second()?;
+        let (millis, after) = rest.split_at(leading_digits(rest));
+        *rest = after;
+        time.with().millisecond(millis.parse().ok()?).build().ok()
+    });
+    time.map(Some)
+        .ok_or_else(|| Some("there is no such time of day; write 14:00 or 14:00:30".to_owned()))
 }
 
 #[cfg(test)]
@@ -303,7 +255,7 @@ mod tests {
     use proptest::prelude::*;
     use proptest::test_runner::{Config, RngSeed};
 
-    use super::{Tense, in_zone, parse};
+    use super::{Tense, duration_with_units, in_zone, parse};
 
     fn now() -> Zoned {
         "2026-12-26T10:00:00[Asia/Shanghai]".parse().unwrap()
@@ -329,6 +281,8 @@ mod tests {
             "2026-12-25 18:00 UTC",
             "2026-12-26 3:00 GMT+9",
             "2026-12-25 13:00 America/New_York",
+            "2026-12-25 12:00 America/Chicago",
+            "2026年12月26日2:00",
             "2026-12-25T18:00:00Z",
             "Today 2:00",
             "2:00",
@@ -342,12 +296,23 @@ mod tests {
     }
 
     #[test]
+    fn durations_have_units_of_fixed_length() {
+        let millis = |text| duration_with_units(text).map(|duration| duration.as_millis());
+        let known = ["500ms", "5 sec", "1h30m", "1.5h", "3d"].map(millis);
+        assert_eq!(known, [500, 5000, 5_400_000, 5_400_000, 259_200_000].map(Some));
+        for text in ["1M", "1mo", "1y", "10 30m", "1,500ms", "14:00:00", "-5s", "5s ago", "5", ""] {
+            assert_eq!(millis(text), None, "{text}");
+        }
+    }
+
+    #[test]
     fn the_option_decides_the_direction() {
         for (text, past, future) in [
             ("1h30m", "12-26 08:30:00", "12-26 11:30:00"),
             ("+1h", "12-26 11:00:00", "12-26 11:00:00"),
             ("11:00", "12-25 11:00:00", "12-26 11:00:00"),
             ("9:00:00.5", "12-26 09:00:00.5", "12-27 09:00:00.5"),
+            ("9:00:00:5", "12-26 09:00:00.005", "12-27 09:00:00.005"),
             ("yesterday", "12-25 00:00:00", "12-25 00:00:00"),
             ("now", "12-26 10:00:00", "12-26 10:00:00"),
         ] {
@@ -360,12 +325,15 @@ mod tests {
         for (text, cause) in [
             ("01/02/2026", "begin with the year"),
             ("1月2日", "begin with the year"),
-            ("20261326015237", "no day 26 in month 13"),
-            ("2026-12-26 25:00", "no day has the time"),
+            ("20261326015237", "no such date"),
+            ("2026-02-30", "no such date"),
+            ("2026-12-261", "no such date"),
+            ("2026-12-26 25:00", "no such time of day"),
+            ("2026-12-26 2:00:75", "no such time of day"),
             ("2026-12-26 2:00 CST", "`CST` is not a zone"),
             ("2026-10-25 2:30 Europe/Berlin", "twice on that day; add +02 or +01"),
             ("2026-03-29 2:30 Europe/Berlin", "skip"),
-            ("9999999d", "too far"),
+            ("7000000d", "too far"),
             ("1798221600000000", "write 10m"),
             ("10", "write 10m"),
         ] {

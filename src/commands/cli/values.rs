@@ -160,9 +160,11 @@ mod tests {
     fn durations() {
         assert_eq!(duration("500ms"), Ok(Duration::from_millis(500)));
         assert_eq!(duration("7"), Ok(Duration::from_secs(7)));
+        assert_eq!(duration("1.5s"), Ok(Duration::from_millis(1500)));
+        assert_eq!(duration("1w"), duration("7d"));
         assert_eq!(duration("2h"), Ok(Duration::from_secs(7200)));
         for wrong in
-            ["", "s", "-1s", "1.5s", "1w", "99999999999999999999s", "18446744073709551615d"]
+            ["", "s", "-1s", "1,5s", "1M", "99999999999999999999s", "18446744073709551615d"]
         {
             assert!(duration(wrong).is_err(), "{wrong}");
         }

@@ -341,9 +341,7 @@ fn write_field(field: &Field, message: &Fields<'_>, out: &mut Vec<u8>) {
     let mut text = |text: &str| out.extend_from_slice(text.as_bytes());
     match field {
         Field::Body(BodyText::Plain) => out.extend_from_slice(message.body),
-        Field::Body(BodyText::Hex) => {
-            message.body.iter().for_each(|b| text(&format!("{b:02x}")));
-        }
+        Field::Body(BodyText::Hex) => text(&hex::encode(message.body)),
         Field::Body(BodyText::Base64) => text(&BASE64.encode(message.body)),
         Field::Topic => text(message.topic),
         Field::Tag => text(message.tag),
@@ -415,15 +413,7 @@ fn take_field(field: &Field, bytes: Vec<u8>, record: &mut Record) -> Result<(), 
 }
 
 fn unhex(digits: &[u8]) -> Result<Vec<u8>, ReadError> {
-    let nibble = |digit: u8| char::from(digit).to_digit(16).and_then(|d| u8::try_from(d).ok());
-    let pairs = digits.chunks(2);
-    let bytes: Option<Vec<u8>> = pairs
-        .map(|pair| match pair {
-            [high, low] => Some(nibble(*high)? << 4 | nibble(*low)?),
-            _ => None,
-        })
-        .collect();
-    bytes.ok_or_else(|| ReadError::Field("%v{hex} is not hexadecimal".to_owned()))
+    hex::decode(digits).map_err(|_| ReadError::Field("%v{hex} is not hexadecimal".to_owned()))
 }
 
 #[cfg(test)]

@@ -10,7 +10,6 @@ use rmq_cli::values::body_start;
 use rmq_cli::values::{local_time, or_dash};
 use rmq_protocol::message::properties::property;
 use rmq_protocol::message::received::ReceivedMessage;
-use rmq_protocol::message::record::upper_hex;
 use rmq_protocol::names::{
     BrokerName, MessageQueue, PhysicalOffset, QueueId, QueueOffset, TopicName,
 };
@@ -73,8 +72,7 @@ impl MessageView {
     /// Creates the view of `message`, which was read from `queue`.
     pub fn new(message: &ReceivedMessage, queue: &MessageQueue) -> Self {
         let body = std::str::from_utf8(&message.body).ok().map(str::to_owned);
-        let hex = || upper_hex(&message.body).to_ascii_lowercase();
-        let body_hex = if body.is_none() { Some(hex()) } else { None };
+        let body_hex = if body.is_none() { Some(hex::encode(&message.body)) } else { None };
         let gbk_text = if body.is_none() { body_text(&message.body).map(Into::into) } else { None };
         let owned = |(name, value): (&str, &str)| (name.to_owned(), value.to_owned());
         Self {

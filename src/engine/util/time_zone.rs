@@ -34,7 +34,7 @@ pub fn choose(zone: TimeZone) {
 
 /// The zone that `name` means to Java. `None` if Java does not know the name.
 pub fn of_java(name: &str) -> Option<TimeZone> {
-    if let Some(offset) = name.strip_prefix("GMT").and_then(java_offset) {
+    if let Some(offset) = name.strip_prefix("GMT").and_then(parse_offset) {
         return Some(TimeZone::fixed(offset));
     }
     let mut abbreviations = JAVA_ABBREVIATIONS.split(' ').filter_map(|pair| pair.split_once('='));
@@ -44,7 +44,7 @@ pub fn of_java(name: &str) -> Option<TimeZone> {
 }
 
 /// Parses `+8`, `-08`, `+0800` or `+8:00`. A positive offset is east of Greenwich.
-fn java_offset(text: &str) -> Option<Offset> {
+pub fn parse_offset(text: &str) -> Option<Offset> {
     let sign = match text.chars().next()? {
         '+' => 1,
         '-' => -1,

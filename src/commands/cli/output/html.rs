@@ -159,6 +159,7 @@ fn cell(columns: &[Heading], row: &[String], at: usize) -> Markup {
     let column = &columns[at];
     let text = &row[at];
     if column.name.ends_with(SECONDS) {
+        let period = |seconds: u32| rmq_util::text::duration_text(i64::from(seconds) * 1000);
         return html! { td.number { (text.parse().map_or_else(|_| text.clone(), period)) } };
     }
     let class =
@@ -174,15 +175,6 @@ fn cell(columns: &[Heading], row: &[String], at: usize) -> Markup {
                 }
             }
         }
-    }
-}
-
-/// A number of seconds for people, such as `4 min`.
-fn period(seconds: u64) -> String {
-    let units = [(86_400, "d"), (3600, "h"), (60, "min")];
-    match units.into_iter().find(|(length, _)| seconds >= *length) {
-        Some((length, unit)) => format!("{} {unit}", seconds / length),
-        None => format!("{seconds} s"),
     }
 }
 

@@ -5,6 +5,7 @@ use maud::{Markup, html};
 
 use crate::scene::Scene;
 use rmq_util::clock::TimestampMs;
+use rmq_util::text::in_largest_unit;
 
 /// Stands for a value that is not known.
 pub const DASH: &str = "–";
@@ -45,24 +46,16 @@ pub fn percent(share: Option<f64>) -> String {
     share.map_or_else(|| DASH.to_owned(), |share| format!("{:.0} %", share * 100.0))
 }
 
-/// A number of bytes: `214 B`, `2.1 MiB`.
-pub fn size(bytes: i64) -> String {
-    match [(30, 'G'), (20, 'M'), (10, 'K')].into_iter().find(|(shift, _)| bytes >= 1 << shift) {
-        Some((shift, unit)) => {
-            format!("{} {unit}iB", decimal(bytes as f64 / f64::from(1 << shift)))
-        }
-        None => format!("{bytes} B"),
-    }
-}
-
 /// A period in its largest unit: `4 min`.
 pub fn period(s: &Scene, ms: i64) -> String {
-    // Each unit: the seconds from which it is used, its length in seconds, and its text.
-    let units = [(172_800, 86_400, "{0} days"), (7200, 3600, "{0} h"), (120, 60, "{0} min")];
-    let seconds = ms.max(0) / 1000;
-    let (_, length, text) =
-        units.into_iter().find(|(from, ..)| seconds >= *from).unwrap_or((0, 1, "{0} s"));
-    s.fill(text, &[&count(seconds / length)])
+    let (number, unit) = in_largest_unit(ms.max(0));
+    let text = match unit {
+        "d" => "{0} days",
+        "h" => "{0} h",
+        "min" => "{0} min",
+        _ => "{0} s",
+    };
+    s.fill(text, &[&count(number)])
 }
 
 /// The distance of a time from now: `6 min ago`, `in 2 h`.
@@ -88,13 +81,12 @@ pub fn moment(time: i64) -> Markup {
 
 #[cfg(test)]
 mod tests {
-    use super::{count, decimal, percent, size};
+    use super::{count, decimal, percent};
 
     #[test]
     fn numbers_are_written_for_people() {
         assert_eq!([0, 999, 1497, -1_000_000].map(count), ["0", "999", "1,497", "−1,000,000"]);
         assert_eq!([0.0, 0.01, 0.44, 3.0, 1240.4].map(decimal), ["0", "<0.1", "0.4", "3", "1,240"]);
-        assert_eq!([214, 2_202_010].map(size), ["214 B", "2.1 MiB"]);
         assert_eq!(percent(Some(0.17)), "17 %");
     }
 }

@@ -8,10 +8,11 @@ use crate::data::nodes::{Broker, Node, brokers, is_running};
 use crate::data::sources::{BROKER_SPACE, BROKER_STATE, BROKERS, FINDINGS};
 use crate::scene::Scene;
 use crate::ui::frame::{actions, head, missing, tabs};
-use crate::ui::numbers::{DASH, percent, period, rate, relative, size};
+use crate::ui::numbers::{DASH, percent, period, rate, relative};
 use crate::ui::parts::{Tone, badge, card, dot, empty, link, results, stat_tile};
 use crate::ui::table::Table;
 use rmq_admin::view::{BrokerLoad, BrokerRow};
+use rmq_util::text::size_text;
 
 /// Most brokers in the picture on the overview.
 const MOST_PICTURED: usize = 6;
@@ -107,7 +108,7 @@ fn node_box(s: &Scene, broker: &Broker, node: &Node) -> Markup {
         (_, Some(0)) => (Tone::Good, s.say("Up to date").to_owned()),
         (_, Some(bytes)) => (
             if bytes > 1 << 20 { Tone::Warning } else { Tone::Good },
-            s.fill("{0} behind", &[&size(bytes)]),
+            s.fill("{0} behind", &[&size_text(bytes)]),
         ),
         (_, None) => (Tone::Warning, s.say("No master").to_owned()),
     };
@@ -146,7 +147,7 @@ fn table<'t>(s: &'t Scene<'t>, rows: impl IntoIterator<Item = &'t BrokerRow>) ->
         })
         .rate("Messages in", "load.inTps", |row| row.load.as_ref()?.in_tps)
         .rate("Messages out", "load.outTps", |row| row.load.as_ref()?.out_tps)
-        .number("Replication lag", |row| row.behind_bytes.map_or(DASH.to_owned(), size))
+        .number("Replication lag", |row| row.behind_bytes.map_or(DASH.to_owned(), size_text))
         .by("behindBytes", |row| row.behind_bytes)
         .number("Disk", disk)
         .by("load.diskRatio", disk_of)

@@ -5,10 +5,11 @@ use maud::{Markup, html};
 use crate::data::sources::{DELAYED, LETTERS, MESSAGES};
 use crate::scene::{Data, Scene, address};
 use crate::ui::frame::dialog;
-use crate::ui::numbers::{count, moment, size};
+use crate::ui::numbers::{count, moment};
 use crate::ui::parts::{Tone, badge, command, empty, loaded, message_page, notes};
 use rmq_messages::message::browse::{Browsed, MessagePage};
 use rmq_util::text::escaping::one_line;
+use rmq_util::text::size_text;
 
 /// Characters of a body in its row.
 const BODY_START: usize = 160;
@@ -220,7 +221,7 @@ impl<'b> Browser<'b> {
                 td.body { @if row.text().is_some() { code { (one_line(&start)) } } @else { span.dim { (s.say("Binary data")) } } }
                 @if self.kind == Kind::Waiting { td.queue data-label=(s.say("Topic")) { (row.topic) } }
                 @else { td.queue data-label=(s.say("Queue")) { (row.broker_name) " / " (row.queue_id.0) } }
-                td.number.size data-label=(s.say("Size")) { (size(row.body_size as i64)) }
+                td.number.size data-label=(s.say("Size")) { (size_text(row.body_size as i64)) }
             }
         }
     }

@@ -7,7 +7,7 @@ use crate::data::template::typed;
 use crate::scene::{Scene, address};
 use crate::ui::body;
 use crate::ui::frame::{actions, dialog, head, missing};
-use crate::ui::numbers::{count, moment, size};
+use crate::ui::numbers::{count, moment};
 use crate::ui::parts::{Tone, badge, card, facts, link, loaded, results};
 use crate::ui::table::Table;
 use rmq_admin::messages::fate::StepKind;
@@ -17,6 +17,7 @@ use rmq_messages::message::trace::StepRow;
 use rmq_messages::message_view::MessageView;
 use rmq_protocol::names::DEAD_LETTER_TOPIC_PREFIX;
 use rmq_util::text::escaping::{one_line, printable};
+use rmq_util::text::size_text;
 
 /// Most bytes of a body that are shown as text or JSON, and in the hex dump.
 const LONGEST_TEXT: usize = 100_000;
@@ -29,8 +30,7 @@ pub fn body_of(message: &MessageView) -> Vec<u8> {
     let Some(digits) = &message.body_hex else {
         return message.body.clone().unwrap_or_default().into();
     };
-    let byte = |at| u8::from_str_radix(digits.get(at..at + 2)?, 16).ok();
-    (0..digits.len()).step_by(2).filter_map(byte).collect()
+    hex::decode(digits).expect("`MessageView::new` has encoded the digits")
 }
 
 pub fn page(s: &Scene) -> Markup {
@@ -73,7 +73,7 @@ fn content(s: &Scene, message: &MessageView) -> Markup {
 
     let cut = |most: usize| {
         html! {
-            @if bytes.len() > most { p.dim { (s.fill("Only the first {0} are shown. The download has all of it.", &[&size(most as i64)])) } }
+            @if bytes.len() > most { p.dim { (s.fill("Only the first {0} are shown. The download has all of it.", &[&size_text(most as i64)])) } }
         }
     };
     // Browsers drop the first line feed in `pre`, so one is added before the body.
@@ -135,7 +135,7 @@ fn properties(s: &Scene, message: &MessageView) -> Markup {
         (s.say("Tag"), text(message.tag.as_deref().unwrap_or_default())),
         (s.say("Keys"), text(&message.keys.join(" "))),
         (s.say("Stored"), moment(message.store_timestamp.0)),
-        (s.say("Size"), html! { (size(message.body_size as i64)) }),
+        (s.say("Size"), html! { (size_text(message.body_size as i64)) }),
         (s.say("Retries"), html! { (message.reconsume_times) }),
     ];
     let lite_topic = message.lite_topic().map(|name| (s.say("Lite topic"), text(name)));

@@ -4,12 +4,13 @@ use maud::{Markup, html};
 
 use crate::data::sources::LIMITS;
 use crate::scene::{Data, Scene};
-use crate::ui::numbers::{DASH, count, size};
+use crate::ui::numbers::{DASH, count};
 use crate::ui::parts::{Tone, badge, empty, link, results};
 use crate::ui::table::Table;
 use rmq_administration::policies::limit::LimitRow;
 use rmq_administration::topic::sizes::SizeRow;
 use rmq_protocol::bodies::policy::{OwnerKind, Rate};
+use rmq_util::text::size_text;
 
 pub fn space(s: &Scene, sizes: &Data<Vec<SizeRow>>) -> Markup {
     let kept_by =
@@ -22,7 +23,7 @@ pub fn space(s: &Scene, sizes: &Data<Vec<SizeRow>>) -> Markup {
             .link("Topic", "topic", "/topics", |row| &row.space.topic)
             .link("Broker", "brokerName", "/brokers", |row| &row.broker_name)
             .count("Stored messages", "messages", |row| row.space.messages)
-            .number("Size", |row| size(row.space.bytes))
+            .number("Size", |row| size_text(row.space.bytes))
             .by("bytes", |row| row.space.bytes)
             .text("Retention", "retention", |row| row.space.retention.as_deref().unwrap_or(DASH))
             .count("In the oldest file", "inOldestFile", |row| row.space.in_oldest_file)

@@ -10,7 +10,6 @@ use super::expression::json_value;
 use crate::message_format::Record;
 use rmq_cli::lines::{MAX_LINE_LEN, is_fence, read_until};
 use rmq_protocol::message::properties::property;
-use rmq_protocol::message::record::from_hex;
 use rmq_protocol::names::{BrokerName, QueueId};
 
 /// Keys in the output of `rmq consume` that describe the stored message and not its content.
@@ -56,7 +55,7 @@ impl Incoming {
             ("brokerName" | "queueId", Value::Null) => {}
             ("body", value) => self.record.body = text_of(value).into_bytes(),
             ("bodyHex", value) => {
-                let body = value.as_str().and_then(from_hex);
+                let body = value.as_str().and_then(|digits| hex::decode(digits).ok());
                 self.record.body = body.ok_or_else(|| wrong("hexadecimal digits"))?;
                 self.is_binary = true;
             }

@@ -18,7 +18,7 @@ pub(super) mod topics;
 
 use crate::rule::{Hit, Severity};
 use rmq_protocol::names::MessageQueue;
-use rmq_util::text::size_text as bytes;
+use rmq_util::text::{duration_text, size_text as bytes};
 
 const MS_PER_HOUR: i64 = 3_600_000;
 /// Messages younger than this are probably being consumed.
@@ -45,15 +45,5 @@ fn listed(names: &[String]) -> String {
             format!("{} and {} more", shown.join(", "), rest.len())
         }
         _ => names.join(", "),
-    }
-}
-
-/// Formats a duration in milliseconds: `90 s`, `15 min`, `3 h`.
-fn duration_text(ms: i64) -> String {
-    const STEPS: [(i64, i64, &str); 3] =
-        [(172_800_000, 86_400_000, "d"), (7_200_000, 3_600_000, "h"), (120_000, 60_000, "min")];
-    match STEPS.iter().find(|(from, ..)| ms >= *from) {
-        Some((_, unit_ms, unit)) => format!("{} {unit}", ms / unit_ms),
-        None => format!("{} s", ms / 1000),
     }
 }

@@ -177,10 +177,7 @@ mod tests {
                              574149540174727565";
 
     fn by_apache() -> Vec<u8> {
-        (0..BY_APACHE.len())
-            .step_by(2)
-            .map(|i| u8::from_str_radix(&BY_APACHE[i..i + 2], 16).unwrap())
-            .collect()
+        hex::decode(BY_APACHE).unwrap()
     }
 
     #[test]

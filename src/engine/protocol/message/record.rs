@@ -404,25 +404,19 @@ impl OffsetMessageIds {
 
 /// The store host and commit log offset in an offset message id, if `id` has that form.
 pub fn parse_offset_message_id(id: &str) -> Option<(SocketAddr, PhysicalOffset)> {
-    if !matches!(id.len(), 32 | 56) || !id.is_ascii() {
+    if !matches!(id.len(), 32 | 56) {
         return None;
     }
-    let bytes = from_hex(id)?;
+    let bytes = hex::decode(id).ok()?;
     let mut cursor = Cursor::new(&bytes);
     let host = decode_host(&mut cursor, id.len() == 56).ok()?;
     Some((host, PhysicalOffset(cursor.i64().ok()?)))
 }
 
-/// Bytes as upper-case hexadecimal digits.
+/// Bytes as upper-case hexadecimal digits. Each send calls this, and `hex::encode_upper` is slower.
 pub fn upper_hex(bytes: &[u8]) -> String {
     let pairs: Vec<[u8; 2]> = bytes.iter().map(|byte| hex_pair(*byte)).collect();
     String::from_utf8(pairs.into_flattened()).expect("digits are ASCII")
-}
-
-/// The bytes that `text` has as hexadecimal digits.
-pub fn from_hex(text: &str) -> Option<Vec<u8>> {
-    let byte = |at: usize| u8::from_str_radix(text.get(at..at + 2)?, 16).ok();
-    (0..text.len()).step_by(2).map(byte).collect()
 }
 
 fn hex_pair(byte: u8) -> [u8; 2] {

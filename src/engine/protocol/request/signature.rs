@@ -11,7 +11,6 @@ use hmac::{Hmac, KeyInit, Mac};
 use sha1::Sha1;
 
 use crate::bodies::json::fastjson;
-use crate::message::record::from_hex;
 
 /// Header field with the name of the account.
 pub const ACCESS_KEY: &str = "AccessKey";
@@ -96,7 +95,7 @@ impl Credentials {
     #[doc(hidden)]
     pub fn verify_text(&self, text: &str, signature: &str) -> bool {
         let mac = mac(std::iter::empty(), text.as_bytes(), &self.secret_key);
-        let (Some(mac), Some(signature)) = (mac, from_hex(signature)) else { return false };
+        let (Some(mac), Ok(signature)) = (mac, hex::decode(signature)) else { return false };
         mac.verify_slice(&signature).is_ok()
     }
 }

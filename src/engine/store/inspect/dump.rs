@@ -304,9 +304,7 @@ fn message_of(record: &Record<'_>, at: PhysicalOffset, with_body: bool) -> Dumpe
     if with_body {
         match std::str::from_utf8(record.body) {
             Ok(text) => body = Some(text.to_owned()),
-            Err(_) => {
-                body_hex = Some(record.body.iter().map(|byte| format!("{byte:02x}")).collect())
-            }
+            Err(_) => body_hex = Some(hex::encode(record.body)),
         }
     }
 

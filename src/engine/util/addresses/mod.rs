@@ -10,6 +10,8 @@ pub mod odd_address;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::ops::RangeInclusive;
 
+use ipnet::IpNet;
+
 /// The addresses of a connection.
 #[derive(Clone, Copy, Debug)]
 pub struct Ends {
@@ -94,44 +96,25 @@ impl Addresses {
 
 /// A network such as `10.0.0.0/8`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Network {
-    first: IpAddr,
-    /// Number of leading bits that all its addresses have in common.
-    bits: u8,
-}
+pub struct Network(IpNet);
 
 impl Network {
     /// Parses an address and a number of bits.
     pub fn parse(text: &str) -> Option<Self> {
+        // The parser of `ipnet` would accept `010.0.0.0/8`, which other programs read as octal.
         let (first, bits) = text.split_once('/')?;
-        let first = first.parse::<IpAddr>().ok()?;
-        let bits = bits.parse().ok()?;
-        let max_bits = if first.is_ipv4() { 32 } else { 128 };
-        if bits > max_bits {
-            return None;
-        }
-        Some(Self { first, bits })
+        IpNet::new(first.parse().ok()?, bits.parse().ok()?).ok().map(Self)
     }
 
     /// Whether `address` belongs to the network.
     pub fn contains(&self, address: IpAddr) -> bool {
-        let common_bits = match (self.first, address) {
-            (IpAddr::V4(first), IpAddr::V4(address)) => {
-                (first.to_bits() ^ address.to_bits()).leading_zeros()
-            }
-            (IpAddr::V6(first), IpAddr::V6(address)) => {
-                (first.to_bits() ^ address.to_bits()).leading_zeros()
-            }
-            _ => return false,
-        };
-        common_bits >= self.bits.into()
+        self.0.contains(&address)
     }
 }
 
 impl From<IpAddr> for Network {
     fn from(address: IpAddr) -> Self {
-        let first = address.to_canonical();
-        Self { first, bits: if first.is_ipv4() { 32 } else { 128 } }
+        Self(address.to_canonical().into())
     }
 }
 

@@ -20,11 +20,22 @@ pub fn warn_of_unknown_keys(path: &std::path::Path, keys: &str) {
 
 /// Formats a number of bytes: `900 B`, `3.0 MiB`.
 pub fn size_text(bytes: i64) -> String {
-    const UNITS: [(i64, &str); 3] = [(1 << 30, "GiB"), (1 << 20, "MiB"), (1 << 10, "KiB")];
-    match UNITS.iter().find(|(size, _)| bytes >= *size) {
-        Some((size, unit)) => format!("{:.1} {unit}", bytes as f64 / *size as f64),
-        None => format!("{bytes} B"),
-    }
+    let sign = if bytes < 0 { "-" } else { "" };
+    format!("{sign}{}", bytesize::ByteSize(bytes.unsigned_abs()))
+}
+
+/// Rounds milliseconds down to the largest unit that fits twice: `s`, `min`, `h` or `d`.
+pub fn in_largest_unit(ms: i64) -> (i64, &'static str) {
+    let units = [(86_400_000, "d"), (3_600_000, "h"), (60_000, "min")];
+    let fitting = units.into_iter().find(|(length, _)| ms >= 2 * length);
+    let (length, unit) = fitting.unwrap_or((1000, "s"));
+    (ms / length, unit)
+}
+
+/// Formats a duration in milliseconds: `90 s`, `15 min`, `3 h`.
+pub fn duration_text(ms: i64) -> String {
+    let (count, unit) = in_largest_unit(ms);
+    format!("{count} {unit}")
 }
 
 /// Formats a number of things, such as `1 member` or `2 members`.
@@ -46,7 +57,15 @@ pub fn elapsed_text(duration: std::time::Duration) -> String {
 mod tests {
     use std::time::Duration;
 
-    use super::{counted, elapsed_text};
+    use super::{counted, duration_text, elapsed_text, size_text};
+
+    #[test]
+    fn sizes_and_durations_have_one_unit() {
+        let sizes = [1023, 1024, 2_202_010, 1 << 30, -2048].map(size_text);
+        assert_eq!(sizes, ["1023 B", "1.0 KiB", "2.1 MiB", "1.0 GiB", "-2.0 KiB"]);
+        let durations = [119_999, 120_000, 7_200_000, 172_800_000].map(duration_text);
+        assert_eq!(durations, ["119 s", "2 min", "2 h", "2 d"]);
+    }
 
     #[test]
     fn one_thing_has_no_plural() {

@@ -1,9 +1,9 @@
-//! Sorts any number of small entries in bounded memory. Temporary files are deleted as soon as they are
-//! open, so that a killed process leaves none behind.
+//! Sorts any number of small entries in bounded memory. Temporary files have no names,
+//! so that a killed process leaves none behind.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, Write};
 use std::ops::Range;
 use std::sync::Once;
@@ -32,7 +32,7 @@ impl Tape {
     }
 
     fn spill(&mut self) -> io::Result<()> {
-        let file = self.file.take().map_or_else(nameless_file, Ok)?;
+        let file = self.file.take().map_or_else(tempfile::tempfile, Ok)?;
         let file = self.file.insert(file);
         for page in self.newest.chunks(PAGE_LEN) {
             let words: Vec<_> = page.as_flattened().iter().map(|word| word.to_ne_bytes()).collect();
@@ -73,13 +73,6 @@ impl Tape {
         }
         Ok(low)
     }
-}
-
-fn nameless_file() -> io::Result<File> {
-    let path = std::env::temp_dir().join(format!("rmq-sort-{:016x}", rand::random::<u64>()));
-    let file =
-        platform::private_file_options().read(true).append(true).create_new(true).open(&path)?;
-    fs::remove_file(path).map(|()| file)
 }
 
 /// Collects entries. Its file consists of sorted runs of [`RUN_LEN`] entries.

@@ -329,14 +329,8 @@ pub(super) fn is_mark(group: &str, queue: &MessageQueue) -> bool {
 
 /// Whether `name` matches `pattern`, in which `*` stands for any text.
 pub fn matches(pattern: &str, name: &str) -> bool {
-    let Some((start, rest)) = pattern.split_once('*') else { return pattern == name };
-    let (middle, end) = rest.rsplit_once('*').unwrap_or(("", rest));
-    let inner = name.strip_prefix(start).and_then(|name| name.strip_suffix(end));
-    let after = |name: &'_ str, part| name.find(part).map(|at| at + str::len(part));
-    let rest = inner.map(|inner| {
-        middle.split('*').try_fold(0, |from, part| Some(from + after(&inner[from..], part)?))
-    });
-    rest.flatten().is_some()
+    // NUL is the wildcard for one character, so that `?` has no special meaning.
+    wildmatch::WildMatchPattern::<'*', '\0'>::new(pattern).matches(name)
 }
 
 #[cfg(test)]
