@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::process::Output;
 
-use super::{Verdict, assert_reported, assert_true, list, run};
+use super::{assert_reported, assert_true, list, run};
 use crate::support::waiting::until;
 use crate::world::World;
 
@@ -40,18 +40,15 @@ impl Views {
         &self.outputs[&key]
     }
 
-    fn verdict(&mut self, line: &str) -> Verdict {
-        let (kind, rest) = line.split_once(' ')?;
-        let (command, names) = rest.split_once(": ")?;
-        match kind {
-            // New columns may only follow the old ones.
-            "csv" => {
-                let header = self.output(command, "csv").lines().next().unwrap_or_default();
-                Some(format!("{header},").starts_with(&format!("{names},")))
-            }
-            "column" => Some(self.shows(command, names) || self.accepts(command, names)),
-            _ => None,
+    fn is_true(&mut self, line: &str) -> bool {
+        let (kind, rest) = line.split_once(' ').unwrap();
+        let (command, names) = rest.split_once(": ").unwrap();
+        if kind == "column" {
+            return self.shows(command, names) || self.accepts(command, names);
         }
+        // New columns may only follow the old ones.
+        let header = self.output(command, "csv").lines().next().unwrap_or_default();
+        format!("{header},").starts_with(&format!("{names},"))
     }
 
     /// Whether the wide table has this heading.
@@ -61,7 +58,7 @@ impl Views {
         header.split("  ").any(|heading| heading.trim() == column)
     }
 
-    /// Whether `--columns` takes this name, for example as the old name of a column.
+    /// Whether `--columns` takes this name. A table without rows shows no headings.
     fn accepts(&self, command: &str, column: &str) -> bool {
         let is_rejected = |name| self.rmq(command, &["--columns", name]).status.code() == Some(2);
         !is_rejected(column) && is_rejected("NO SUCH COLUMN")
@@ -71,8 +68,8 @@ impl Views {
 #[test]
 fn columns_remain_and_invented_ones_are_reported() {
     let mut views = Views::new();
-    assert_true(&list("columns"), |line| views.verdict(line));
-    assert_true("csv topic list: topic\ncolumn topic list: kind", |line| views.verdict(line));
+    assert_true(&list(&["csv", "column"]), |line| views.is_true(line));
+    assert_true(&["csv topic list: topic", "column topic list: kind"], |line| views.is_true(line));
     let invented = [
         "csv topic list: topic,kind,invented",
         "csv topic list: kind",
@@ -80,5 +77,5 @@ fn columns_remain_and_invented_ones_are_reported() {
         "column topic list: INVENTED",
         "column invented: TOPIC",
     ];
-    assert_reported(&invented, |line| views.verdict(line));
+    assert_reported(&invented, |line| views.is_true(line));
 }

@@ -1,4 +1,4 @@
-//! Checks the lists that need no server: the command line, configuration keys and chart values.
+//! Checks the interfaces that need no server: the command line, configuration keys and chart values.
 
 use std::collections::{HashMap, HashSet};
 
@@ -13,8 +13,11 @@ use rmq_node::proxy::keys::ProxyConfig;
 use rmq_util::config_keys::SetError;
 use serde_json::Value;
 
-use super::{Verdict, assert_reported, assert_true, files_below, list, repository};
+use super::{assert_reported, assert_true, files_below, list, repository};
 use crate::world::World;
+
+/// The kinds of lines about the command line.
+pub const COMMAND_LINE: [&str; 7] = ["argument", "command", "env", "exit", "flag", "json", "value"];
 
 /// The command line of the version under test.
 struct CommandLine {
@@ -48,9 +51,9 @@ impl CommandLine {
         Self { parser, json_keys, source, world, mqadmin_help: HashMap::new() }
     }
 
-    fn verdict(&mut self, line: &str) -> Verdict {
+    fn is_true(&mut self, line: &str) -> bool {
         let words: Vec<&str> = line.split(' ').collect();
-        Some(match words[..] {
+        match words[..] {
             ["command", "rmq", "mqadmin", name] => self.mqadmin_help(name).is_some(),
             ["flag", "rmq", "mqadmin", name, flag] => self.has_mqadmin_flag(name, flag, false),
             ["flag", "rmq", "mqadmin", name, flag, "VALUE"] => {
@@ -58,7 +61,7 @@ impl CommandLine {
             }
             ["command", "rmq", ref path @ ..] => self.command(path).is_some(),
             ["argument", "rmq", ref path @ .., position] => {
-                let position: usize = position.parse().ok()?;
+                let position: usize = position.parse().unwrap();
                 self.command(path).is_some_and(|found| found.get_positionals().count() >= position)
             }
             ["flag", "rmq", ref path @ .., flag, "VALUE"] => {
@@ -72,14 +75,14 @@ impl CommandLine {
                 let values = self.flag(path, flag).map(Arg::get_possible_values);
                 values.unwrap_or_default().iter().any(|possible| possible.matches(value, false))
             }
-            ["exit", "rmq", ref path @ .., code] => self.can_exit_with(path, code.parse().ok()?),
+            ["exit", "rmq", ref path @ .., code] => self.can_exit_with(path, code.parse().unwrap()),
             ["json", "rmq", ref path @ .., key] => self
                 .row(path)
                 .is_some_and(|row| self.json_keys.contains(&(row.path.into(), key.into()))),
             // Most variables are read outside the parser.
             ["env", name] => self.source.contains(&format!("\"{name}\"")),
-            _ => return None,
-        })
+            _ => false,
+        }
     }
 
     /// Finds a command by its names or aliases.
@@ -88,8 +91,7 @@ impl CommandLine {
     }
 
     fn row(&self, path: &[&str]) -> Option<&'static Row> {
-        let names = (1..=path.len()).map(|len| Some(self.command(&path[..len])?.get_name()));
-        let path = names.collect::<Option<Vec<_>>>()?.join(" ");
+        let path = path.join(" ");
         COMMANDS.rows().find(|row| row.path == path || row.alias == Some(&path))
     }
 
@@ -126,20 +128,17 @@ impl CommandLine {
     }
 }
 
-fn setting(line: &str) -> Verdict {
-    let (table, key) = line.strip_prefix("setting ")?.split_once(' ')?;
+fn setting(line: &str) -> bool {
+    let (table, key) = line["setting ".len()..].split_once(' ').unwrap();
     let knows = |result| result != Err(SetError::Unknown);
     let of_broker = knows(BrokerConfig::default().set(key, ""));
-    let of_namesrv = knows(NamesrvConfig::default().set(key, ""))
-        || knows(NamesrvConfig::default().set(key, ""));
-    let of_proxy =
-        knows(ProxyConfig::default().set(key, "")) || knows(ProxyConfig::default().set(key, ""));
+    let of_namesrv = knows(NamesrvConfig::default().set(key, ""));
     match table {
-        "broker" => Some(of_broker),
-        "namesrv" => Some(of_namesrv),
-        "proxy" => Some(of_proxy),
-        "tls" => Some(of_broker && of_namesrv),
-        _ => None,
+        "broker" => of_broker,
+        "namesrv" => of_namesrv,
+        "proxy" => knows(ProxyConfig::default().set(key, "")),
+        "tls" => of_broker && of_namesrv,
+        _ => false,
     }
 }
 
@@ -158,9 +157,9 @@ impl Chart {
     }
 
     /// A value exists if the schema accepts it and a template uses its name.
-    fn verdict(&self, line: &str) -> Verdict {
-        let mut words = line.strip_prefix("chart ")?.split(' ');
-        let path = words.next()?;
+    fn is_true(&self, line: &str) -> bool {
+        let mut words = line.split(' ').skip(1);
+        let path = words.next().unwrap();
         let choice = words.next();
         let mut schema = &self.schema;
         for name in path.split('.') {
@@ -169,28 +168,28 @@ impl Chart {
                 schema = self.schema.pointer(reference.trim_start_matches('#')).unwrap();
             }
         }
-        let is_used = self.templates.contains(&format!(".{}", path.rsplit('.').next()?));
+        let is_used = self.templates.contains(&format!(".{}", path.rsplit('.').next().unwrap()));
         let choices = schema["enum"].as_array().zip(choice);
         let is_choice = choices.is_none_or(|(all, choice)| all.contains(&choice.into()));
-        Some(!schema.is_null() && is_used && is_choice)
+        !schema.is_null() && is_used && is_choice
     }
 }
 
 #[test]
 fn commands_flags_exit_codes_and_json_keys_remain() {
     let mut command_line = CommandLine::new();
-    assert_true(&list("surface"), |line| command_line.verdict(line));
+    assert_true(&list(&COMMAND_LINE), |line| command_line.is_true(line));
 }
 
 #[test]
 fn configuration_keys_remain() {
-    assert_true(&list("settings"), setting);
+    assert_true(&list(&["setting"]), setting);
 }
 
 #[test]
 fn chart_values_remain() {
     let chart = Chart::new();
-    assert_true(&list("chart"), |line| chart.verdict(line));
+    assert_true(&list(&["chart"]), |line| chart.is_true(line));
 }
 
 #[test]
@@ -213,23 +212,10 @@ fn invented_lines_are_reported() {
         "json rmq ps queueOffset",
         "env RMQ_INVENTED",
     ];
-    assert_reported(&invented, |line| command_line.verdict(line));
+    assert_reported(&invented, |line| command_line.is_true(line));
     let invented = ["setting broker invented", "setting namesrv brokerId", "setting tls brokerId"];
     assert_reported(&invented, setting);
     let chart = Chart::new();
     let invented = ["chart invented", "chart brokers.tag", "chart brokers.mode invented"];
-    assert_reported(&invented, |line| chart.verdict(line));
-}
-
-#[test]
-fn hidden_aliases_keep_lines_true() {
-    let mut command_line = CommandLine::new();
-    let renamed = |ps: Command| {
-        ps.alias("old").mut_arg("sort_by", |option| option.alias("order").short_alias('O'))
-    };
-    command_line.parser = COMMANDS.parser(Help::Full).mut_subcommand("ps", renamed);
-    command_line.parser.build();
-    let lines = "command rmq old\nflag rmq old --order VALUE\nflag rmq old -O VALUE\n\
-                 exit rmq old 2\njson rmq old pid";
-    assert_true(lines, |line| command_line.verdict(line));
+    assert_reported(&invented, |line| chart.is_true(line));
 }

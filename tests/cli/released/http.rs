@@ -8,7 +8,7 @@ use rmq_protocol::frame::Request;
 use rmq_protocol::request::codes::RequestCode;
 use serde_json::{Value, json};
 
-use super::{Verdict, assert_reported, check, list, run};
+use super::{assert_reported, check, list, run};
 use crate::support::connection::Peer;
 use crate::support::node_process::NodeProcess;
 use crate::support::ports::free_port;
@@ -36,19 +36,22 @@ impl Servers {
         Self { _console: console, console_port: port, _proxy: proxy, proxy_port, world }
     }
 
-    /// Returns the status and the body of the answer; `None` for an unknown kind of server.
-    fn ask(&self, server: &str, method: &str, path: &str) -> Option<(u16, String)> {
+    /// Returns the status and the body of the answer.
+    fn ask(&self, server: &str, method: &str, path: &str) -> (u16, String) {
         let address = match server {
             "broker" => self.world.broker(),
             "pair" => {
                 let route = self.world.ok("topic route Orders -o json");
                 let route: Value = serde_json::from_str(&route).unwrap();
-                route[0]["brokerAddrs"]["0"].as_str()?.to_owned()
+                let Some(leader) = route[0]["brokerAddrs"]["0"].as_str() else {
+                    return (503, "the pair has no leader yet".to_owned());
+                };
+                leader.to_owned()
             }
             "namesrv" => self.world.namesrv(),
             "console" => format!("127.0.0.1:{}", self.console_port),
             "proxy" => format!("127.0.0.1:{}", self.proxy_port),
-            _ => return None,
+            _ => panic!("`{server}` is no kind of server"),
         };
         let mut connection = TcpStream::connect(&address).unwrap();
         connection.set_read_timeout(Some(PATIENCE)).unwrap();
@@ -61,37 +64,37 @@ impl Servers {
         let mut answer = String::new();
         connection.read_to_string(&mut answer).unwrap();
         let (head, body) = answer.split_once("\r\n\r\n").unwrap();
-        Some((head.split(' ').nth(1).unwrap().parse().unwrap(), body.to_owned()))
+        (head.split(' ').nth(1).unwrap().parse().unwrap(), body.to_owned())
     }
 
-    fn address(&self, line: &str) -> Verdict {
+    fn address(&self, line: &str) -> bool {
         let ["address", server, method, path] = line.split(' ').collect::<Vec<_>>()[..] else {
-            return None;
+            return false;
         };
-        let (status, body) = self.ask(server, method, &path.replace(['{', '}'], ""))?;
-        Some(match (method, status) {
+        let (status, body) = self.ask(server, method, &path.replace(['{', '}'], ""));
+        match (method, status) {
             // A broker takes an unknown path for a gRPC call, and answers 200 without a body.
             ("GET", 200) => !body.is_empty(),
             ("GET", _) => (300..400).contains(&status),
             // A server may reject the empty form of a POST request.
             _ => ![404, 405].contains(&status),
-        })
+        }
     }
 
     /// Returns a check for lines about metrics. The check fetches the metrics of each server once.
-    fn metrics(&self) -> impl FnMut(&str) -> Verdict {
+    fn metrics(&self) -> impl FnMut(&str) -> bool {
         let mut pages = HashMap::new();
         move |line| {
             let ["metric", server, name, labels] = line.split(' ').collect::<Vec<_>>()[..] else {
-                return None;
+                return false;
             };
             let page = pages.entry(server.to_owned());
-            let (_, page) = page.or_insert_with(|| self.ask(server, "GET", "/metrics")).as_ref()?;
+            let (_, page) = page.or_insert_with(|| self.ask(server, "GET", "/metrics"));
             let mut samples = page.lines().filter_map(|sample| sample.split_once('{'));
-            Some(samples.any(|(found, rest)| {
+            samples.any(|(found, rest)| {
                 let has = |label| format!(",{rest}").contains(&format!(",{label}=\""));
                 found == name && labels.split(',').all(has)
-            }))
+            })
         }
     }
 }
@@ -124,7 +127,7 @@ fn addresses_remain_and_invented_ones_are_reported() {
     let id = servers.world.ok("produce topic x -o name");
     until_ok(|| servers.world.tried(&format!("message get --topic topic {}", id.trim())));
     let named = |line: &str| line.replace("{id}", id.trim()).replace("{broker}", "broker-a");
-    until_ok(|| check(&list("addresses"), |line| servers.address(&named(line))));
+    until_ok(|| check(&list(&["address"]), |line| servers.address(&named(line))));
     let invented = [
         "address console GET /invented",
         "address console GET /topics/{topic}/invented",
@@ -136,12 +139,10 @@ fn addresses_remain_and_invented_ones_are_reported() {
 }
 
 /// Returns the lines about the metrics that only a pair has, or all other lines.
-fn metric_lines(of_pair: bool) -> String {
-    let lines = list("metrics");
+fn metric_lines(of_pair: bool) -> Vec<&'static str> {
+    let mut lines = list(&["metric"]);
+    lines.retain(|line| line.starts_with("metric pair ") == of_pair && exists_on_this_system(line));
     lines
-        .split_inclusive('\n')
-        .filter(|line| line.starts_with("metric pair ") == of_pair && exists_on_this_system(line))
-        .collect()
 }
 
 /// Only the code for Linux knows the memory of its process.
@@ -171,6 +172,7 @@ fn metrics_remain_and_invented_ones_are_reported() {
     }
     run(&world, "consume Orders --group G --from first --count 2");
     run(&world, "group create G");
+    run(&world, "group create Paused --consume false");
     run(&world, "group keep G --topic Orders");
     run(&world, "limit set topic Orders --send-messages 1000");
     run(&world, "produce Orders x --delay 2s");
