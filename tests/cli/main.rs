@@ -29,6 +29,7 @@ mod common;
 mod confirmation;
 mod connecting;
 mod credentials;
+mod encodings;
 mod endings;
 mod escaping;
 mod expressions;

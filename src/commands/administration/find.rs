@@ -15,7 +15,6 @@ use rmq_cli::values::body_start;
 use rmq_cli::values::{local_time, or_dash};
 use rmq_cli::views::cluster::name_columns;
 use rmq_util::clock::TimestampMs;
-use rmq_util::text::bodies::body_text;
 
 /// Find topics, consumer groups, clients and messages
 ///
@@ -82,7 +81,7 @@ impl From<Match> for FoundRow {
             store_timestamp: message.map(|message| message.store_timestamp),
             tag: message.and_then(|message| message.tags()).map(str::to_owned),
             body_start: message
-                .map(|message| body_start(body_text(&message.body).as_deref(), message.body.len())),
+                .map(|message| body_start(str::from_utf8(&message.body).ok(), message.body.len())),
         }
     }
 }

@@ -67,7 +67,7 @@ fn from_tools_file() -> CommandResult<Option<Credentials>> {
         }
     };
 
-    let yaml = Node::parse(&text).map_err(|problem| {
+    let yaml = Node::parse_file(&text, &path).map_err(|problem| {
         CommandError::failed(format!("{} is not YAML", path.display())).because(problem)
     })?;
 

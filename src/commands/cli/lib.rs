@@ -15,6 +15,7 @@ mod connections;
 pub mod contexts;
 pub mod credentials;
 mod disturbance;
+pub mod encoding;
 pub mod encryption;
 pub mod error;
 pub mod invocation;

@@ -17,6 +17,7 @@ use super::payload::Payload;
 use crate::content::jsonl::{Incoming, Objects};
 use crate::content::protobuf::Schema;
 use crate::content::spreadsheet::Sheet;
+use rmq_cli::encoding::TextEncoding;
 use rmq_cli::error::{CommandError, CommandResult};
 use rmq_cli::lines::Lines;
 use rmq_cli::table::layout::LayoutArgs;
@@ -63,10 +64,11 @@ impl From<Payload> for Source {
 }
 
 impl Source {
-    /// Reads `input`, which errors call `name`.
+    /// Reads `input`, which errors call `name`. Only plain lines can do without `encoding`.
     pub(crate) fn structured(
         format: InputFormat,
         layout: LayoutArgs,
+        encoding: Option<TextEncoding>,
         input: Box<dyn Read + Send>,
         name: String,
     ) -> Self {
@@ -77,9 +79,9 @@ impl Source {
         };
 
         let next: Next = match format {
-            InputFormat::Lines => return Payload::records(input, None, name).into(),
+            InputFormat::Lines => return Payload::records(input, None, encoding, name).into(),
             InputFormat::Jsonl => {
-                let mut lines = Lines::new(input);
+                let mut lines = Lines::new(input, encoding);
                 let mut objects = Objects::default();
                 Box::new(move |number, line| {
                     objects.read(&mut lines, line).map_err(|problem| failed(number, *line, problem))
@@ -92,7 +94,12 @@ impl Source {
                 Box::new(move |number, line| {
                     let mut read = || {
                         if let Some(input) = input.take() {
-                            sheet = Some(Sheet::open(input, layout, line)?);
+                            sheet = Some(Sheet::open(
+                                input,
+                                layout,
+                                encoding.unwrap_or_default(),
+                                line,
+                            )?);
                         }
                         sheet.as_mut().map_or(Ok(None), |sheet| sheet.read(line))
                     };

@@ -8,6 +8,7 @@ pub mod consume;
 pub mod content;
 pub mod dlq;
 pub mod input;
+mod input_file;
 pub mod java_text;
 pub mod message;
 pub mod message_format;

@@ -7,11 +7,11 @@ use std::io::{self, BufRead};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 
+use rmq_cli::encoding::NAME_THE_ENCODING;
 use rmq_cli::lines::{MAX_LINE_LEN, read_until, skip_empty};
 use rmq_cli::values::utc_time;
 use rmq_util::clock::TimestampMs;
 use rmq_util::text::INPUT_LOG;
-use rmq_util::text::reading::{Text, is_damaged};
 
 /// Description of the format strings, for help texts.
 pub const FORMAT_HELP: &str = "\
@@ -177,6 +177,16 @@ impl MessageFormat {
         literals.filter(|byte| byte.is_ascii_control() && **byte != b'\t').count() == 1
     }
 
+    /// Whether the format has a field that must be text: the tag, the keys or a property.
+    pub(crate) fn has_text(&self) -> bool {
+        self.parts.iter().any(|part| {
+            matches!(
+                part,
+                Part::Field(Field::Tag | Field::Keys | Field::Property(_) | Field::Properties)
+            )
+        })
+    }
+
     /// Reads the next message. Returns `None` at the end of `input`.
     pub fn read(&self, input: &mut impl BufRead) -> Result<Option<Record>, ReadError> {
         self.read_counting(input, &mut 1)
@@ -193,7 +203,7 @@ impl MessageFormat {
         if is_one_line {
             // Without other fields, spaces are a body.
             let blank: &[u8] = if self.parts.len() > 2 { b"\r \t" } else { b"\r" };
-            *line += skip_empty(input, blank)?;
+            skip_empty(input, blank, line)?;
         }
 
         // A field is read when the literal after it is reached, because that literal ends its value.
@@ -279,6 +289,9 @@ pub enum ReadError {
     /// The input contains text where the format has none.
     #[error("the input does not match the format")]
     NoMatch,
+    /// A field that must be text has other bytes.
+    #[error("the text of a tag, key or property is not UTF-8; {NAME_THE_ENCODING}")]
+    NotUtf8,
     /// The value of a field is invalid.
     #[error("{0}")]
     Field(String),
@@ -368,15 +381,7 @@ fn write_field(field: &Field, message: &Fields<'_>, out: &mut Vec<u8>) {
 /// Stores `bytes`, the value that was read for `field`, in `record`. Ignores the fields that a
 /// producer does not take from its input, such as the topic and the offset.
 fn take_field(field: &Field, bytes: Vec<u8>, record: &mut Record) -> Result<(), ReadError> {
-    let text = |bytes: Vec<u8>| {
-        // Tags, keys and properties are sent as UTF-8, so GBK is converted.
-        String::from_utf8(bytes).or_else(|error| {
-            let text =
-                Text::decode(error.into_bytes()).ok().filter(|text| !is_damaged(text.as_str()));
-            let text = text.map(|text| text.as_str().trim_end_matches('\n').to_owned());
-            text.ok_or_else(|| ReadError::Field("a field is not UTF-8 or GBK".to_owned()))
-        })
-    };
+    let text = |bytes: Vec<u8>| String::from_utf8(bytes).map_err(|_| ReadError::NotUtf8);
     match field {
         Field::Body(BodyText::Plain) => record.body = bytes,
         Field::Body(BodyText::Hex) => record.body = unhex(&bytes)?,

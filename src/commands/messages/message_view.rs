@@ -14,7 +14,6 @@ use rmq_protocol::names::{
     BrokerName, MessageQueue, PhysicalOffset, QueueId, QueueOffset, TopicName,
 };
 use rmq_util::clock::TimestampMs;
-use rmq_util::text::bodies::body_text;
 
 /// A message. A body that is not UTF-8 is in `bodyHex` instead of `body`.
 #[derive(Clone, Debug, Serialize, schemars::JsonSchema)]
@@ -56,9 +55,6 @@ pub struct MessageView {
     pub(crate) commit_log_offset: PhysicalOffset,
     /// Number of retries so far.
     pub reconsume_times: i32,
-    /// The body, if it is text in GBK.
-    #[serde(skip)]
-    gbk_text: Option<String>,
 }
 
 /// Returns the properties that the sender set, except tag and keys.
@@ -73,7 +69,6 @@ impl MessageView {
     pub fn new(message: &ReceivedMessage, queue: &MessageQueue) -> Self {
         let body = std::str::from_utf8(&message.body).ok().map(str::to_owned);
         let body_hex = if body.is_none() { Some(hex::encode(&message.body)) } else { None };
-        let gbk_text = if body.is_none() { body_text(&message.body).map(Into::into) } else { None };
         let owned = |(name, value): (&str, &str)| (name.to_owned(), value.to_owned());
         Self {
             topic: message.topic.clone(),
@@ -94,7 +89,6 @@ impl MessageView {
             store_host: message.store_host.to_string(),
             commit_log_offset: message.physical_offset,
             reconsume_times: message.reconsume_times,
-            gbk_text,
         }
     }
 }
@@ -104,9 +98,9 @@ impl MessageView {
         self.properties.get(property::LITE_TOPIC).map(String::as_str)
     }
 
-    /// The body, if it is text in UTF-8 or GBK.
+    /// The body, if it is text in UTF-8.
     pub fn text(&self) -> Option<&str> {
-        self.body.as_deref().or(self.gbk_text.as_deref())
+        self.body.as_deref()
     }
 
     pub(super) fn keys_text(&self) -> String {

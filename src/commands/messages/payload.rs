@@ -1,14 +1,12 @@
 //! Sources of the messages that `rmq produce` sends: the command line, a file, or standard input.
 
-use std::fs::File;
 use std::io::{BufRead, BufReader, IsTerminal, Read};
-use std::path::Path;
 
 use super::message_format::{MessageFormat, ReadError, Record};
+use rmq_cli::encoding::{Decoded, TextEncoding, copy_lines};
 use rmq_cli::error::{CommandError, CommandResult};
 use rmq_cli::lines::{Lines, drop_cr, read_until};
 use rmq_client::produce::outgoing::MAX_BODY_LEN;
-use rmq_util::text::reading::read_bytes;
 
 /// A source of messages.
 pub enum Payload {
@@ -35,55 +33,45 @@ pub enum Payload {
 }
 
 impl Payload {
-    /// Reads messages from standard input.
-    pub fn stdin(format: Option<MessageFormat>) -> Self {
-        Self::records(std::io::stdin(), format, "standard input".to_owned())
-    }
-
-    /// Reads all of standard input as one body.
-    pub(super) fn whole_stdin() -> CommandResult<Self> {
+    /// Reads all of `input`, which errors call `name`, as one body. With `encoding`, the body is
+    /// converted to UTF-8.
+    pub(super) fn whole(
+        input: impl Read,
+        encoding: Option<TextEncoding>,
+        name: &str,
+    ) -> CommandResult<Self> {
+        let failed = |error| CommandError::io(format!("reading {name}"), &error);
+        let limit = MAX_BODY_LEN as u64 + 1;
         let mut body = Vec::new();
-        let mut input = std::io::stdin().take(MAX_BODY_LEN as u64 + 1);
-        input
-            .read_to_end(&mut body)
-            .map_err(|error| CommandError::io("reading standard input", &error))?;
+        if encoding.is_some() {
+            copy_lines(Decoded::new(input, encoding).take(limit), &mut body).map_err(failed)?;
+        } else {
+            input.take(limit).read_to_end(&mut body).map_err(failed)?;
+        }
         if body.len() > MAX_BODY_LEN {
             let limit = MAX_BODY_LEN >> 20;
             return Err(CommandError::failed(format!(
-                "standard input is larger than the limit of {limit} MiB"
+                "{name} is larger than the limit of {limit} MiB"
             )));
         }
         Ok(Self::Whole(Some(body)))
     }
 
-    pub(super) fn records(
+    /// Reads messages from `input`, which errors call `name`. With `encoding`, all fields are
+    /// converted to UTF-8.
+    pub fn records(
         input: impl Read + Send + 'static,
         format: Option<MessageFormat>,
+        encoding: Option<TextEncoding>,
         name: String,
     ) -> Self {
-        let input: Box<dyn BufRead + Send> =
-            if format.as_ref().is_none_or(MessageFormat::is_one_line) {
-                Box::new(Lines::new(input))
-            } else {
-                Box::new(BufReader::new(input))
-            };
+        let input = decoded_input(input, format.as_ref(), encoding);
         Self::Records { input, format, name }
     }
 
     /// Whether standard input is a terminal.
     pub fn stdin_is_terminal() -> bool {
         std::io::stdin().is_terminal()
-    }
-
-    /// Reads messages from a file. Without `format`, the whole file is one body.
-    pub fn file(path: &Path, format: Option<MessageFormat>) -> CommandResult<Self> {
-        let failed = |error| CommandError::io(format!("reading {}", path.display()), &error);
-        if format.is_some() {
-            let file = File::open(path).map_err(failed)?;
-            return Ok(Self::records(file, format, path.display().to_string()));
-        }
-        let body = read_bytes(path, MAX_BODY_LEN as u64).map_err(failed)?;
-        Ok(Self::Whole(Some(body)))
     }
 
     /// Returns the number of messages, if it is known.
@@ -138,6 +126,21 @@ impl Payload {
             }
         };
         Ok(Some(Record { body, ..Record::default() }))
+    }
+}
+
+/// The bytes of `input` in which the fields of `format` are found.
+pub(crate) fn decoded_input<'i>(
+    input: impl Read + Send + 'i,
+    format: Option<&MessageFormat>,
+    encoding: Option<TextEncoding>,
+) -> Box<dyn BufRead + Send + 'i> {
+    if format.is_none_or(MessageFormat::is_one_line) {
+        Box::new(Lines::new(input, encoding))
+    } else if encoding.is_some() {
+        Box::new(Decoded::new(input, encoding))
+    } else {
+        Box::new(BufReader::new(input))
     }
 }
 
@@ -209,7 +212,7 @@ mod tests {
     fn read(input: &[u8], format: Option<&str>) -> Result<Vec<(String, Vec<u8>)>, String> {
         let format = format.map(|format| format.parse().expect("a format"));
         let mut payload =
-            Payload::records(std::io::Cursor::new(input.to_vec()), format, "x".into());
+            Payload::records(std::io::Cursor::new(input.to_vec()), format, None, "x".into());
         let mut messages = Vec::new();
         let mut line = 1;
         while let Some(record) = payload.next_at(1, &mut line).map_err(|e| e.to_string())? {
@@ -231,9 +234,11 @@ mod tests {
                 let text = format!("{bom}{}", text.replace('\n', end));
                 let utf16 =
                     |order: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(order).collect();
-                for bytes in
-                    [text.clone().into_bytes(), utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)]
-                {
+                let mut files = vec![text.clone().into_bytes()];
+                if !bom.is_empty() {
+                    files.extend([utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)]);
+                }
+                for bytes in files {
                     assert_eq!(read(&bytes, format), Ok(expected.clone()), "{text:?}");
                 }
             }
@@ -244,7 +249,7 @@ mod tests {
     fn bodies_keep_their_bytes() {
         let gbk = b"\xb6\xa9\xb5\xa5";
         assert_eq!(
-            read(&[gbk, &b","[..], gbk].concat(), Some("%g,%v")),
+            read(&["订单,".as_bytes(), gbk].concat(), Some("%g,%v")),
             Ok(vec![("订单".into(), gbk.to_vec())])
         );
         assert_eq!(read(b"a\r\0\xff\n", None), Ok(vec![(String::new(), b"a\r\0\xff".to_vec())]));
@@ -259,6 +264,8 @@ mod tests {
     fn errors_name_the_line() {
         let error = read(b"A,one\n\nwrong\nA,two\n", Some("%g,%v")).unwrap_err();
         assert!(error.ends_with("line 3: the line lacks `,`"), "{error}");
+        let error = read(b"A,one\n\n\xb6\xa9,two\n", Some("%g,%v")).unwrap_err();
+        assert!(error.contains("line 3: ") && error.contains("--encoding"), "{error}");
         assert!(
             read(b"\xff\xfe\0\0a\0\0\0", None).unwrap_err().contains("line 1: the input is UTF-32")
         );

@@ -43,7 +43,7 @@ pub struct Sending<'c> {
     expects_responses: bool,
     /// Number of messages read from the input.
     taken: u64,
-    /// Number of messages that are stored.
+    /// Number of messages that are stored, or sent if no response is expected.
     stored: u64,
     results: Stream<'c>,
     /// Whether each result is printed, instead of a summary.
@@ -310,7 +310,8 @@ impl<'c> Sending<'c> {
         self.expects_responses = false;
         while let Some(Placed { message, choice }) = self.next_placed(producer).await? {
             producer.send_oneway(&message, &choice).await?;
-            self.bar.set(self.taken);
+            self.stored += 1;
+            self.bar.set(self.stored);
         }
         Ok(())
     }
@@ -385,7 +386,7 @@ impl<'c> Sending<'c> {
             self.cli.out.warn("no messages were sent, because the input is empty");
         } else if !self.expects_responses && outcome.is_ok() {
             self.cli.out.note(&format!("sent {}; nobody was asked to answer", self.taken));
-        } else if !self.shown {
+        } else if !self.shown && self.expects_responses {
             let rate = f64::from(u32::try_from(self.stored).unwrap_or(u32::MAX)) / seconds;
             self.cli.out.note(&format!(
                 "Stored {} in {seconds:.2} s ({rate:.0} per second)",
@@ -409,7 +410,8 @@ impl<'c> Sending<'c> {
             (Kind::OutputClosed | Kind::Interrupted, _) | (_, 0) => error,
             (_, stored) => {
                 let were = if stored == 1 { "message was" } else { "messages were" };
-                let headline = format!("{stored} {were} stored, then: {}", error.headline);
+                let done = if self.expects_responses { "stored" } else { "sent" };
+                let headline = format!("{stored} {were} {done}, then: {}", error.headline);
                 CommandError { kind: Kind::Partial, headline, ..error }
             }
         })

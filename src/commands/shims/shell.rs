@@ -22,7 +22,7 @@ use rmq_cli::common_args::GlobalArgs;
 use rmq_cli::error::{CommandError, CommandResult};
 use rmq_cli::invocation::Cli;
 use rmq_util::platform;
-use rmq_util::text::reading::{MAX_FILE_LEN, read_text};
+use rmq_util::text::reading::{MAX_FILE_LEN, has_placeholder, not_utf8, read_text};
 
 /// Name under which this program is a shell.
 const SHELL: &str = "sh";
@@ -70,14 +70,14 @@ impl ShellCall {
         };
 
         if options.iter().any(|option| option.contains('c')) {
-            return run_text(first);
+            return run_text(first, Path::new("-c"));
         }
         if is_replaced(first) {
             return Err(execute(first, &mut process(first, arguments)));
         }
         let text = read_text(first.as_ref(), MAX_FILE_LEN)
             .map_err(|error| CommandError::io(format!("reading the script {first}"), &error))?;
-        run_text(&text)
+        run_text(&text, first.as_ref())
     }
 }
 
@@ -101,10 +101,9 @@ fn not_run(word: &str, error: &std::io::Error) -> CommandError {
         .hint("without another shell, only rmq and Apache's scripts can run here")
 }
 
-/// Runs the commands in `text` one after the other, until one fails.
-fn run_text(text: &str) -> CommandResult<ExitCode> {
-    let mut script =
-        Script { rest: text.chars().peekable(), variables: BTreeMap::new(), output: None };
+/// Runs the commands in `text` one after the other, until one fails. Errors call the script `path`.
+fn run_text(text: &str, path: &Path) -> CommandResult<ExitCode> {
+    let mut script = Script::new(text, path);
     while let Some(mut words) = script.next_command()? {
         // Leading words such as `NAME=value` set variables.
         let count = words.iter().take_while(|word| setting(word).is_some()).count();
@@ -196,6 +195,8 @@ fn is_name(letter: char) -> bool {
 
 /// The commands that have not run yet.
 struct Script<'t> {
+    path: &'t Path,
+    line_count: usize,
     rest: Peekable<Chars<'t>>,
     /// Variables that the script has set.
     variables: BTreeMap<String, String>,
@@ -203,7 +204,13 @@ struct Script<'t> {
     output: Option<File>,
 }
 
-impl Script<'_> {
+impl<'t> Script<'t> {
+    fn new(text: &'t str, path: &'t Path) -> Self {
+        let line_count = text.lines().count();
+        let rest = text.chars().peekable();
+        Self { path, line_count, rest, variables: BTreeMap::new(), output: None }
+    }
+
     fn set(&mut self, settings: &[String]) {
         let settings = settings.iter().filter_map(|word| setting(word));
         self.variables.extend(settings.map(|(name, value)| (name.to_owned(), value.to_owned())));
@@ -298,6 +305,12 @@ impl Script<'_> {
             }
         }
         words.extend(word);
+        if words.iter().any(|word| has_placeholder(word)) {
+            let line = self.line_count + 1 - self.rest.clone().filter(|c| *c == '\n').count();
+            let headline = format!("cannot read the script {}", self.path.display());
+            let problem = format!("line {line}: {}", not_utf8(self.path));
+            return Err(CommandError::failed(headline).because(problem));
+        }
         Ok(words)
     }
 
@@ -348,15 +361,13 @@ fn unknown(sign: char) -> CommandError {
 #[cfg(test)]
 mod tests {
     use super::{BTreeMap, Script};
+    use rmq_util::text::reading::Text;
 
     fn commands(text: &str) -> Vec<Vec<String>> {
         let variables =
             [("A", "a"), ("TWO", "x y"), ("NONE", "")].map(|(n, v)| (n.to_owned(), v.to_owned()));
-        let mut script = Script {
-            rest: text.chars().peekable(),
-            variables: BTreeMap::from(variables),
-            output: None,
-        };
+        let mut script = Script::new(text, "a.sh".as_ref());
+        script.variables = BTreeMap::from(variables);
         std::iter::from_fn(|| script.next_command().expect("known signs")).collect()
     }
 
@@ -374,12 +385,21 @@ mod tests {
     }
 
     #[test]
+    fn only_comments_can_have_another_encoding() {
+        let path = "a.sh".as_ref();
+        let text = Text::decode(b"a # \xb6\xa9\nb \xb6\xa9\nc\n".to_vec(), path).expect("text");
+        let mut script = Script::new(text.as_str(), path);
+        assert_eq!(script.next_command().expect("a command"), Some(vec!["a".to_owned()]));
+        let error = script.next_command().expect_err("GBK").to_string();
+        assert!(error.contains("line 2: the text is not UTF-8"), "{error}");
+    }
+
+    #[test]
     fn unsupported_syntax_is_an_error() {
         for text in
             ["a | b", "a > b", "a $(b)", "a `b`", "\"`b`\"", "a & b", "a ${b%c}", "\"a", "ls *"]
         {
-            let mut script =
-                Script { rest: text.chars().peekable(), variables: BTreeMap::new(), output: None };
+            let mut script = Script::new(text, "a.sh".as_ref());
             assert!(script.next_command().is_err(), "{text}");
         }
     }

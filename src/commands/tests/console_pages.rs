@@ -15,6 +15,7 @@ fn check(command: &'static str, preview: &str, is_view: bool) {
         "setting" | "permission" | "properties" => "a=PUB",
         "from" | "until" | "time" | "delay" => "10m",
         "before" | "after" => "1:broker-a:0:7",
+        "encoding" => "gbk",
         // Valid as a name and as a number.
         _ => "7",
     };

@@ -6,6 +6,7 @@ use std::process::{Child, Command};
 
 use serde_json::Value;
 
+use crate::common::messages::until_stored;
 use crate::support::waiting::until_ok;
 use crate::world::World;
 
@@ -219,6 +220,22 @@ fn downloads_open_in_a_spreadsheet() {
     assert!(csv.starts_with("\u{feff}topic,") && csv.contains(",订单,[],{},'=1+1,"), "{csv}");
     let (head, _) = download("/topics/Missing?panel=2&as=csv");
     assert!(head.starts_with("HTTP/1.1 404 "), "{head}");
+}
+
+#[test]
+fn bodies_are_converted_from_the_encoding_in_the_address() {
+    let world = World::with_cluster();
+    std::fs::write(world.path().join("body"), b"Gr\xf6\xdfe").unwrap();
+    world.ok("produce Sizes --file body");
+    until_stored(&world, "Sizes", 1);
+    let console = Console::open(&world, &[]);
+    assert!(console.html("/topics/Sizes?wait=1").contains("Binary data"));
+    let list = console.html("/topics/Sizes?wait=1&encoding=windows-1252");
+    assert!(list.contains("<code>Größe</code>"), "{list}");
+    let (_, link) = list.split_once("class=\"opener\" href=\"").expect("a link");
+    let (address, _) = link.split_once('"').expect("an address");
+    let page = console.html(&format!("{address}&wait=1"));
+    assert!(page.contains("Größe</pre>"), "{page}");
 }
 
 #[test]

@@ -29,17 +29,22 @@ fn a_listing_inflates_no_more_than_its_limit() {
 }
 
 #[test]
-fn bodies_in_gbk_are_shown_and_searched() {
+fn bodies_in_gbk_are_shown_and_searched_on_request() {
     let world = World::with_cluster();
     let body = b"{\"name\":\"\xb6\xa9\xb5\xa5\"}";
     assert_ends(&run_with_input(&world, "produce Orders", body), 0, "");
     until_stored(&world, "Orders", 1);
     let text = r#"{"name":"订单"}"#;
     for command in ["list", "browse"] {
-        assert!(world.ok(&format!("message {command} Orders --body 订单")).contains(text));
+        let search = format!("message {command} Orders --body 订单");
+        assert!(world.ok(&format!("{search} --encoding gbk")).contains(text));
+        assert!(!world.ok(&search).contains("name"));
+        assert!(world.ok(&format!("message {command} Orders --body name")).contains("15 bytes"));
     }
     let id = world.ok("message list Orders -o name");
-    assert!(world.ok(&format!("message get {}", id.trim())).contains(text));
+    let get = format!("message get {}", id.trim());
+    assert!(world.ok(&format!("{get} --encoding gbk")).contains(text));
+    assert!(world.ok(&get).contains("B6A9B5A5"));
 
     // Programs get the bytes, unless they ask for text.
     assert!(values_at(&world, "message list Orders", "/body")[0].is_null());

@@ -10,6 +10,7 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use serde_json::json;
 
+use crate::common::files::utf16;
 use crate::common::messages::{bodies, produce_numbered, until_stored};
 use crate::common::output::{assert_code, jsonl_rows, rows, text, values_at};
 use crate::common::processes::{Running, run_with_input};
@@ -163,7 +164,7 @@ fn a_spreadsheet_becomes_json_bodies() {
     let world = World::with_cluster();
     world.ok("topic create Sheet --queues 1");
     let sheet = b"Orders in May\r\n\r\nid;name\r\n007;\"a;b\"\r\n;\r\n2;\xd5\xc5\xc8\xfd\r\n";
-    assert_ends(&run_with_input(&world, "produce Sheet --input csv", sheet), 0, "");
+    assert_ends(&run_with_input(&world, "produce Sheet --input csv --encoding gbk", sheet), 0, "");
     until_stored(&world, "Sheet", 2);
     let bodies = jsonl_rows(&world, "consume Sheet --exit-at-end --select .body");
     assert_eq!(bodies, [json!({"id": "007", "name": "a;b"}), json!({"id": "2", "name": "张三"})]);
@@ -173,8 +174,7 @@ fn a_spreadsheet_becomes_json_bodies() {
 fn protobuf_bodies_are_encoded_filtered_and_shown() {
     let world = World::with_cluster();
     let proto = "syntax = 'proto3'; package shop; message Order { int32 amount = 1; }";
-    let proto: Vec<u8> = proto.encode_utf16().flat_map(u16::to_le_bytes).collect();
-    fs::write(world.path().join("order.proto"), proto).expect("a file");
+    fs::write(world.path().join("order.proto"), utf16(proto)).expect("a file");
     let typed = "Orders --proto order.proto --type shop.Order";
     world.ok("topic create Orders --queues 1");
     world.ok("produce Orders garbage");

@@ -152,7 +152,8 @@ pub fn text_file(bytes: &[u8]) {
     std::fs::write(file.path(), bytes).unwrap();
     let _ = rmq_node::settings::gather(&[], Some(file.path()), &[]);
     let _ = rmq_node::settings::config_lint::lint(&[file.path().to_owned()]);
-    let mut payload = Payload::file(file.path(), "%g=%v".parse().ok()).unwrap();
+    let input = std::io::Cursor::new(bytes.to_vec());
+    let mut payload = Payload::records(input, "%g=%v".parse().ok(), None, "input".to_owned());
     while let Ok(Some(_)) = payload.next(1) {}
 }
 

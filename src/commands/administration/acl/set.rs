@@ -318,9 +318,12 @@ fn master_of<'a>(broker: &'a Access, brokers: &'a [Access]) -> &'a Access {
 
 /// Reads a line from standard input.
 fn first_line() -> CommandResult<String> {
-    let line = first_line_of(std::io::stdin());
-    let line = line.map_err(|error| CommandError::io("reading standard input", &error))?;
-    String::from_utf8(line).map_err(|_| CommandError::usage("the secret key is not UTF-8"))
+    first_line_of(std::io::stdin()).map_err(|error| match error.kind() {
+        std::io::ErrorKind::InvalidData => {
+            CommandError::usage("the secret key is not a line in UTF-8")
+        }
+        _ => CommandError::io("reading standard input", &error),
+    })
 }
 
 /// Adds the rights `wanted` (`NAME=RIGHT`) to `there`. A right replaces an older one for the same

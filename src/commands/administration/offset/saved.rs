@@ -1,18 +1,20 @@
 //! Reads the offsets that `rmq offset show` has written into a file, as JSON, JSON lines or CSV.
 
 use std::collections::BTreeMap;
-use std::io::Cursor;
+use std::io::{self, Cursor};
 use std::path::Path;
 
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
+use rmq_cli::encoding::{TextEncoding, copy_lines};
 use rmq_cli::error::{CommandError, CommandResult};
+use rmq_cli::lines::Lines;
 use rmq_cli::output::spreadsheet::unmarked;
 use rmq_cli::table::Table;
 use rmq_cli::table::layout::LayoutArgs;
 use rmq_protocol::names::{MessageQueue, QueueId, QueueOffset};
-use rmq_util::text::reading::read_text;
+use rmq_util::text::reading::read_bytes;
 
 const MAX_FILE_LEN: u64 = 64 << 20;
 /// Most rows of a CSV file. Rows of JSON are longer, so the size of the file limits them.
@@ -35,15 +37,24 @@ struct SavedRow {
 }
 
 /// Returns the offsets in the file at `path`. Fails if a queue had an error when the file was written.
-pub(super) fn read(path: &Path) -> CommandResult<NamedOffsets> {
+pub(super) fn read(path: &Path, encoding: TextEncoding) -> CommandResult<NamedOffsets> {
     let name = path.display();
-    let text = read_text(path, MAX_FILE_LEN)
+    let text = read_text(path, encoding)
         .map_err(|error| CommandError::io(format!("reading {name}"), &error))?;
     parse(&text).map_err(|problem| {
         CommandError::failed(format!("cannot read the offsets in {name}"))
             .because(problem)
             .hint("`rmq offset show GROUP -o json` prints such a file")
     })
+}
+
+fn read_text(path: &Path, encoding: TextEncoding) -> io::Result<String> {
+    let bytes = read_bytes(path, MAX_FILE_LEN)?;
+    let mut text = Vec::new();
+    copy_lines(Lines::new(&bytes[..], Some(encoding)), &mut text)?;
+    let text = String::from_utf8(text).map_err(io::Error::other)?;
+    // Files that were joined have a byte order mark in the middle.
+    Ok(text.replace("\n\u{feff}", "\n"))
 }
 
 fn parse(text: &str) -> Result<NamedOffsets, String> {
@@ -92,7 +103,8 @@ fn rows(text: &str) -> Result<Vec<SavedRow>, String> {
 
 /// Reads a CSV file. `line` is set to the line that was read last.
 fn csv_rows(text: &str, line: &mut u64) -> Result<Vec<SavedRow>, String> {
-    let mut table = Table::open(Cursor::new(text.to_owned()), LayoutArgs::default(), line)
+    let input = Cursor::new(text.to_owned());
+    let mut table = Table::open(input, LayoutArgs::default(), TextEncoding::default(), line)
         .map_err(|error| error.to_string())?;
     let columns = Columns::find(table.columns())?;
 

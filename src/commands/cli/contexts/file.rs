@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 use toml_edit::{DocumentMut, Item, TableLike};
 
 use crate::error::{CommandError, CommandResult};
-use rmq_util::text::reading::{DAMAGED, MAX_SETTINGS_LEN, Text, is_damaged};
+use rmq_util::text::reading::{MAX_SETTINGS_LEN, Text, has_placeholder, not_utf8};
 use rmq_util::text::versioned::{FORMAT, FORMAT_KEY, check_format};
 use rmq_util::text::warn_of_unknown_keys;
 
@@ -44,11 +44,13 @@ impl<T: Serialize + DeserializeOwned> ContextFile<T> {
 
         // Undecodable bytes are an error only in the values that this release uses.
         let understood = encoded(&content)?;
-        if is_damaged(&understood.to_string()) {
-            let mut lines = text.as_str().lines();
-            let line = lines.find(|line| is_damaged(line) && !line.trim_start().starts_with('#'));
+        if has_placeholder(&understood.to_string()) {
+            // The first placeholder before a comment, unless the value itself has a `#`.
+            let lines = || text.as_str().lines().filter(|line| !line.trim_start().starts_with('#'));
+            let line = lines().find(|line| line.split('#').next().is_some_and(has_placeholder));
+            let line = line.or_else(|| lines().find(|line| has_placeholder(line)));
             let at = line.and_then(|line| text.as_str().find(line));
-            return Err(invalid(at.map(|at| at..at), DAMAGED));
+            return Err(invalid(at.map(|at| at..at), &not_utf8(path)));
         }
 
         let keys = unknown_keys(document.as_table(), understood.as_table()).join(", ");

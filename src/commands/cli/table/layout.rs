@@ -7,7 +7,7 @@ use std::io::{self, BufRead, Cursor, Read};
 use csv::{ByteRecord, ReaderBuilder};
 
 use super::TableError;
-use crate::lines::{is_fence, read_until};
+use crate::lines::{drop_cr, is_fence, read_until};
 
 /// Rows of the sample that are examined.
 const SAMPLE_ROWS: usize = 100;
@@ -171,7 +171,8 @@ impl Layout {
         rows.filter(|row| row.width() > 0).take(SAMPLE_ROWS).collect()
     }
 
-    /// Empties the lines that are no rows, and drops the spaces that belong to separators.
+    /// Empties the lines that are no rows, and drops the spaces that belong to separators and the
+    /// CR that ends a row.
     pub(super) fn plain<R: BufRead>(self, input: R) -> impl Read + use<R> {
         Plain { input, layout: self, number: 0, is_quoted: false, line: Cursor::default() }
     }
@@ -254,6 +255,9 @@ impl<R: BufRead> Read for Plain<R> {
                 true
             });
             if has_end {
+                if !self.is_quoted {
+                    drop_cr(&mut line);
+                }
                 line.push(b'\n');
             }
             self.line = Cursor::new(line);

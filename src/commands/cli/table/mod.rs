@@ -1,26 +1,25 @@
-//! Reads CSV as spreadsheets save it: with any usual separator and encoding, with title rows above
+//! Reads CSV as spreadsheets save it: with any usual separator, with title rows above
 //! the header, and with empty rows. Every command that takes a CSV file reads it here.
 
 pub mod layout;
 
 use std::collections::HashSet;
-use std::io::{Cursor, Read, Take};
+use std::io::{Cursor, ErrorKind, Read, Take};
 
-use csv::ByteRecord;
-use encoding_rs::GB18030;
+use csv::StringRecord;
 
 use self::layout::{Layout, LayoutArgs};
+use crate::encoding::TextEncoding;
 use crate::lines::{Lines, MAX_LINE_LEN};
 use rmq_util::text::INPUT_LOG;
-use rmq_util::text::reading::{DAMAGED, Text};
 
-/// Separator, header row and encoding are detected in this many bytes at the start of the input.
+/// Separator and header row are detected in this many bytes at the start of the input.
 const SAMPLE_LEN: u64 = 64 << 10;
 /// Most cells of a row. A sheet of Excel has as many columns.
 const MAX_COLUMNS: usize = 16_384;
 /// Appended to the input as a separate row. If this marker ends up inside a cell, a quote was not
 /// closed.
-const END: &[u8] = b"\n\0\n";
+const END: &str = "\n\0\n";
 
 /// Why a table cannot be read.
 #[derive(Debug, thiserror::Error)]
@@ -40,8 +39,6 @@ pub enum TableError {
     WideRow(usize),
     #[error("a quote is not closed")]
     OpenQuote,
-    #[error("{DAMAGED}")]
-    UnknownEncoding,
     #[error(transparent)]
     Io(#[from] std::io::Error),
     #[error(transparent)]
@@ -51,7 +48,6 @@ pub enum TableError {
 /// The rows below the header of a table.
 pub struct Table {
     reader: csv::Reader<Take<Box<dyn Read + Send>>>,
-    is_gbk: bool,
     is_markdown: bool,
     columns: Vec<String>,
 }
@@ -61,21 +57,30 @@ impl Table {
     pub fn open(
         input: impl Read + Send + 'static,
         given: LayoutArgs,
+        encoding: TextEncoding,
         line: &mut u64,
     ) -> Result<Self, TableError> {
-        let mut input = Lines::new(input);
+        let mut input = Lines::new(input, Some(encoding));
         let mut sample = Vec::new();
-        input.by_ref().take(SAMPLE_LEN).read_to_end(&mut sample)?;
-        let layout = Layout::of(&sample, given)?;
-        // The last line of the sample can end in half a character.
-        let is_gbk = is_gbk(&sample[..sample.iter().rposition(|b| *b == b'\n').unwrap_or(0)]);
+        let layout = match input.by_ref().take(SAMPLE_LEN).read_to_end(&mut sample) {
+            Ok(_) => Layout::of(&sample, given)?,
+            // The rows above an invalid byte can be read, and the error occurs again at its line.
+            Err(error) if error.kind() == ErrorKind::InvalidData => {
+                let len = memchr::memrchr(b'\n', &sample).map_or(0, |at| at + 1);
+                let Ok(layout) = Layout::of(&sample[..len], given) else {
+                    *line = memchr::memchr_iter(b'\n', &sample).count() as u64 + 1;
+                    return Err(error.into());
+                };
+                layout
+            }
+            Err(error) => return Err(error.into()),
+        };
 
         // The reader starts at the sample again. `cells` sets the limit of `take` for each row.
         let input: Box<dyn Read + Send> =
-            Box::new(layout.plain(Cursor::new(sample).chain(input)).chain(END));
+            Box::new(layout.plain(Cursor::new(sample).chain(input)).chain(END.as_bytes()));
         let reader = layout.reader(input.take(0));
-        let mut table =
-            Self { reader, is_gbk, is_markdown: layout.is_markdown, columns: Vec::new() };
+        let mut table = Self { reader, is_markdown: layout.is_markdown, columns: Vec::new() };
 
         table.columns =
             table.cells(line)?.iter().flatten().map(|name| name.trim().to_owned()).collect();
@@ -112,18 +117,23 @@ impl Table {
 
     /// Returns the cells of the next row that is not empty.
     fn cells(&mut self, line: &mut u64) -> Result<Option<Vec<String>>, TableError> {
-        let mut record = ByteRecord::new();
+        let mut record = StringRecord::new();
         loop {
             self.reader.get_mut().set_limit(MAX_LINE_LEN as u64);
-            let is_row = self.reader.read_byte_record(&mut record)?;
-            *line = record.position().map_or(0, csv::Position::line);
+            let read = self.reader.read_record(&mut record);
+            // The position of a record is above the empty lines before it, so count back from its end.
+            let end = self.reader.position().line();
+            *line = end - record.as_slice().matches('\n').count() as u64;
 
             if self.reader.get_ref().limit() == 0 {
                 return Err(TableError::LongRow);
             }
+            let is_row = read.inspect_err(|_| *line = end)?;
             if record.as_slice().ends_with(END) {
                 return Err(TableError::OpenQuote);
             }
+            // The end of a complete row is in the next line.
+            *line -= 1;
             if !is_row || record.as_slice() == END.trim_ascii() {
                 return Ok(None);
             }
@@ -132,25 +142,10 @@ impl Table {
             }
 
             if record.iter().any(|cell| !cell.trim_ascii().is_empty()) {
-                // The first character that is not ASCII can come after the sample.
-                self.is_gbk |= is_gbk(record.as_slice());
-                let cells: Result<_, _> = record.iter().map(|cell| self.text(cell)).collect();
-                return cells.map(Some);
+                let text =
+                    |cell: &str| if self.is_markdown { cell.trim_ascii() } else { cell }.to_owned();
+                return Ok(Some(record.iter().map(text).collect()));
             }
         }
     }
-
-    fn text(&self, cell: &[u8]) -> Result<String, TableError> {
-        let cell = if self.is_markdown { cell.trim_ascii() } else { cell };
-        let text = if self.is_gbk {
-            GB18030.decode_without_bom_handling_and_without_replacement(cell)
-        } else {
-            str::from_utf8(cell).ok().map(Into::into)
-        };
-        text.map(Into::into).ok_or(TableError::UnknownEncoding)
-    }
-}
-
-fn is_gbk(bytes: &[u8]) -> bool {
-    str::from_utf8(bytes).is_err() && Text::decode(bytes.to_vec()).is_ok_and(|text| text.is_gbk())
 }

@@ -50,7 +50,7 @@ macro_rules! browse {
         concat!(
             "message browse --body={body?} --key={key?} --tag={tag?} --from={from?} --until={until?} ",
             "--broker={broker?} --queue={queue?} --where={where?} --sql={sql?} --proto={proto?} ",
-            "--type={type?} --before={before?} --after={after?} ",
+            "--type={type?} --encoding={encoding?} --before={before?} --after={after?} ",
             $rest
         )
     };
@@ -93,7 +93,7 @@ sources! {
         |cli, given| browse::fetch(cli, &MessageBrowse { waiting: true, ..filters(cli, given)? });
     MESSAGE: MessageView, ON_DEMAND, "message get --no-track --topic={topic} -- {id}",
         |cli, given| get::fetch(cli, &named(given)?, false).map(|(found, queue, _)| Report::whole(MessageView::new(&found, &queue)));
-    DECODED: MessagePage, ON_DEMAND, "message browse --broker={broker} --queue={queue} --offset={offset} --count=1 --proto={proto} --type={type} -- {topic}",
+    DECODED: MessagePage, ON_DEMAND, "message browse --broker={broker} --queue={queue} --offset={offset} --count=1 --proto={proto?} --type={type?} --encoding={encoding?} -- {topic}",
         |cli, given| browse::fetch(cli, &MessageBrowse { count: 1, ..filters(cli, given)? });
     TIMELINE: Vec<Step>, 10, "message timeline --topic={topic} -- {id}",
         |cli, given| timeline::fetch(cli, &named(given)?);
@@ -180,7 +180,11 @@ fn filters(cli: &Cli, given: &Given) -> CommandResult<MessageBrowse> {
         body: given.parsed("body")?,
         before: given.parsed("before")?,
         after: given.parsed("after")?,
-        filter: FilterArgs { condition: given.parsed("where")?, proto, encoding: None },
+        filter: FilterArgs {
+            condition: given.parsed("where")?,
+            proto,
+            encoding: given.parsed("encoding")?,
+        },
         count,
     })
 }

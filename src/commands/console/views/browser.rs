@@ -21,7 +21,7 @@ type Field = (&'static str, &'static str, &'static str);
 
 const MAIN_FIELDS: [Field; 3] =
     [("body", "Text in the body", ""), ("key", "Key", ""), ("tag", "Tag", "")];
-const MORE_FIELDS: [Field; 8] = [
+const MORE_FIELDS: [Field; 9] = [
     ("from", "From", "10m, 2026-01-31 12:00"),
     ("until", "Until", "2026-01-31 13:00"),
     ("broker", "Broker", ""),
@@ -30,6 +30,7 @@ const MORE_FIELDS: [Field; 8] = [
     ("where", "Expression (jq)", ".body.total > 100"),
     ("sql", "Properties (SQL92)", "region = 'eu'"),
     ("type", "Protobuf type", "shop.Order"),
+    ("encoding", "Encoding of the bodies", "gbk"),
 ];
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -198,7 +199,8 @@ impl<'b> Browser<'b> {
     fn row(&self, Browsed { message: row, due, level }: &Browsed, is_selectable: bool) -> Markup {
         let s = self.s;
         let id = row.offset_msg_id.as_str();
-        let target = address(&message_page(row.topic.as_str(), id), [("type", s.get("type"))]);
+        let decoding = [("type", s.get("type")), ("encoding", s.get("encoding"))];
+        let target = address(&message_page(row.topic.as_str(), id), decoding);
         let start: String = row.text().unwrap_or_default().chars().take(BODY_START).collect();
         let start = start.split_whitespace().collect::<Vec<_>>().join(" ");
         let time = due.unwrap_or(row.store_timestamp).0;

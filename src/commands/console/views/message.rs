@@ -65,11 +65,14 @@ pub fn page(s: &Scene) -> Markup {
 /// The body in each form, and the properties. Radio buttons choose one of them.
 fn content(s: &Scene, message: &MessageView) -> Markup {
     let bytes = body_of(message);
-    let text = message.text().map(|text| {
+    let decoded = decoded(s, message);
+    let text = if s.get("encoding").is_empty() { message.text() } else { decoded.as_deref() };
+    let text = text.map(|text| {
         let end = (0..=LONGEST_TEXT.min(text.len())).rev().find(|end| text.is_char_boundary(*end));
         &text[..end.unwrap_or_default()]
     });
-    let json = decoded(s, message).or_else(|| body::json(text?));
+    let json = decoded.as_deref().filter(|text| text.len() <= LONGEST_TEXT).and_then(body::json);
+    let json = json.or_else(|| body::json(text?));
 
     let cut = |most: usize| {
         html! {
@@ -105,9 +108,10 @@ fn content(s: &Scene, message: &MessageView) -> Markup {
     }
 }
 
-/// The protobuf body as JSON, if the address names its type.
-fn decoded(s: &Scene, message: &MessageView) -> Option<Markup> {
-    if s.values.proto.is_none() || s.get("type").is_empty() {
+/// The converted body, if the address names its protobuf type or its encoding.
+fn decoded(s: &Scene, message: &MessageView) -> Option<String> {
+    let has_type = s.values.proto.is_some() && !s.get("type").is_empty();
+    if !has_type && s.get("encoding").is_empty() {
         return None;
     }
 
@@ -117,7 +121,7 @@ fn decoded(s: &Scene, message: &MessageView) -> Option<Markup> {
         &[("broker", message.broker_name.as_str()), ("queue", &queue), ("offset", &offset)],
     );
     let same = page.get()?.messages.iter().find(|row| row.message.msg_id == message.msg_id)?;
-    body::json(same.message.body.as_deref().filter(|text| text.len() <= LONGEST_TEXT)?)
+    same.message.body.clone()
 }
 
 fn properties(s: &Scene, message: &MessageView) -> Markup {

@@ -10,7 +10,7 @@ use rmq_client::bench::load::Limit;
 use rmq_client::bench::report::Report;
 use rmq_client::produce::outgoing::MAX_BODY_LEN;
 use rmq_util::text::escaping::quoted;
-use rmq_util::text::reading::{MAX_FILE_LEN, read_text};
+use rmq_util::text::reading::{MAX_FILE_LEN, read_strictly};
 
 /// How long to measure, and what to compare with.
 #[derive(Debug, clap::Args)]
@@ -48,7 +48,7 @@ impl Limits {
     pub fn earlier(&self, kind: &str) -> CommandResult<Option<Report>> {
         let Some(path) = &self.compare else { return Ok(None) };
         let name = path.display();
-        let text = read_text(path, MAX_FILE_LEN)
+        let text = read_strictly(path, MAX_FILE_LEN)
             .map_err(|error| CommandError::io(format!("reading {name}"), &error))?;
         let report: Report = serde_json::from_str(&text).map_err(|error| {
             CommandError::failed(format!("`{name}` is not a result of `rmq bench`"))

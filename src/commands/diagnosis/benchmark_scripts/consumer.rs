@@ -13,7 +13,7 @@ use rmq_client::consume::subscription::Filter;
 use rmq_compat::options::value;
 use rmq_protocol::message::received::ReceivedMessage;
 use rmq_util::clock::TimestampMs;
-use rmq_util::text::reading::{MAX_FILE_LEN, read_text};
+use rmq_util::text::reading::{MAX_FILE_LEN, read_strictly};
 
 /// Time between two lines of output.
 const LINE_INTERVAL: Duration = Duration::from_secs(10);
@@ -116,7 +116,7 @@ fn filter(cli: &Cli, options: &BenchmarkOptions) -> CommandResult<Filter> {
     let (Some(kind), Some(path)) = (options.get('f'), options.get('e')) else {
         return Ok(Filter::All);
     };
-    let expression = read_text(path.as_ref(), MAX_FILE_LEN)
+    let expression = read_strictly(path.as_ref(), MAX_FILE_LEN)
         .map_err(|error| CommandError::io(format!("reading {path}"), &error))?;
     let expression = expression.trim();
     let filter = match kind {

@@ -1,7 +1,5 @@
 //! Prints the messages of `rmq consume` that match its conditions.
 
-use std::borrow::Cow;
-
 use crate::content::Content;
 use crate::message_format::MessageFormat;
 use crate::message_view::{MessageView, has_key, with_fields};
@@ -12,7 +10,6 @@ use rmq_cli::output::progress::Bar;
 use rmq_cli::output::stream::Stream;
 use rmq_protocol::message::received::ReceivedMessage;
 use rmq_protocol::names::MessageQueue;
-use rmq_util::text::bodies::body_text;
 
 /// Format of a message with `-o wide`.
 const WIDE: &str = "%d{iso}  %t  %b:%q@%o  %m  [%g]  [%k]  %v";
@@ -80,14 +77,6 @@ impl<'c> MessagePrinter<'c> {
 
         self.search = None;
         self.shown += 1;
-        // A terminal shows GBK as text. Pipes and JSON get the bytes as they are.
-        if self.cli.out.is_table()
-            && !self.cli.out.is_piped()
-            && !self.content.has_select()
-            && let Some(Cow::Owned(text)) = body_text(&message.body)
-        {
-            message.body = text.into();
-        }
         let text = || {
             if self.format.is_body() {
                 [&message.body[..], b"\n"].concat()

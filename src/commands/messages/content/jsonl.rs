@@ -115,7 +115,7 @@ impl Objects {
                 (Some(b'\n'), _) => self.line_ends += 1,
                 (Some(b' ' | b'\t' | b'\r'), _) | (Some(b','), true) => {}
                 (Some(b'['), false) | (Some(b']'), true) => self.is_in_array ^= true,
-                (Some(b'{'), true) => return parse(&self.element(input)?).map(Some),
+                (Some(b'{'), true) => return parse(&self.element(input, line)?).map(Some),
                 (Some(_), true) => {
                     return Err("the array has a value that is no JSON object".to_owned());
                 }
@@ -133,14 +133,14 @@ impl Objects {
         }
     }
 
-    /// Reads up to the brace that closes an object.
-    fn element(&mut self, input: &mut impl BufRead) -> Result<Vec<u8>, String> {
+    /// Reads up to the brace that closes an object. If reading fails, `line` is set to that place.
+    fn element(&mut self, input: &mut impl BufRead, line: &mut u64) -> Result<Vec<u8>, String> {
         let mut text = Vec::new();
         let mut depth = 0;
         let mut is_in_string = false;
         let mut is_escaped = false;
 
-        while let Some(byte) = peek(input)?
+        while let Some(byte) = peek(input).inspect_err(|_| *line = self.line_ends + 1)?
             && text.len() < MAX_LINE_LEN
         {
             input.consume(1);

@@ -21,13 +21,13 @@ use self::expression::{Expression, Strings, json_value};
 use self::keys::{UnknownKey, unknown_key};
 use self::protobuf::{ProtoArgs, Schema};
 use crate::message_view::MessageView;
+use rmq_cli::encoding::TextEncoding;
 use rmq_cli::error::{CommandError, CommandResult};
 use rmq_cli::invocation::Cli;
 use rmq_cli::output::Format;
 use rmq_cli::output::stream::Stream;
 use rmq_protocol::message::received::ReceivedMessage;
 use rmq_protocol::names::MessageQueue;
-use rmq_util::text::bodies::from_gbk;
 
 /// Description of the expressions, for help texts.
 pub(crate) const JQ_HELP: &str = "\
@@ -45,17 +45,9 @@ pub struct FilterArgs {
     pub condition: Option<String>,
     #[command(flatten)]
     pub proto: ProtoArgs,
-    /// Encoding of the bodies, to convert them to UTF-8: gbk
-    #[arg(long, value_name = "NAME", value_enum, ignore_case = true, hide_possible_values = true)]
-    #[arg(conflicts_with = "proto", hide_short_help = true)]
-    pub encoding: Option<BodyEncoding>,
-}
-
-/// An encoding of text in bodies.
-#[derive(Clone, Copy, Debug, clap::ValueEnum)]
-pub enum BodyEncoding {
-    #[value(alias = "gb2312", alias = "gb18030")]
-    Gbk,
+    /// Encoding of the bodies, such as gbk, to convert them to UTF-8
+    #[arg(long, value_name = "NAME", conflicts_with = "proto", hide_short_help = true)]
+    pub encoding: Option<TextEncoding>,
 }
 
 /// Options that select messages, and the parts of them that are printed.
@@ -138,7 +130,7 @@ pub(crate) struct Content {
     condition: Option<Expression>,
     select: Option<Expression>,
     schema: Option<Schema>,
-    encoding: Option<BodyEncoding>,
+    pub(crate) encoding: Option<TextEncoding>,
     undecodable: Problems,
     failed: Problems,
 }
@@ -207,13 +199,9 @@ impl Content {
         if let Some(schema) = &self.schema {
             return schema.decode(body).map(Some);
         }
-        match self.encoding {
-            None => Ok(None),
-            Some(BodyEncoding::Gbk) => match from_gbk(body) {
-                Some(text) => Ok(Some(text.into_owned().into_bytes())),
-                None => Err("the body is not GBK".to_owned()),
-            },
-        }
+        let Some(encoding) = self.encoding else { return Ok(None) };
+        let text = encoding.decode(body).ok_or_else(|| format!("the body is not {encoding}"))?;
+        Ok(Some(text.into_owned().into_bytes()))
     }
 
     /// Prints the results of `--select`. As lines of text, strings have no quotes.

@@ -7,7 +7,8 @@ use prost_reflect::{DynamicMessage, MessageDescriptor, SerializeOptions};
 use protox::file::{ChainFileResolver, File, FileResolver, GoogleFileResolver};
 
 use rmq_cli::error::{CommandError, CommandResult};
-use rmq_util::text::reading::{MAX_FILE_LEN, read_text};
+use rmq_util::text::comments::without_comments;
+use rmq_util::text::reading::{MAX_FILE_LEN, read_text, refuse_placeholders};
 
 /// Options that name the protobuf type of bodies.
 #[derive(Debug, Default, clap::Args)]
@@ -63,12 +64,17 @@ struct Folder(PathBuf);
 
 impl FileResolver for Folder {
     fn open_file(&self, name: &str) -> Result<File, protox::Error> {
-        match read_text(&self.0.join(name), MAX_FILE_LEN) {
-            Ok(text) => File::from_source(name, &text),
+        let path = self.0.join(name);
+        let failed = |error| protox::Error::new(format!("{name}: {error}"));
+        match read_text(&path, MAX_FILE_LEN) {
+            Ok(text) => {
+                refuse_placeholders(&without_comments(&text), &path).map_err(failed)?;
+                File::from_source(name, &text)
+            }
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
                 Err(protox::Error::file_not_found(name))
             }
-            Err(error) => Err(protox::Error::new(format!("{name}: {error}"))),
+            Err(error) => Err(failed(error)),
         }
     }
 }

@@ -8,6 +8,7 @@ use std::io::Read;
 use serde_json::{Map, Value};
 
 use super::jsonl::{Incoming, METADATA_KEYS};
+use rmq_cli::encoding::TextEncoding;
 use rmq_cli::output::spreadsheet::unmarked;
 use rmq_cli::table::layout::LayoutArgs;
 use rmq_cli::table::{Table, TableError};
@@ -32,9 +33,10 @@ impl Sheet {
     pub(crate) fn open(
         input: impl Read + Send + 'static,
         given: LayoutArgs,
+        encoding: TextEncoding,
         line: &mut u64,
     ) -> Result<Self, String> {
-        Table::open(input, given, line).map(Self).map_err(with_option)
+        Table::open(input, given, encoding, line).map(Self).map_err(with_option)
     }
 
     /// Reads the next message. `line` is set to its first line.
@@ -104,7 +106,7 @@ fn is_body(cell: &[u8]) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::{LayoutArgs, Sheet};
+    use super::{LayoutArgs, Sheet, TextEncoding};
 
     /// Returns tag and body of each message, or the line and the error.
     fn read(input: &[u8]) -> Result<Vec<String>, String> {
@@ -114,7 +116,9 @@ mod tests {
     fn read_as(input: &[u8], given: LayoutArgs) -> Result<Vec<String>, String> {
         let mut line = 0;
         let mut messages = Vec::new();
-        let mut sheet = Sheet::open(std::io::Cursor::new(input.to_vec()), given, &mut line)?;
+        let input = std::io::Cursor::new(input.to_vec());
+        let sheet = Sheet::open(input, given, TextEncoding::default(), &mut line);
+        let mut sheet = sheet.map_err(|e| format!("{line}: {e}"))?;
         while let Some(read) = sheet.read(&mut line).map_err(|e| format!("{line}: {e}"))? {
             let body = String::from_utf8_lossy(&read.record.body);
             messages.push(format!("{} {body}", read.record.tag.unwrap_or_default()));
@@ -135,9 +139,9 @@ mod tests {
             "| tag | id | name |\n|---|--:|---|\n| A | 007 | 订单, 1 |\n| B | 8 | |\n",
             "Orders\ntag\tid\tname\t\nA\t007\t订单, 1\t\nB\t8\t\t\n",
         ] {
-            let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
-            let gbk = encoding_rs::GBK.encode(text.trim_start_matches('\u{feff}')).0.into_owned();
-            for bytes in [text.as_bytes(), &utf16, &gbk] {
+            let marked = format!("\u{feff}{}", text.trim_start_matches('\u{feff}'));
+            let utf16: Vec<u8> = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
+            for bytes in [text.as_bytes(), &utf16] {
                 assert_eq!(read(bytes), Ok(expected.map(String::from).to_vec()), "{text}");
             }
         }
@@ -176,9 +180,14 @@ mod tests {
         for (text, error) in [
             (&b"a,b\n1,2\n3,\"4\n5,6\n"[..], "3: a quote is not closed"),
             (b"a,b\n1,2\n3,4\n5,6,7\n", "4: column 3 has a value"),
+            (b"a,b\r\n1,2\r\n3,4\r\n\r\n5,\"6\r\n\",7\r\n", "5: column 3 has a value"),
             (b"body,tag\nx,T\n,T\n", "3: the row has no body"),
             (b"a,b\n1,caf\xe9\n", "2: the text is not UTF-8"),
-            (b"a,a\n1,2\n", "the header has two columns"),
+            (b"a,b\r\n1,2\r\n\r\n3,\"x\r\n\xb6\xa9\"\r\n", "5: the text is not UTF-8"),
+            (b"Orders\na,b\n\xb6\xa9,1\n", "3: the text is not UTF-8"),
+            (b"\xb6\xa9,b\n1,2\n", "1: the text is not UTF-8"),
+            (b"a\0,\0b\0\n\0", "1: the input has a zero byte"),
+            (b"a,a\n1,2\n", "1: the header has two columns"),
         ] {
             let found = read(text).unwrap_err();
             assert!(found.starts_with(error), "{found}");

@@ -30,7 +30,6 @@ use rmq_protocol::message::received::ReceivedMessage;
 use rmq_protocol::name_rules::TOOLS_GROUP;
 use rmq_protocol::names::{DEAD_LETTER_TOPIC_PREFIX, MessageQueue, QueueOffset, TopicName};
 use rmq_util::clock::TimestampMs;
-use rmq_util::text::bodies::has_text;
 
 /// Time after which a search ends, and returns the position at which the next page continues.
 const LONGEST_SEARCH: Duration = Duration::from_secs(5);
@@ -213,7 +212,9 @@ impl<'o> Search<'o> {
                 .is_none_or(|key| message.keys().any(|message_key| message_key == key))
             && self.sql.as_ref().is_none_or(|sql| sql.selects(&message.properties))
             && self.content.accept(message, queue)?
-            && body.as_ref().is_none_or(|text| has_text(&message.body, text)))
+            && body
+                .as_ref()
+                .is_none_or(|text| String::from_utf8_lossy(&message.body).contains(text)))
     }
 
     /// Adds `message` if it matches, and drops the messages that no longer fit into the page.

@@ -10,6 +10,7 @@ use crate::message_view::MessageView;
 use rmq_admin::messages::by_id::waits_for;
 use rmq_admin::messages::fate::Verdict;
 use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::encoding::TextEncoding;
 use rmq_cli::error::{CommandResult, Kind};
 use rmq_cli::invocation::Cli;
 use rmq_cli::output::view::{Column, View};
@@ -18,7 +19,6 @@ use rmq_protocol::message::properties::property;
 use rmq_protocol::message::received::ReceivedMessage;
 use rmq_protocol::message::record::upper_hex;
 use rmq_protocol::names::MessageQueue;
-use rmq_util::text::bodies::body_text;
 use rmq_util::text::counted;
 use rmq_util::text::escaping::one_line;
 
@@ -35,6 +35,9 @@ pub struct MessageGet {
     /// Do not show which consumer groups have consumed the message
     #[arg(long)]
     no_track: bool,
+    /// Encoding of the body, such as gbk, to convert it to UTF-8
+    #[arg(long, value_name = "NAME")]
+    encoding: Option<TextEncoding>,
 }
 
 impl Command for MessageGet {
@@ -47,13 +50,21 @@ impl Command for MessageGet {
     const JSON: &'static [JsonForm] = &[JsonForm::one::<Told>("")];
 
     fn run(self, cli: &Cli) -> CommandResult {
-        let (message, queue, tracks) = fetch(cli, &self.message, !self.no_track)?;
+        let (mut message, queue, tracks) = fetch(cli, &self.message, !self.no_track)?;
+        // The description has the size of the stored body.
+        let description = text(&message, &queue);
+        if let Some(encoding) = self.encoding {
+            match encoding.decode(&message.body) {
+                Some(body) => message.body = body.into_owned().into(),
+                None => cli.out.warn(&format!("the body is not {encoding}, and stays as it is")),
+            }
+        }
         if !cli.out.is_table() {
             let view = MessageView::new(&message, &queue);
             return cli.out.item(&Told { message: view, tracks }, String::new);
         }
 
-        cli.out.text(text(&message, &queue).trim_end())?;
+        cli.out.text(description.trim_end())?;
         cli.out.body(&body(&message))?;
         if !tracks.is_empty() {
             cli.out.text("\n")?;
@@ -130,13 +141,11 @@ fn text(message: &ReceivedMessage, queue: &MessageQueue) -> String {
     for (name, value) in message.properties() {
         line("Property", &format!("{name}={value}"));
     }
-    let is_gbk = matches!(body_text(&message.body), Some(Cow::Owned(_)));
-    let encoding = if is_gbk { " in GBK" } else { "" };
-    line("Body", &format!("{}{encoding}", counted(message.body.len(), "byte")));
+    line("Body", &counted(message.body.len(), "byte"));
     text
 }
 
-/// The body as text or, if it is neither UTF-8 nor GBK, in hexadecimal digits.
+/// The body as text or, if it is not UTF-8, in hexadecimal digits.
 fn body(message: &ReceivedMessage) -> Cow<'_, str> {
-    body_text(&message.body).unwrap_or_else(|| upper_hex(&message.body).into())
+    str::from_utf8(&message.body).map_or_else(|_| upper_hex(&message.body).into(), Cow::Borrowed)
 }

@@ -80,6 +80,7 @@ impl Command for MessageList {
                 None => self.tag.as_deref().map_or(Ok(Filter::All), Filter::tags)?,
             },
             body: self.body,
+            encoding: content.encoding,
             start,
             until: self.until,
             most: if self.from.is_some() { most.saturating_add(1) } else { usize::MAX },

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use crate::reading::{Pulls, Reader, Reading, selected_queues};
 use rmq_admin::messages::unread::Unread;
+use rmq_cli::encoding::TextEncoding;
 use rmq_cli::error::{CommandError, CommandResult};
 use rmq_cli::invocation::Cli;
 use rmq_cli::output::progress::Bar;
@@ -15,7 +16,6 @@ use rmq_protocol::message::received::{MAX_LISTED_LEN, ReceivedMessage};
 use rmq_protocol::name_rules::TOOLS_GROUP;
 use rmq_protocol::names::{MessageQueue, QueueId, TopicName};
 use rmq_util::clock::TimestampMs;
-use rmq_util::text::bodies::has_text;
 
 /// Limit for a search in bodies, which can take long.
 const MOST_SEARCHED: usize = 1_000_000;
@@ -30,6 +30,8 @@ pub struct Scan {
     pub filter: Filter,
     /// Only messages whose body contains this text.
     pub body: Option<String>,
+    /// Encoding of the bodies in which `body` is searched.
+    pub encoding: Option<TextEncoding>,
     /// Where to begin in each queue.
     pub start: Start,
     /// Only messages that were stored before this time.
@@ -50,7 +52,16 @@ impl Scan {
     pub fn all(topic: TopicName) -> Self {
         let start = Start::First;
         let most = usize::MAX;
-        Self { topic, queue: None, filter: Filter::All, body: None, start, until: None, most }
+        Self {
+            topic,
+            queue: None,
+            filter: Filter::All,
+            body: None,
+            encoding: None,
+            start,
+            until: None,
+            most,
+        }
     }
 
     /// Calls `each` for every selected message. Messages of the same queue arrive in order.
@@ -134,7 +145,9 @@ impl Scan {
     }
 
     fn has_text(&self, message: &ReceivedMessage) -> bool {
-        self.body.as_ref().is_none_or(|text| has_text(&message.body, text))
+        let Some(wanted) = &self.body else { return true };
+        let decoded = self.encoding.and_then(|encoding| encoding.decode(&message.body));
+        decoded.unwrap_or_else(|| String::from_utf8_lossy(&message.body)).contains(wanted)
     }
 
     /// Returns at most `count` of the selected messages, sorted by store time: the first ones after a

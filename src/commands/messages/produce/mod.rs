@@ -5,12 +5,12 @@ mod order;
 mod priority;
 pub(super) mod proxy_checks;
 
-use std::fs::File;
 use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::input::{InputFormat, Source};
+use super::input_file::InputFile;
 use super::message_format::{FORMAT_HELP, MessageFormat};
 use super::payload::{Payload, numbered};
 use super::sending::{Sending, Sequence};
@@ -18,6 +18,7 @@ use super::template::{Delivery, Template};
 use crate::content::protobuf::ProtoArgs;
 use crate::send_view::SendView;
 use rmq_cli::command::{Command, JsonForm};
+use rmq_cli::encoding::TextEncoding;
 use rmq_cli::error::{CommandError, CommandResult, Kind};
 use rmq_cli::invocation::Cli;
 use rmq_cli::table::layout::LayoutArgs;
@@ -111,6 +112,12 @@ pub struct Produce {
     #[arg(long, value_name = "FORMAT", value_enum, hide_possible_values = true)]
     #[arg(conflicts_with_all = ["body", "format", "count", "size", "batch"])]
     input: Option<InputFormat>,
+    /// Encoding of the input, such as gbk or windows-1252, to send it as UTF-8
+    ///
+    /// A byte order mark takes precedence. Without this option, plain lines and whole files keep their
+    /// bytes, and all other text must be UTF-8.
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["body", "count", "size"])]
+    encoding: Option<TextEncoding>,
     #[command(flatten)]
     layout: LayoutArgs,
     #[command(flatten)]
@@ -267,20 +274,16 @@ impl Produce {
         }
 
         let schema = self.proto.load()?;
-        let file = self.file.as_ref().filter(|path| *path != Path::new(STANDARD_INPUT));
-        let source = match (self.input, file) {
-            (None, _) => self.payload(cli)?.into(),
-            (Some(format), None) => Source::structured(
-                format,
-                self.layout,
-                Box::new(std::io::stdin()),
-                "standard input".to_owned(),
-            ),
-            (Some(format), Some(path)) => {
-                let name = path.display().to_string();
-                let file = File::open(path)
-                    .map_err(|error| CommandError::io(format!("reading {name}"), &error))?;
-                Source::structured(format, self.layout, Box::new(file), name)
+        // JSON and CSV are always text, whereas other bodies can have any bytes.
+        let is_text =
+            schema.is_some() || matches!(self.input, Some(InputFormat::Jsonl | InputFormat::Csv));
+        let encoding =
+            if is_text { Some(self.encoding.unwrap_or_default()) } else { self.encoding };
+        let source = match self.input {
+            None => self.payload(cli, encoding)?.into(),
+            Some(format) => {
+                let input = self.open()?.checked(None, encoding)?;
+                Source::structured(format, self.layout, encoding, input.reader, input.name)
             }
         };
 
@@ -290,9 +293,14 @@ impl Produce {
         })
     }
 
+    /// Opens `--file`, or else standard input.
+    fn open(&self) -> CommandResult<InputFile> {
+        InputFile::open(self.file.as_deref().filter(|path| *path != Path::new(STANDARD_INPUT)))
+    }
+
     /// Returns the source of the bodies without `--input`: BODY, `--file`, a filler of `--size`
     /// bytes, or else standard input.
-    fn payload(&self, cli: &Cli) -> CommandResult<Payload> {
+    fn payload(&self, cli: &Cli, encoding: Option<TextEncoding>) -> CommandResult<Payload> {
         let format = self.format.clone();
         if let Some(format) = &format {
             format.check_readable().map_err(|problem| {
@@ -303,20 +311,22 @@ impl Produce {
         let count = self.count.unwrap_or(1);
         match (&self.body, &self.file) {
             (Some(body), _) => Ok(Payload::Text { body: body.clone(), size: self.size, count }),
-            (None, Some(path)) if path != Path::new(STANDARD_INPUT) => Payload::file(path, format),
-            (None, Some(_)) if format.is_none() => Payload::whole_stdin(),
-            (None, Some(_)) => Ok(Payload::stdin(format)),
+            (None, Some(_)) if format.is_none() => {
+                let input = self.open()?;
+                Payload::whole(input.reader, encoding, &input.name)
+            }
             (None, None) if self.size.is_some() => {
                 Ok(Payload::Text { body: String::new(), size: self.size, count })
             }
             (None, None) if self.count.is_some() => {
                 Err(CommandError::usage("--count needs a BODY or --size"))
             }
-            (None, None) => {
-                if Payload::stdin_is_terminal() {
+            (None, file) => {
+                if file.is_none() && Payload::stdin_is_terminal() {
                     cli.out.note("Each line is sent as a message; Ctrl-D ends the input");
                 }
-                Ok(Payload::stdin(format))
+                let input = self.open()?.checked(format.as_ref(), encoding)?;
+                Ok(Payload::records(input.reader, format, encoding, input.name))
             }
         }
     }

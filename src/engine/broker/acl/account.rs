@@ -60,7 +60,7 @@ pub(super) struct Account {
 impl AclFile {
     /// Parses the text of a file. The error describes the problem without any secret.
     pub(super) fn parse(path: PathBuf, text: String) -> Result<Self, String> {
-        let yaml = Node::parse(&text)?;
+        let yaml = Node::parse_file(&text, &path)?;
 
         check_names(&path, &yaml, &FILE_KEYS)?;
         let version = yaml.get(DATA_VERSION).and_then(|list| list.items().first());

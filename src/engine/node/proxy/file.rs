@@ -8,7 +8,8 @@ use crate::StartError;
 use crate::settings::apache_forms::is_switch;
 use crate::settings::{Given, Origin};
 use rmq_protocol::bodies::json::fastjson;
-use rmq_util::text::reading::{MAX_FILE_LEN, read_text};
+use rmq_util::text::comments::without_comments;
+use rmq_util::text::reading::{MAX_FILE_LEN, read_text, refuse_placeholders};
 
 /// Keys of the file that have another name in rmq.
 pub(super) const RENAMED: [(&str, &str); 4] = [
@@ -22,6 +23,7 @@ pub(super) const RENAMED: [(&str, &str); 4] = [
 pub(super) fn read(path: &Path) -> Result<Vec<Given>, StartError> {
     let unreadable = |source| StartError::ConfigFile { path: path.to_owned(), source };
     let text = without_comments(&read_text(path, MAX_FILE_LEN).map_err(unreadable)?);
+    refuse_placeholders(&text, path).map_err(unreadable)?;
     let object = parse(&text).map_err(|problem| unreadable(std::io::Error::other(problem)))?;
 
     let mut settings = Vec::new();
@@ -59,39 +61,20 @@ fn value_text(key: &str, value: Value) -> Option<String> {
     }
 }
 
-/// Removes `// ...` and `/* ... */` outside of strings. Keeps the line ends.
-fn without_comments(text: &str) -> String {
-    let mut plain = String::new();
-    let mut rest = text;
-    while let Some(next) = rest.chars().next() {
-        let len = if rest.starts_with("//") {
-            rest.find('\n').unwrap_or(rest.len())
-        } else if let Some(comment) = rest.strip_prefix("/*") {
-            let len = comment.find("*/").map_or(rest.len(), |at| at + 4);
-            plain.extend(rest[..len].matches('\n'));
-            len
-        } else {
-            let len = if next == '"' || next == '\'' { string_len(rest) } else { next.len_utf8() };
-            plain.push_str(&rest[..len]);
-            len
-        };
-        rest = &rest[len..];
-    }
-    plain
-}
-
-/// The length of the string with which `text` begins, including its quotes.
-fn string_len(text: &str) -> usize {
-    let bytes = text.as_bytes();
-    let mut at = 1;
-    while at < bytes.len() && bytes[at] != bytes[0] {
-        at += if bytes[at] == b'\\' { 2 } else { 1 };
-    }
-    (at + 1).min(bytes.len())
-}
-
 #[cfg(test)]
 mod tests {
+    #[test]
+    fn only_comments_can_have_another_encoding() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, b"{ // \xb6\xa9\n\"proxyName\": \"a\"}").unwrap();
+        assert_eq!(super::read(file.path()).unwrap()[0].value, "a");
+        std::fs::write(&file, b"{ // \xb6\xa9\n\"proxyName\": \"\xb6\xa9\"}").unwrap();
+        let Err(crate::StartError::ConfigFile { source, .. }) = super::read(file.path()) else {
+            panic!("a value in GBK is accepted");
+        };
+        assert!(source.to_string().starts_with("line 2: the text is not UTF-8"), "{source}");
+    }
+
     #[test]
     fn the_dialect_of_apache_is_read() {
         let file = tempfile::NamedTempFile::new().unwrap();

@@ -290,7 +290,7 @@ pub fn values_of(name: &str) -> Vec<&'static str> {
     }
 }
 
-/// Reads a `.properties` file in UTF-8, UTF-16 or GBK.
+/// Reads a `.properties` file.
 pub fn read(path: &Path) -> Result<String, StartError> {
     Ok(read_file(path)?.as_str().to_owned())
 }

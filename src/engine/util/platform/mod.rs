@@ -43,8 +43,8 @@ pub use self::family::{
     is_out_of_descriptors, make_executable, make_sparse, name_of_folder, open_files_limit,
     prepare_terminal, private_file_options, private_folder_builder, raise_open_files_limit,
     read_exact_at, real_path, rename_over, replace_process, restrict_file, restrict_path,
-    send_signal, set_program_name, sync_directory, temporary_state_folder, user_folder,
-    volume_space, write_all_at, write_parts_at,
+    send_signal, set_program_name, standard_input, sync_directory, temporary_state_folder,
+    user_folder, volume_space, write_all_at, write_parts_at,
 };
 pub use self::family::{find_program, is_port_unavailable, remove_file, remove_folder};
 pub(crate) use self::system::SHARES_PORTS;

@@ -5,6 +5,7 @@ use std::env;
 use std::fs::{self, DirBuilder, File, OpenOptions, Permissions};
 use std::io::{self, IoSlice, IsTerminal};
 use std::net::IpAddr;
+use std::os::fd::AsFd;
 use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::{Path, PathBuf};
@@ -262,6 +263,11 @@ pub fn raise_open_files_limit() -> io::Result<()> {
         setrlimit(Resource::RLIMIT_NOFILE, highest, hard)?;
     }
     Ok(())
+}
+
+/// Standard input as a file, which shares its position with [`io::stdin`].
+pub fn standard_input() -> io::Result<File> {
+    Ok(io::stdin().as_fd().try_clone_to_owned()?.into())
 }
 
 /// Lets the terminal understand escape sequences, which is the default here.

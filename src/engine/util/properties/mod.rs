@@ -7,7 +7,8 @@ use std::io;
 use std::path::Path;
 
 use self::literal::Trap;
-use super::text::reading::{DAMAGED, MAX_SETTINGS_LEN, Text, is_damaged};
+use super::text::INPUT_LOG;
+use super::text::reading::{MAX_SETTINGS_LEN, Text, has_placeholder, invalid_line, not_utf8};
 use super::text_file::Replacement;
 
 /// A property and its line number.
@@ -28,17 +29,26 @@ pub fn parse(text: &str) -> Vec<Property> {
     parse_with_traps(text).into_iter().map(|(property, _)| property).collect()
 }
 
-/// Reads a file. Fails if a key or a value cannot be decoded.
+/// Reads a file. Fails if a key or a value is not UTF-8.
 pub fn read(path: &Path) -> io::Result<Text> {
     let file = Text::read(path, MAX_SETTINGS_LEN)?;
-    let is_unreadable =
-        |property: &Property| is_damaged(&property.key) || is_damaged(&property.value);
-    match parse(file.as_str()).into_iter().find(is_unreadable) {
-        Some(Property { line, .. }) => {
-            Err(io::Error::new(io::ErrorKind::InvalidData, format!("line {line}: {DAMAGED}")))
-        }
-        None => Ok(file),
+    if !has_placeholder(file.as_str()) {
+        return Ok(file);
     }
+
+    let lines: Vec<&str> = lines(file.as_str()).collect();
+    for Property { key, value, line } in parse(file.as_str()) {
+        if has_placeholder(&key) || has_placeholder(&value) {
+            return Err(invalid_line(line, &not_utf8(path)));
+        }
+        // A short word in GBK can also be valid UTF-8, with other letters.
+        if !lines[line - 1].is_ascii() {
+            let file = path.display();
+            tracing::warn!(target: INPUT_LOG, %file, line, key, "the value is read as UTF-8, but \
+                other lines are not UTF-8; if it is wrong, convert the file with iconv");
+        }
+    }
+    Ok(file)
 }
 
 /// Sets keys in an existing file, as [`with_values`] does. The other lines keep their bytes.
@@ -52,9 +62,10 @@ pub fn set_in_file(
 }
 
 fn file_with_values(file: &Text, changes: &[(String, String)]) -> Vec<u8> {
-    // Short texts in GBK can be mistaken for UTF-8; escapes cannot.
+    // With escapes, a file whose comments are not UTF-8 does not get a second encoding.
+    let needs_escapes = has_placeholder(file.as_str());
     let line = |key: &str, value: &str| {
-        if file.is_gbk() {
+        if needs_escapes {
             line(key, value).encode_utf16().map(ascii).collect()
         } else {
             line(key, value)
@@ -72,7 +83,6 @@ fn ascii(unit: u16) -> String {
 
 /// Splits `text` at LF, CRLF and CR.
 fn lines(text: &str) -> impl Iterator<Item = &str> {
-    let text = text.trim_start_matches('\u{feff}');
     text.split_terminator('\n').flat_map(|line| line.strip_suffix('\r').unwrap_or(line).split('\r'))
 }
 
@@ -265,7 +275,7 @@ mod tests {
     use proptest::prelude::*;
     use proptest::test_runner::{Config, RngSeed};
 
-    use super::{Text, file_with_values, parse, value, with_values};
+    use super::{Text, file_with_values, parse, read, value, with_values};
 
     /// Encodes `text` as UTF-8, GBK, or UTF-16 in one of its two byte orders.
     fn encoded(text: &str, encoding: usize) -> Vec<u8> {
@@ -294,12 +304,24 @@ mod tests {
                 let text = format!("{bom}{}{}", lines.join("\n"), if has_last_end { "\n" } else { "" });
                 encoded(&text.replace('\n', &end), encoding)
             };
-            let file = Text::decode(saved("old")).unwrap();
+            let file = Text::decode(saved("old"), "a.conf".as_ref()).unwrap();
             let changed = file_with_values(&file, &[("key".to_owned(), new.clone())]);
             prop_assert_eq!(&changed, &saved(&new));
-            let read = parse(Text::decode(changed).unwrap().as_str());
+            let read = parse(Text::decode(changed, "a.conf".as_ref()).unwrap().as_str());
             prop_assert_eq!(value(&read, "key"), Some(new.as_str()));
         }
+    }
+
+    #[test]
+    fn only_comments_can_have_another_encoding() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, b"# Gr\xf6\xdfe\na=1\n").unwrap();
+        let changed = file_with_values(&read(file.path()).unwrap(), &[("a".into(), "单".into())]);
+        assert_eq!(changed, b"# Gr\xf6\xdfe\na=\\u5355\n");
+
+        std::fs::write(&file, b"# \xb6\xa9\na=\xb5\xa5\n").unwrap();
+        let error = read(file.path()).err().unwrap().to_string();
+        assert!(error.starts_with("line 2: ") && error.contains("`iconv "), "{error}");
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Handles text that comes from users: reads their files, escapes it for terminals and shells, and
 //! corrects misspelt words. Also versions the JSON files of rmq.
 
-pub mod bodies;
+pub mod comments;
 pub mod escaping;
 pub mod nearest;
 pub mod reading;

@@ -1,24 +1,27 @@
-//! Reads text files as editors save them: UTF-8 with or without a byte order mark (BOM), UTF-16 or
-//! GBK, with lines that end in LF, CRLF or CR.
+//! Reads settings files as editors save them: UTF-8, or UTF-16 with a byte order mark (BOM), with lines
+//! that end in LF, CRLF or CR.
 //!
-//! Parsers get text without a BOM in which every line ends in LF. When a changed text is written
-//! back, each unchanged line keeps its bytes.
+//! Parsers get text without a BOM in which every line ends in LF. Comments can have any encoding, so
+//! a byte that is not UTF-8 becomes a placeholder, which is written back as that byte. Each parser
+//! refuses placeholders outside of its comments ([`has_placeholder`]).
 
 use std::collections::{HashMap, VecDeque};
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
-use encoding_rs::{Encoding, GB18030, UTF_8, UTF_16BE, UTF_16LE};
+use encoding_rs::{Encoding, UTF_8, UTF_16LE};
+
+use super::escaping::quoted;
 
 /// Largest `.properties` or TOML file, in bytes.
 pub const MAX_SETTINGS_LEN: u64 = 1 << 20;
 /// Largest other text file, in bytes: accounts, certificates, scripts.
 pub const MAX_FILE_LEN: u64 = 16 << 20;
-/// Describes a line in which [`is_damaged`] has found a byte.
-pub const DAMAGED: &str = "the text is not UTF-8, UTF-16 or GBK; save the file as UTF-8";
 
 const BOM: char = '\u{feff}';
+/// The placeholder of a byte is this code point plus the byte, in a private use area of Unicode.
+const PLACEHOLDERS: u32 = 0x10_fe00;
 
 /// The content of a text file.
 pub struct Text {
@@ -28,9 +31,16 @@ pub struct Text {
     text: String,
 }
 
-/// Reads the text of a file that has at most `limit` bytes.
+/// Reads the text of a file that has at most `limit` bytes. The text can have placeholders.
 pub fn read_text(path: &Path, limit: u64) -> io::Result<String> {
     Ok(Text::read(path, limit)?.text)
+}
+
+/// Like [`read_text`], for a format without comments. Fails if a byte is not UTF-8.
+pub fn read_strictly(path: &Path, limit: u64) -> io::Result<String> {
+    let text = read_text(path, limit)?;
+    refuse_placeholders(&text, path)?;
+    Ok(text)
 }
 
 /// Reads a file that has at most `limit` bytes.
@@ -44,65 +54,108 @@ pub fn read_bytes(path: &Path, limit: u64) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Whether `text` had bytes that its encoding does not allow. They do no harm in a comment.
-pub fn is_damaged(text: &str) -> bool {
-    text.contains(char::REPLACEMENT_CHARACTER)
+/// Whether `text` has a placeholder for a byte that is not UTF-8.
+pub fn has_placeholder(text: &str) -> bool {
+    text.chars().any(|character| byte_of(character).is_some())
 }
 
-/// Recognizes UTF-16 without a BOM by its first characters, most of which must be ASCII.
-pub fn utf16_without_bom(bytes: &[u8]) -> Option<&'static Encoding> {
-    let units = || bytes.chunks_exact(2).take(512);
-    let is_ascii = |byte: u8| byte.is_ascii_graphic() || byte.is_ascii_whitespace();
-    let has_ascii_at = |low: usize| {
-        let count = units().filter(|unit| unit[1 - low] == 0 && is_ascii(unit[low])).count();
-        count * 2 > units().count()
-    };
-    if has_ascii_at(0) {
-        Some(UTF_16LE)
-    } else if has_ascii_at(1) {
-        Some(UTF_16BE)
-    } else {
-        None
+/// Fails at the first placeholder in `text`, which is the file at `path` without its comments.
+pub fn refuse_placeholders(text: &str, path: &Path) -> io::Result<()> {
+    match text.lines().position(has_placeholder) {
+        Some(at) => Err(invalid_line(at + 1, &not_utf8(path))),
+        None => Ok(()),
     }
+}
+
+/// Describes a value with a placeholder in the file at `path`, and names the remedy.
+pub fn not_utf8(path: &Path) -> String {
+    let command = iconv_command("GBK", path);
+    format!(
+        "the text is not UTF-8; convert the file from its encoding, for example with `{command}`"
+    )
+}
+
+fn iconv_command(encoding: &str, path: &Path) -> String {
+    let source = path.display().to_string();
+    let target = format!("{source}.utf8");
+    format!("iconv -f {encoding} -t UTF-8 {} > {}", quoted(&source), quoted(&target))
+}
+
+/// The error for the content of a line, which is counted from 1.
+pub(crate) fn invalid_line(line: usize, problem: &str) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, format!("line {line}: {problem}"))
+}
+
+fn placeholder(byte: u8) -> char {
+    char::from_u32(PLACEHOLDERS + u32::from(byte)).expect("a code point for private use")
+}
+
+/// The byte for which `character` is the placeholder. ASCII has no placeholders.
+fn byte_of(character: char) -> Option<u8> {
+    let byte = u8::try_from(u32::from(character).checked_sub(PLACEHOLDERS)?).ok()?;
+    if byte.is_ascii() { None } else { Some(byte) }
+}
+
+/// Decodes a line as UTF-8, with placeholders for the other bytes.
+fn with_placeholders(line: &[u8]) -> String {
+    if let Ok(text) = str::from_utf8(line) {
+        return text.to_owned();
+    }
+
+    // Bytes of another encoding can form characters that YAML forbids, or that end a comment there.
+    let is_special = |character: char| {
+        matches!(character, '\u{80}'..='\u{9f}' | '\u{2028}' | '\u{2029}' | '\u{fffe}' | '\u{ffff}')
+    };
+    let mut text = String::new();
+    for chunk in line.utf8_chunks() {
+        for character in chunk.valid().chars() {
+            if is_special(character) {
+                text.extend(character.to_string().bytes().map(placeholder));
+            } else {
+                text.push(character);
+            }
+        }
+        text.extend(chunk.invalid().iter().copied().map(placeholder));
+    }
+    text
 }
 
 impl Text {
     /// Reads a file that has at most `limit` bytes.
     pub fn read(path: &Path, limit: u64) -> io::Result<Self> {
-        Self::decode(read_bytes(path, limit)?)
+        Self::decode(read_bytes(path, limit)?, path)
     }
 
     /// Like [`Text::read`]. A missing file counts as empty.
     pub fn read_or_empty(path: &Path, limit: u64) -> io::Result<Self> {
         match Self::read(path, limit) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Self::decode(Vec::new()),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Self::decode(Vec::new(), path),
             read => read,
         }
     }
 
-    /// Detects the encoding of `bytes` and decodes them. Fails if they are not text.
-    pub fn decode(bytes: Vec<u8>) -> io::Result<Self> {
-        let (encoding, bom_len) = encoding_of(&bytes);
+    /// Decodes `bytes`, the content of the file at `path`. Fails if they are not text.
+    pub fn decode(bytes: Vec<u8>, path: &Path) -> io::Result<Self> {
+        let (encoding, bom_len) = Encoding::for_bom(&bytes).unwrap_or((UTF_8, 0));
         let mut file = Self { bytes, encoding, bom_len, text: String::new() };
-        if file.is_utf16() && !file.bytes.len().is_multiple_of(2) {
-            let problem = format!(
-                "line {} ends in half a character of UTF-16; save the file as UTF-8",
-                file.lines().count()
-            );
-            return Err(io::Error::new(io::ErrorKind::InvalidData, problem));
-        }
 
         let mut text = String::with_capacity(file.bytes.len());
-        for (at, (content, _)) in file.lines().enumerate() {
-            let line = file.decoded(content);
+        for (number, (content, _)) in (1..).zip(file.lines()) {
+            let Some(line) = file.decoded(content) else {
+                let problem = "the text is not UTF-16, although the file begins with that byte \
+                               order mark; save the file as UTF-8";
+                return Err(invalid_line(number, problem));
+            };
             if line.contains('\0') {
+                let command = iconv_command("UTF-16LE", path);
                 let problem = format!(
-                    "line {} contains a zero byte: the file is not text in UTF-8, UTF-16 or GBK",
-                    at + 1
+                    "the text has a zero byte; if the file is UTF-16 without a byte order mark, \
+                     convert it with `{command}`"
                 );
-                return Err(io::Error::new(io::ErrorKind::InvalidData, problem));
+                return Err(invalid_line(number, &problem));
             }
-            text.push_str(&line);
+            // Files that were joined have a BOM in the middle.
+            text.push_str(line.trim_start_matches(BOM));
             text.push('\n');
         }
         file.text = text;
@@ -112,11 +165,6 @@ impl Text {
     /// The text. Every line ends in LF.
     pub fn as_str(&self) -> &str {
         &self.text
-    }
-
-    /// Whether new lines are written as GBK.
-    pub fn is_gbk(&self) -> bool {
-        self.encoding == GB18030
     }
 
     /// Encodes `changed`, a new version of the text. Lines that the file already has keep their
@@ -147,23 +195,15 @@ impl Text {
             bytes.extend_from_slice(end);
         }
 
-        // Keep a missing line end after the last line, and keep UTF-16 recognizable.
+        // Keep a missing line end after the last line.
         let had_no_last_end = self.lines().last().is_some_and(|(_, end)| end.is_empty());
         if had_no_last_end && !changed.is_empty() {
             bytes.truncate(bytes.len() - end.len());
         }
-        if self.is_utf16() && !bytes.is_empty() && encoding_of(&bytes).0 != self.encoding {
-            bytes.splice(..0, self.encoded(&BOM.to_string()));
-        }
         bytes
     }
 
-    fn is_utf16(&self) -> bool {
-        self.encoding == UTF_16LE || self.encoding == UTF_16BE
-    }
-
-    /// The bytes of each line, and those of its end. No character of UTF-8 or GBK contains the byte
-    /// of CR or LF.
+    /// The bytes of each line, and those of its end.
     fn lines(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
         let cr = self.encoded("\r");
         let lf = self.encoded("\n");
@@ -183,84 +223,82 @@ impl Text {
         })
     }
 
-    fn decoded(&self, line: &[u8]) -> String {
-        // A file that two editors have changed can have lines in UTF-8 and lines in GBK. Chinese
-        // characters take three bytes in UTF-8, whereas GBK can look like UTF-8 with two bytes.
-        let is_chinese = |text: &str| text.chars().any(|c| c.len_utf8() == 3);
-        let is_utf8 = self.is_gbk() && str::from_utf8(line).is_ok_and(is_chinese);
-        let encoding = if is_utf8 { UTF_8 } else { self.encoding };
-        // Files that were joined have a BOM in the middle.
-        encoding.decode_without_bom_handling(line).0.trim_start_matches(BOM).to_owned()
+    /// Returns `None` for invalid UTF-16.
+    fn decoded(&self, line: &[u8]) -> Option<String> {
+        if self.encoding == UTF_8 {
+            return Some(with_placeholders(line));
+        }
+        self.encoding.decode_without_bom_handling_and_without_replacement(line).map(Into::into)
     }
 
     fn encoded(&self, text: &str) -> Vec<u8> {
-        if !self.is_utf16() {
-            return self.encoding.encode(text).0.into_owned();
+        if self.encoding != UTF_8 {
+            let bytes = if self.encoding == UTF_16LE { u16::to_le_bytes } else { u16::to_be_bytes };
+            return text.encode_utf16().flat_map(bytes).collect();
         }
-        let bytes = if self.encoding == UTF_16LE { u16::to_le_bytes } else { u16::to_be_bytes };
-        text.encode_utf16().flat_map(bytes).collect()
-    }
-}
 
-/// Returns the encoding of a file and the length of its BOM.
-fn encoding_of(bytes: &[u8]) -> (&'static Encoding, usize) {
-    let marked = Encoding::for_bom(bytes);
-    if let Some(found) = marked.filter(|(encoding, _)| *encoding != UTF_8) {
-        return found;
+        let mut bytes = Vec::with_capacity(text.len());
+        for character in text.chars() {
+            match byte_of(character) {
+                Some(byte) => bytes.push(byte),
+                None => bytes.extend(character.encode_utf8(&mut [0; 4]).bytes()),
+            }
+        }
+        bytes
     }
-    if let (None, Some(encoding)) = (marked, utf16_without_bom(bytes)) {
-        return (encoding, 0);
-    }
-
-    // Both bytes of the common characters of GBK are high. Accented letters in Latin-1 mostly stand
-    // alone; they are reported as damaged instead of being read as rare Chinese characters.
-    let is_gbk = |line: &[u8]| {
-        str::from_utf8(line).is_err() && line.windows(2).any(|pair| pair[0].min(pair[1]) >= 0xa1)
-    };
-
-    let bom_len = marked.map_or(0, |(_, len)| len);
-    let mut lines = bytes[bom_len..].split(|byte| matches!(byte, b'\n' | b'\r'));
-    (if lines.any(is_gbk) { GB18030 } else { UTF_8 }, bom_len)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Text, is_damaged, read_text};
+    use std::path::Path;
+
+    use proptest::prelude::*;
+    use proptest::test_runner::{Config, RngSeed};
+
+    use super::{Text, read_text, refuse_placeholders};
+    use crate::yaml::tree::Node;
+
+    fn decode(bytes: &[u8]) -> Result<Text, String> {
+        Text::decode(bytes.to_vec(), Path::new("a b.conf")).map_err(|error| error.to_string())
+    }
 
     fn text(bytes: &[u8]) -> String {
-        Text::decode(bytes.to_vec()).expect("text").text
+        decode(bytes).expect("text").text
     }
 
     #[test]
-    fn all_encodings_and_line_ends_give_the_same_text() {
-        let clean = "# 订单\nbrokerName=目录\n\nlistenPort=1\n";
+    fn all_marks_and_line_ends_give_the_same_text() {
+        let clean = "# 订单\nbrokerName=目录\u{fffd}\n\nlistenPort=1\n";
         for end in ["\n", "\r\n", "\r"] {
             let saved = clean.replace('\n', end);
-            for saved in [saved.clone(), format!("\u{feff}{saved}"), saved.trim_end().to_owned()] {
+            for saved in [&saved, saved.trim_end()] {
+                let marked = format!("\u{feff}{saved}");
                 assert_eq!(text(saved.as_bytes()), clean);
+                assert_eq!(text(marked.as_bytes()), clean);
                 for order in [u16::to_le_bytes, u16::to_be_bytes] {
-                    let bytes: Vec<u8> = saved.encode_utf16().flat_map(order).collect();
+                    let bytes: Vec<u8> = marked.encode_utf16().flat_map(order).collect();
                     assert_eq!(text(&bytes), clean);
                 }
             }
-            assert_eq!(text(&encoding_rs::GBK.encode(&saved).0), clean);
+        }
+        assert_eq!(text("a=1\n\u{feff}b=2\n".as_bytes()), "a=1\nb=2\n");
+    }
+
+    #[test]
+    fn other_encodings_are_not_guessed() {
+        for value in [&b"\xb6\xa9\xb5\xa5"[..], b"Gr\xf6\xdfe", b"Z\xfcrich"] {
+            let text = text(&["a=订单\nb=".as_bytes(), value].concat());
+            assert!(text.starts_with("a=订单\n"));
+            let error = refuse_placeholders(&text, Path::new("a b")).unwrap_err().to_string();
+            assert!(error.starts_with("line 2: the text is not UTF-8"), "{error}");
+            assert!(error.ends_with("`iconv -f GBK -t UTF-8 'a b' > 'a b.utf8'`"), "{error}");
         }
     }
 
     #[test]
-    fn mixed_files_are_read_line_by_line() {
-        assert_eq!(
-            text(&[b"# \xb6\xa9\xb5\xa5\n", "a=订单".as_bytes()].concat()),
-            "# 订单\na=订单\n"
-        );
-        assert_eq!(text("a=1\n\u{feff}b=2\n".as_bytes()), "a=1\nb=2\n");
-        assert!(is_damaged(&text(b"a=Z\xfcrich\n")));
-    }
-
-    #[test]
     fn binary_and_large_files_are_refused() {
-        let error = Text::decode(b"a=1\n\x01\0\0\0".to_vec()).err().expect("no text");
-        assert!(error.to_string().starts_with("line 2 contains a zero byte"), "{error}");
+        let error = decode(b"a=1\n\x01\0\0\0").err().expect("no text");
+        assert!(error.starts_with("line 2: the text has a zero byte"), "{error}");
         let file = tempfile::NamedTempFile::new().expect("a file");
         file.as_file().set_len(4 << 30).expect("a sparse file");
         let error = read_text(file.path(), 1 << 20).expect_err("too large");
@@ -268,19 +306,42 @@ mod tests {
     }
 
     #[test]
-    fn utf16_stays_readable_when_it_is_changed() {
-        let error = Text::decode(b"a\0\n\0b\0\n".to_vec()).err().expect("a stray byte");
-        assert!(error.to_string().starts_with("line 2 ends in half a character"), "{error}");
-        let file = Text::decode(b"a\0\n\0".to_vec()).expect("text");
-        assert_eq!(text(&file.rewritten("a\n订单目录\n")), "a\n订单目录\n");
+    fn utf16_needs_its_mark_and_keeps_it() {
+        let error = decode(b"a\0\n\0").err().expect("no mark");
+        assert!(error.starts_with("line 1") && error.contains("iconv -f UTF-16LE"), "{error}");
+        let error = decode(b"\xff\xfea\0\n\0b\0\n").err().expect("a stray byte");
+        assert!(error.starts_with("line 2: the text is not UTF-16"), "{error}");
+        let file = decode(b"\xff\xfea\0\n\0").expect("text");
+        assert_eq!(file.rewritten("a\n单\n"), b"\xff\xfea\0\n\0\x55\x53\n\0");
     }
 
     #[test]
     fn unchanged_lines_keep_their_bytes() {
-        let file = Text::decode(b"# \xb6\xa9\xff\r\na=1\r\nb=2".to_vec()).expect("text");
-        let changed = file.as_str().replace("a=1", "a=单") + "c=3\n";
-        assert_eq!(file.rewritten(&changed), b"# \xb6\xa9\xff\r\na=\xb5\xa5\r\nb=2\r\nc=3");
-        let mixed = Text::decode(b"a\rb\n\nc\n".to_vec()).expect("text");
+        let file = decode(b"# \xb6\xa9\xff\r\na=1\r\nb=2").expect("text");
+        let changed = file.as_str().replace("a=1", "a=é") + "c=3\n";
+        assert_eq!(file.rewritten(&changed), b"# \xb6\xa9\xff\r\na=\xc3\xa9\r\nb=2\r\nc=3");
+        let mixed = decode(b"a\rb\n\nc\n").expect("text");
         assert_eq!(mixed.rewritten("a\n\nc\n"), b"a\r\rc\n");
+    }
+
+    #[test]
+    fn a_comment_is_not_confused_with_a_removed_one() {
+        let file = decode(b"# \xb6\xa9\n# \xb5\xa5\n").expect("text");
+        let (_, second) = file.as_str().split_once('\n').expect("two lines");
+        assert_eq!(file.rewritten(second), b"# \xb5\xa5\n");
+    }
+
+    proptest! {
+        #![proptest_config(Config { rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..Config::default() })]
+
+        #[test]
+        fn a_comment_in_any_encoding_survives_a_change_of_its_line(
+            bytes in prop::collection::vec(prop::sample::select(&b"\x80\x85\xa8\xbe\xbf\xc2\xe2\xef\\a"[..]), 0..12),
+        ) {
+            let saved = |start: &[u8]| [start, b" # \xff", &bytes, b"b: 3\n"].concat();
+            let file = decode(&saved(b"a: 1")).unwrap();
+            prop_assert_eq!(Node::parse(file.as_str()), Node::parse("a: 1"));
+            prop_assert_eq!(file.rewritten(&file.as_str().replace("a: 1", "a: 2")), saved(b"a: 2"));
+        }
     }
 }

@@ -5,10 +5,11 @@
 
 use std::collections::HashMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::Path;
 
 use libyaml_safer::{Event, EventData, Parser, ScalarStyle};
 
-use crate::text::reading::{DAMAGED, is_damaged};
+use crate::text::reading::{has_placeholder, not_utf8};
 
 /// Maximum number of levels of lists and mappings.
 const MAX_DEPTH: usize = 64;
@@ -67,6 +68,11 @@ impl From<&str> for Node {
 impl Node {
     /// Parses a document of keys and values. An empty document has no keys.
     pub fn parse(text: &str) -> Result<Self, String> {
+        Self::parse_file(text, Path::new("FILE"))
+    }
+
+    /// Like [`Node::parse`], for the text of the file at `path`.
+    pub fn parse_file(text: &str, path: &Path) -> Result<Self, String> {
         let is_forbidden = |c: char| c.is_control() && !matches!(c, '\t' | '\r' | '\u{85}');
         if let Some(at) = text.lines().position(|line| line.contains(is_forbidden)) {
             return Err(format!("line {}: invalid YAML: remove the control character", at + 1));
@@ -75,7 +81,8 @@ impl Node {
         let text = format!("{}\n", text.strip_suffix('\n').unwrap_or(text));
         let mut parser = Parser::new();
         parser.set_input(text.as_bytes());
-        let mut reader = Reader { parser, anchors: HashMap::new(), size: Size::default(), line: 1 };
+        let mut reader =
+            Reader { parser, path, anchors: HashMap::new(), size: Size::default(), line: 1 };
         let mut root = Self::from(Value::Map(Vec::new()));
         loop {
             let event = reader.next()?;
@@ -202,6 +209,7 @@ struct Size {
 
 struct Reader<'t> {
     parser: Parser<&'t [u8]>,
+    path: &'t Path,
     anchors: HashMap<String, Node>,
     /// Size of all nodes so far, including the copies for anchors and aliases.
     size: Size,
@@ -267,8 +275,8 @@ impl Reader<'_> {
                 if tag.as_ref().is_some_and(|tag| tag.starts_with('!')) && value.is_empty() {
                     return Err(node.problem("put a value that begins with `!` in quotes"));
                 }
-                if is_damaged(&value) {
-                    return Err(node.problem(DAMAGED));
+                if has_placeholder(&value) {
+                    return Err(node.problem(not_utf8(self.path)));
                 }
                 self.count(Size { bytes: value.len(), ..Size::default() }, depth)?;
                 node.is_plain = style == ScalarStyle::Plain && tag.is_none();

@@ -18,7 +18,7 @@ use super::call::Call;
 use rmq_admin::Admin;
 use rmq_cli::error::{CommandError, CommandResult};
 use rmq_protocol::bodies::json::fastjson::to_standard;
-use rmq_util::text::reading::read_text;
+use rmq_util::text::reading::read_strictly;
 
 /// Largest input file in bytes. Its content must fit into a frame.
 const MAX_FILE_LEN: u64 = 15 << 20;
@@ -38,7 +38,7 @@ fn in_rounds(call: &Call<'_>, round: impl AsyncFn(&Admin) -> CommandResult) -> C
 
 /// Reads a file in fastjson's dialect, and returns its content as standard JSON.
 fn read_json(path: &str) -> CommandResult<String> {
-    let text = read_text(Path::new(path), MAX_FILE_LEN)
+    let text = read_strictly(Path::new(path), MAX_FILE_LEN)
         .map_err(|error| CommandError::io(format!("reading {path}"), &error))?;
     let json = to_standard(text.as_bytes())
         .map_err(|error| CommandError::usage(format!("{path} is not JSON")).because(error))?;

@@ -62,7 +62,7 @@ impl Wanted {
             for path in files_of(given).map_err(|error| unreadable(given, error))? {
                 let text = text_of(&path).map_err(|error| unreadable(&path, error))?;
                 seen.extend(path.canonicalize());
-                wanted.add(&text).map_err(|problem| FileError::Invalid { path, problem })?;
+                wanted.add(&text, &path).map_err(|problem| FileError::Invalid { path, problem })?;
             }
         }
 
@@ -97,13 +97,13 @@ impl Wanted {
 
     /// Parses and checks one cluster file or metadata export, and merges it with the earlier files.
     /// The error describes the first problem.
-    fn add(&mut self, text: &str) -> Result<(), String> {
+    fn add(&mut self, text: &str, path: &Path) -> Result<(), String> {
         // A failed command before `| rmq apply -f - --check` must not pass the check.
         if text.trim().is_empty() {
             return Err("it is empty".to_owned());
         }
 
-        let root = Node::parse(text)?;
+        let root = Node::parse_file(text, path)?;
         if let Some(version) =
             root.get("version").filter(|v| v.text() != Some(&VERSION.to_string()))
         {
@@ -206,7 +206,7 @@ fn text_of(path: &Path) -> io::Result<String> {
     if io::stdin().take(MAX_FILE_LEN + 1).read_to_end(&mut bytes)? as u64 > MAX_FILE_LEN {
         return Err(io::Error::other(format!("it is larger than {} MiB", MAX_FILE_LEN >> 20)));
     }
-    Ok(Text::decode(bytes)?.as_str().to_owned())
+    Ok(Text::decode(bytes, path)?.as_str().to_owned())
 }
 
 fn check_topic_name(name: &str) -> Result<(), String> {
@@ -270,7 +270,7 @@ mod tests {
     use super::Wanted;
 
     fn error(text: &str) -> String {
-        Wanted::default().add(text).expect_err(text)
+        Wanted::default().add(text, "a.yaml".as_ref()).expect_err(text)
     }
 
     #[test]
@@ -306,7 +306,9 @@ mod tests {
     #[test]
     fn text_that_looks_like_a_number_stays_text() {
         let mut wanted = Wanted::default();
-        wanted.add("accounts:\n  0042: {secret: 0123e4}\nkv:\n  n: {k: 1.10}").expect("valid");
+        wanted
+            .add("accounts:\n  0042: {secret: 0123e4}\nkv:\n  n: {k: 1.10}", "a.yaml".as_ref())
+            .expect("valid");
         assert_eq!(
             wanted.file.accounts.expect("accounts")["0042"].secret.as_deref(),
             Some("0123e4")

@@ -186,7 +186,7 @@ mod tests {
     fn plan(text: &str) -> Plan {
         Plan::for_file(&CheckedFile::new(
             Path::new("broker.conf"),
-            Text::decode(text.into()).expect("text"),
+            Text::decode(text.into(), "broker.conf".as_ref()).expect("text"),
         ))
     }
 

@@ -8,6 +8,7 @@ use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::ErrorKind::{DirectoryNotEmpty, PermissionDenied};
 use std::io::{self, IoSlice};
 use std::os::windows::fs::FileExt;
+use std::os::windows::io::AsHandle;
 use std::os::windows::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus};
@@ -215,6 +216,10 @@ pub fn open_files_limit() -> Option<u64> {
 
 pub fn raise_open_files_limit() -> io::Result<()> {
     Ok(())
+}
+
+pub fn standard_input() -> io::Result<File> {
+    Ok(io::stdin().as_handle().try_clone_to_owned()?.into())
 }
 
 pub fn prepare_terminal() {
