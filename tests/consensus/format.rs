@@ -3,14 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderError,
-    TransferLeaderRequest, VoteRequest, VoteResponse,
+    AppendEntriesRequest, SnapshotResponse, TransferLeaderError, TransferLeaderRequest,
+    VoteRequest, VoteResponse,
 };
 use openraft::vote::leader_id_std::CommittedLeaderId;
 use openraft::{BasicNode, EntryPayload, Membership, SnapshotMeta};
 use rmq_consensus::doubt::{Doubt, Progress};
 use rmq_consensus::machine::LogStart;
-use rmq_consensus::peers::{Request, Response};
+use rmq_consensus::peers::{AppendResponse, Request, Response};
 use rmq_consensus::types::{Change, Entry, LogId, Piece, StoredMembership, Vote};
 use rmq_protocol::names::PhysicalOffset;
 use serde::Serialize;
@@ -61,11 +61,14 @@ fn requests_keep_their_bytes() {
         "000801020101070405070500070601001203c28391a9030707010101aa07\
          08010207090202010101020301026e3102026e3203026e33010703",
     );
-    let ask =
-        VoteRequest { vote: Vote::new(9, 3), last_log_id: Some(id(4)), leadership_transfer: true };
+    let ask = VoteRequest {
+        vote: Vote::new(9, 3),
+        last_log_id: Some(id(4)),
+        leadership_transfer_from: Some(vote()),
+    };
     check(Request::Vote(ask.clone()), "010901030001070401");
     check(
-        Request::PreVote(VoteRequest { leadership_transfer: false, ..ask }),
+        Request::PreVote(VoteRequest { leadership_transfer_from: None, ..ask }),
         "020901030001070400",
     );
     let last_membership = StoredMembership::new(Some(id(1)), membership());
@@ -83,10 +86,10 @@ fn requests_keep_their_bytes() {
 
 #[test]
 fn responses_keep_their_bytes() {
-    check(Response::Append(AppendEntriesResponse::Success), "0000");
-    check(Response::Append(AppendEntriesResponse::PartialSuccess(Some(id(4)))), "0001010704");
-    check(Response::Append(AppendEntriesResponse::Conflict), "0002");
-    check(Response::Append(AppendEntriesResponse::HigherVote(vote())), "000308010201");
+    check(Response::Append(AppendResponse::Success), "0000");
+    check(Response::Append(AppendResponse::PartialSuccess(Some(id(4)))), "0001010704");
+    check(Response::Append(AppendResponse::Conflict), "0002");
+    check(Response::Append(AppendResponse::HigherVote(vote())), "000308010201");
     let refused = VoteResponse { vote: vote(), vote_granted: false, last_log_id: Some(id(4)) };
     check(Response::Vote(refused), "010801020100010704");
     check(Response::Start(SnapshotResponse { vote: vote() }), "0208010201");

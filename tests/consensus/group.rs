@@ -233,6 +233,7 @@ impl Group {
             closing: false.into(),
             flush: self.flush,
             flusher: flusher.clone(),
+            pending_flushes: Mutex::default(),
             boot: machine.boots.to_string(),
         };
         let dial = SimDial { from: id, net: self.net.clone() };

@@ -1,5 +1,5 @@
-//! Drives a group into the faults of the pinned Raft library, which `docs/internals/slaves-and-raft.md` lists.
-//! All times are simulated.
+//! Drives a group into rare orders of events that the Raft library must handle, which
+//! `docs/internals/slaves-and-raft.md` lists. All times are simulated.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -76,6 +76,7 @@ impl Trio {
     async fn set_timers(&self, are_on: bool) {
         for node in self.group.nodes.values() {
             node.member.raft.runtime_config().tick(are_on);
+            node.member.raft.runtime_config().elect(are_on);
         }
         sleep(MOMENT).await;
     }
@@ -107,14 +108,11 @@ impl Trio {
         panic!("member {from} has got no request");
     }
 
-    /// Loses the held answer of the follower. The leader then reports its last commit in a request of
-    /// its own, whose answer is returned.
+    /// Loses the held answer of the follower. Returns the answer to the next request of the leader.
     async fn break_stream(&self) -> HeldAnswer {
         drop(self.held_answer(self.follower).await);
         self.hold_next_answer(self.follower);
-        let held = self.held_answer(self.follower).await;
-        assert!(matches!(&held.request, Request::Append(rpc) if rpc.entries.is_empty()));
-        held
+        self.held_answer(self.follower).await
     }
 
     /// What a later power cut leaves of the follower if it flushes nothing more.
@@ -343,8 +341,11 @@ fn a_late_transfer_of_an_old_leader_deposes_nobody() {
 
         // Not even a complete log would help the candidate, and the lease still holds for later terms.
         let last_log_id = Some(trio.last(trio.other));
-        let late =
-            VoteRequest { vote: trio.vote(trio.follower), last_log_id, leadership_transfer: true };
+        let late = VoteRequest {
+            vote: trio.vote(trio.follower),
+            last_log_id,
+            leadership_transfer_from: Some(old_vote),
+        };
         let next = VoteRequest::new(Vote::new(vote.leader_id.term + 1, trio.follower), last_log_id);
         for request in [late, next] {
             let answer = trio.member(trio.leader).answer(Request::Vote(request)).await;
@@ -365,25 +366,20 @@ fn a_member_catches_up_after_the_entries_of_its_abandoned_stream_are_removed() {
         trio.hold_next_answer(trio.follower);
         trio.send().await;
         trio.send().await;
-        // The next stream waits behind this answer, and keeps the leader from removing its entries.
+        // The stream waits for this answer, and keeps the leader from removing its entries.
         let answer = trio.break_stream().await;
         let stream_start = trio.matching();
         trio.clean_leader().await;
-        // The leader abandons that stream, removes the entries, and sends a snapshot.
-        trio.group
-            .net
-            .lock()
-            .to_hold
-            .insert(trio.follower, |request| matches!(request, Request::Start(..)));
+        // The leader abandons the stream, which can still read entries until it ends.
         trio.revert_follower(without_messages).await;
-        assert!(trio.removed(trio.follower) > stream_start);
+        assert_eq!(trio.matching(), None);
+        assert!(trio.removed(trio.leader) <= stream_start);
 
-        // The abandoned stream begins before the leader has planned the next one.
         answer.deliver();
-        sleep(MOMENT).await;
-        trio.held_answer(trio.follower).await.deliver();
         trio.set_timers(true).await;
         trio.group.settle().await.unwrap();
+        assert!(trio.removed(trio.leader) > stream_start);
+        assert!(trio.removed(trio.follower) > stream_start);
     });
 }
 

@@ -22,7 +22,6 @@ const SLOW_RATE: u32 = 8;
 /// An answer that arrives when it is delivered. If it is dropped, its connection is reset.
 pub struct HeldAnswer {
     pub from: u64,
-    pub request: Request,
     arrival: oneshot::Sender<()>,
 }
 
@@ -55,6 +54,8 @@ pub struct Net {
     pub held: Vec<HeldAnswer>,
     /// A member whose entries and heartbeats are lost.
     pub muted_leader: Option<u64>,
+    /// A member whose requests for votes are lost.
+    pub muted_candidate: Option<u64>,
     pub random: StdRng,
     /// The candidate that got the vote of a member in a term.
     votes: BTreeMap<(u64, u64), u64>,
@@ -76,6 +77,7 @@ impl Net {
             to_hold: BTreeMap::new(),
             held: Vec::new(),
             muted_leader: None,
+            muted_candidate: None,
             random,
             votes,
             problems,
@@ -188,7 +190,7 @@ impl SimPeer {
         }
         self.net.lock().to_hold.remove(&self.target);
         let (arrival, arrived) = oneshot::channel();
-        self.net.lock().held.push(HeldAnswer { from: self.target, request, arrival });
+        self.net.lock().held.push(HeldAnswer { from: self.target, arrival });
         arrived.await.map_err(|_| io::ErrorKind::ConnectionReset.into())
     }
 
@@ -202,8 +204,12 @@ impl Peer for SimPeer {
         let bytes = pieces(&request).iter().map(|piece| piece.bytes.len() as u32).sum();
         let call = async {
             self.travel(self.link, bytes).await?;
-            let is_muted = self.net.lock().muted_leader == Some(self.link.0);
-            if is_muted && matches!(request, Request::Append(_)) {
+            let muted = match request {
+                Request::Append(_) => self.net.lock().muted_leader,
+                Request::Vote(_) | Request::PreVote(_) => self.net.lock().muted_candidate,
+                _ => None,
+            };
+            if muted == Some(self.link.0) {
                 return Err(io::ErrorKind::ConnectionReset.into());
             }
             if let Some(controller) = controller_at(&self.address) {

@@ -463,16 +463,17 @@ fn only_two_copies_get_a_witness() {
 
 #[test]
 fn a_change_of_the_voters_that_was_interrupted_is_finished() {
-    simulate(0, 3, async |mut group| {
-        group.start(0..3).await.unwrap();
+    simulate(0, 5, async |mut group| {
+        group.start(0..5).await.unwrap();
         group.settle().await.unwrap();
         let member = group.leader().unwrap().member.clone();
-        let removal = ChangeMembers::RemoveVoters([(member.storage.member + 1) % 3].into());
+        let removed = [1, 2].map(|step| (member.storage.member + step) % 5);
+        let removal = ChangeMembers::RemoveVoters(removed.into());
         // This proposes only the first of the two entries.
         assert!(member.raft.change_membership(removal, false).now_or_never().is_none());
         acknowledge(&mut group).await;
-        assert_eq!(member.voters().len(), 3);
+        assert_eq!(member.voters().len(), 5);
         member.keep_voters(None, None).await.unwrap();
-        assert_eq!(member.voters().len(), 2);
+        assert_eq!(member.voters().len(), 3);
     });
 }

@@ -201,10 +201,10 @@ fn a_restored_member_of_three_votes_for_no_candidate_that_lacks_what_another_mem
         group.machines.insert(1, backup);
         group.start(0..3).await.unwrap();
         // The only member with all messages is the last to stand for election.
-        group.nodes[&0].member.raft.runtime_config().tick(false);
+        group.net.lock().muted_candidate = Some(0);
         sleep(Duration::from_secs(3)).await;
         assert!(group.leader().is_none());
-        group.nodes[&0].member.raft.runtime_config().tick(true);
+        group.net.lock().muted_candidate = None;
         group.settle().await.unwrap();
     });
 }

@@ -41,6 +41,7 @@ impl StoreBuilder<Types, LogStore, Machine> for Empty {
             closing: true.into(),
             flush: FlushMode::Sync,
             flusher: Arc::new(SlowFlush::new(0)),
+            pending_flushes: Mutex::default(),
             boot: String::new(),
         });
         Ok(((), LogStore(storage.clone()), Machine::new(storage).unwrap()))

@@ -139,7 +139,8 @@ fn nothing_is_promised_without_a_flush() {
 #[test]
 fn only_the_present_leader_ends_its_lease_by_a_transfer() {
     let mut witness = following(&MemDisk::new(false));
-    let late = VoteRequest { leadership_transfer: true, ..candidacy(2, 1, 5) };
+    let leadership_transfer_from = Some(Vote::new_committed(1, 0));
+    let late = VoteRequest { leadership_transfer_from, ..candidacy(2, 1, 5) };
     assert!(!accepts(&mut witness, Request::Vote(late)));
     for term in [1, 2] {
         let transfer = TransferLeaderRequest::new(Vote::new_committed(term, 0), 1, None);

@@ -7,18 +7,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderError,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, SnapshotResponse, TransferLeaderError, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::vote::leader_id_std::{CommittedLeaderId, LeaderId};
 use openraft::{BasicNode, EntryPayload};
 use serde::de::{DeserializeOwned, Error};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::types::{Change, Entry, LogId, MemberId, StoredMembership, Types};
+use super::types::{Change, Entry, LogId, MemberId, StoredMembership, Types, Vote};
 
 type Membership = openraft::Membership<MemberId, BasicNode>;
-type Payload = EntryPayload<Change, MemberId, BasicNode>;
+type Payload = EntryPayload<Change, Membership>;
 type SnapshotMeta = openraft::type_config::alias::SnapshotMetaOf<Types>;
 
 /// A value of the library with a form.
@@ -232,36 +232,6 @@ impl HasForm for AppendEntriesRequest<Types> {
 }
 
 #[derive(Serialize, Deserialize)]
-pub enum AppendedForm {
-    All,
-    UpTo(Option<LogIdForm>),
-    Conflict,
-    HigherVote(VoteForm),
-}
-
-impl HasForm for AppendEntriesResponse<Types> {
-    type Form = AppendedForm;
-
-    fn to_form(&self) -> AppendedForm {
-        match self {
-            Self::Success => AppendedForm::All,
-            Self::PartialSuccess(last) => AppendedForm::UpTo(last.to_form()),
-            Self::Conflict => AppendedForm::Conflict,
-            Self::HigherVote(vote) => AppendedForm::HigherVote(vote.to_form()),
-        }
-    }
-
-    fn from_form(form: AppendedForm) -> Result<Self, String> {
-        Ok(match form {
-            AppendedForm::All => Self::Success,
-            AppendedForm::UpTo(last) => Self::PartialSuccess(HasForm::from_form(last)?),
-            AppendedForm::Conflict => Self::Conflict,
-            AppendedForm::HigherVote(vote) => Self::HigherVote(HasForm::from_form(vote)?),
-        })
-    }
-}
-
-#[derive(Serialize, Deserialize)]
 pub struct VoteRequestForm {
     vote: VoteForm,
     last: Option<LogIdForm>,
@@ -272,19 +242,22 @@ impl HasForm for VoteRequest<Types> {
     type Form = VoteRequestForm;
 
     fn to_form(&self) -> VoteRequestForm {
-        let Self { vote, last_log_id, leadership_transfer } = self;
+        let Self { vote, last_log_id, leadership_transfer_from } = self;
         VoteRequestForm {
             vote: vote.to_form(),
             last: last_log_id.to_form(),
-            is_hand_over: *leadership_transfer,
+            is_hand_over: leadership_transfer_from.is_some(),
         }
     }
 
     fn from_form(form: VoteRequestForm) -> Result<Self, String> {
+        let vote = Vote::from_form(form.vote)?;
+        // The form does not name the leader that hands over. The receiver knows it (`member/requests.rs`).
+        let former = Vote::new_committed(vote.leader_id.term.saturating_sub(1), MemberId::MAX);
         Ok(Self {
-            vote: HasForm::from_form(form.vote)?,
+            vote,
             last_log_id: HasForm::from_form(form.last)?,
-            leadership_transfer: form.is_hand_over,
+            leadership_transfer_from: form.is_hand_over.then_some(former),
         })
     }
 }

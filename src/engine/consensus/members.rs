@@ -8,6 +8,7 @@ use std::io;
 use std::time::Duration;
 
 use openraft::async_runtime::{Instant, WatchReceiver};
+use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
 use openraft::{BasicNode, ChangeMembers};
 
 use super::doubt::Doubt;
@@ -290,6 +291,9 @@ impl Member {
             Ok(Err(error)) if error.forward_to_leader().is_some() => {
                 Err(not_now("this member does not lead"))
             }
+            Ok(Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(
+                ChangeMembershipError::UncommittedLeaderLog(_),
+            )))) => Err(not_now("the leader has not committed its first entry yet")),
             Ok(Err(error)) => Err(io::Error::other(error)),
             Err(_) => Err(io::Error::other("the members have not confirmed the change in time")),
         }

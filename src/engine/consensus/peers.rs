@@ -5,7 +5,7 @@ use std::io;
 use std::time::Duration;
 
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::type_config::alias::SnapshotMetaOf;
@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::doubt::Progress;
 use super::format;
 use super::machine::LogStart;
-use super::types::{MemberId, Piece, Types, Vote, bytes_of};
+use super::types::{LogId, MemberId, Piece, Types, Vote, bytes_of};
 use rmq_protocol::names::PhysicalOffset;
 
 /// The end of the messages from before the group, on one member.
@@ -66,7 +66,7 @@ impl Request {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Response {
     /// To [`Request::Append`].
-    Append(#[serde(with = "format")] AppendEntriesResponse<Types>),
+    Append(AppendResponse),
     /// To [`Request::Vote`] and [`Request::PreVote`].
     Vote(#[serde(with = "format")] VoteResponse<Types>),
     /// To [`Request::Start`].
@@ -81,6 +81,51 @@ pub enum Response {
     Copied,
     /// The member cannot answer, for example because its disk fails.
     Failed(String),
+}
+
+/// The response to entries or a heartbeat. The order of the variants is part of the protocol.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum AppendResponse {
+    Success,
+    /// The member has stored the log only up to this entry.
+    PartialSuccess(#[serde(with = "format")] Option<LogId>),
+    /// The member lacks the entry that precedes the entries of the request.
+    Conflict,
+    HigherVote(#[serde(with = "format")] Vote),
+}
+
+impl AppendResponse {
+    pub fn is_success(self) -> bool {
+        self == Self::Success
+    }
+
+    /// The result for the Raft library, if the entries of the request follow `previous` and end with `end`.
+    pub(crate) fn into_result(
+        self,
+        previous: Option<LogId>,
+        end: Option<LogId>,
+    ) -> io::Result<AppendResult<Types>> {
+        Ok(match self {
+            Self::Success => Ok(end),
+            Self::PartialSuccess(last) => Ok(last),
+            Self::Conflict => {
+                let problem =
+                    || io::Error::other("the member reports a conflict with an empty log");
+                Err(AppendError::Conflict { log_id: previous.ok_or_else(problem)?, hint: None })
+            }
+            Self::HigherVote(vote) => Err(AppendError::HigherVote(vote)),
+        })
+    }
+}
+
+impl From<AppendResult<Types>> for AppendResponse {
+    fn from(result: AppendResult<Types>) -> Self {
+        match result {
+            Ok(_) => Self::Success,
+            Err(AppendError::Conflict { .. }) => Self::Conflict,
+            Err(AppendError::HigherVote(vote)) => Self::HigherVote(vote),
+        }
+    }
 }
 
 /// Creates connections to other members.

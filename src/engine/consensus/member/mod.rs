@@ -3,7 +3,6 @@
 mod divergence;
 mod inquiry;
 mod majority;
-mod pending_flush;
 mod reconcile;
 mod requests;
 
@@ -29,7 +28,6 @@ use tokio::task::JoinSet;
 
 use self::inquiry::Inquiry;
 use self::majority::FormerMajority;
-use self::pending_flush::PendingFlush;
 pub(super) use self::requests::STORE_IS_COPY;
 use super::doubt::{Doubt, Progress};
 use super::journal::Complete;
@@ -89,8 +87,6 @@ pub struct Member {
     disputes: Arc<Disputes>,
     /// An entry that was committed before the start (`divergence.rs`).
     visible_at_start: Option<LogId>,
-    /// The latest flush during which a heartbeat has arrived.
-    pending_flush: Mutex<Option<PendingFlush>>,
     /// Held while an entry is proposed, and during a change of the members (`majority.rs`).
     proposing: tokio::sync::Mutex<()>,
     former_majority: Mutex<Option<FormerMajority>>,
@@ -156,7 +152,6 @@ impl Member {
             has_orphans,
             disputes,
             visible_at_start,
-            pending_flush: Mutex::default(),
             _watcher: watcher,
         })
     }
@@ -321,8 +316,16 @@ impl Member {
     pub async fn skip_terms_to(&self, term: u64) -> io::Result<()> {
         // A vote for itself is one that no other member gets.
         let vote = Vote::new(term, self.storage.member);
-        let last = self.storage.journal.lock().last();
-        self.raft.vote(VoteRequest::new(vote, last)).await.map_err(io::Error::other)?;
+        let request = {
+            let journal = self.storage.journal.lock();
+            // Ignores the lease of the saved leader, which the library renews at each start.
+            VoteRequest {
+                vote,
+                last_log_id: journal.last(),
+                leadership_transfer_from: journal.vote(),
+            }
+        };
+        self.raft.vote(request).await.map_err(io::Error::other)?;
         Ok(())
     }
 
@@ -420,7 +423,10 @@ impl Member {
                 vec![Entry { log_id: first, payload: EntryPayload::Membership(membership) }];
             let request =
                 AppendEntriesRequest { vote, prev_log_id: None, entries, leader_commit: None };
-            self.raft.append_entries(request).await.map_err(io::Error::other)?;
+            let response = self.raft.append_entries(request).await.map_err(io::Error::other)?;
+            if let Err(refusal) = response {
+                tracing::debug!(%refusal, "a leader has reached this member first");
+            }
         }
         Ok(())
     }
@@ -488,7 +494,7 @@ fn raft_config(timing: Timing) -> io::Result<Config> {
         allow_log_reversion: Some(true),
         // A leader that restarts must be elected again.
         enable_leader_restore: Some(false),
-        backoff: "50ms 100ms ...300ms".to_owned(),
+        backoff: Some("50ms 100ms ...300ms".to_owned()),
         ..Config::default()
     };
     config.validate().map_err(io::Error::other)

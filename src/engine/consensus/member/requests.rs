@@ -2,11 +2,12 @@
 
 use openraft::LogIdOptionExt;
 use openraft::errors::RaftError;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest};
+use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest, VoteRequest};
 
 use super::Member;
 use crate::doubt::Doubt;
-use crate::peers::{Request, Response};
+use crate::network::STORE_TIMEOUT;
+use crate::peers::{AppendResponse, Request, Response};
 use crate::types::{Entry, LogId, Piece, Types, piece_of};
 use rmq_protocol::bodies::health::CONTRADICTION;
 
@@ -52,13 +53,16 @@ impl Member {
                 Response::Failed(OTHER_MESSAGES.to_owned())
             }
             Request::Append(rpc) => match self.follow(rpc).await {
+                Ok(AppendResponse::Success) if self.has_hanging_flush() => {
+                    Response::Failed("the disk of this member does not finish a flush".to_owned())
+                }
                 Ok(response) => Response::Append(response),
                 Err(error) => failed(&error),
             },
             Request::Vote(rpc) | Request::PreVote(rpc) if !self.may_vote_for(rpc.last_log_id) => {
                 Response::Failed("this member may lack entries, and does not vote yet".to_owned())
             }
-            Request::Vote(rpc) => match self.raft.vote(rpc).await {
+            Request::Vote(rpc) => match self.raft.vote(self.with_former_leader(rpc)).await {
                 Ok(response) => Response::Vote(response),
                 Err(error) => failed(&error),
             },
@@ -71,12 +75,10 @@ impl Member {
             {
                 Response::Failed(OTHER_MESSAGES.to_owned())
             }
-            Request::Start(vote, meta, start) => {
-                match self.install_after_flush(vote, meta, start).await {
-                    Ok(response) => Response::Start(response),
-                    Err(error) => failed(&error),
-                }
-            }
+            Request::Start(vote, meta, start) => match self.install(vote, meta, start).await {
+                Ok(response) => Response::Start(response),
+                Err(error) => failed(&error),
+            },
             Request::Older => Response::Older(self.storage.older_messages()),
             Request::Copy(vote, piece) => match self.storage.take_copy(vote, &piece) {
                 Ok(()) => Response::Copied,
@@ -95,6 +97,25 @@ impl Member {
         }
     }
 
+    /// Names the leader that has asked the candidate to take over, so that the library ignores the lease
+    /// of that leader. The candidate stands in the next term, and a term has only one leader.
+    fn with_former_leader(&self, mut rpc: VoteRequest<Types>) -> VoteRequest<Types> {
+        if let Some(former) = &mut rpc.leadership_transfer_from
+            && let Some(saved) = self.storage.journal.lock().vote()
+            && saved.leader_id.term == former.leader_id.term
+        {
+            *former = saved;
+        }
+        rpc
+    }
+
+    /// The library answers heartbeats without the disk. A member whose disk hangs refuses them, so that
+    /// its leader stops counting on it.
+    fn has_hanging_flush(&self) -> bool {
+        let oldest = self.storage.pending_flushes.lock().front().copied();
+        oldest.is_some_and(|queued| queued.elapsed() >= self.timing.scaled(STORE_TIMEOUT))
+    }
+
     fn may_vote_for(&self, last: Option<LogId>) -> bool {
         self.doubt().allows(last) && self.inquiry.allows(last)
     }
@@ -103,14 +124,14 @@ impl Member {
     async fn follow(
         &self,
         rpc: AppendEntriesRequest<Types>,
-    ) -> Result<AppendEntriesResponse<Types>, RaftError<Types>> {
+    ) -> Result<AppendResponse, RaftError<Types>> {
         let leader = rpc.vote.leader_id;
         let has_entries = !rpc.entries.is_empty();
         if let Some(committed) = rpc.leader_commit.filter(|id| id.leader_id.term == leader.term) {
             self.record_committed(committed);
         }
 
-        let response = self.append(rpc).await?;
+        let response = AppendResponse::from(self.raft.append_entries(rpc).await?);
         if has_entries && response.is_success() {
             self.disputes.settle(leader.voted_for);
             if !self.inquiry.is_over() {

@@ -52,9 +52,16 @@ impl<D: Dial> Watcher<D> {
                 self.watch(&now).await;
                 std::future::pending().await
             };
+            // The metrics also change with each request of the leader.
+            let differs = |next: &RaftServerMetrics<Types>| {
+                next.vote != now.vote
+                    || next.state != now.state
+                    || next.current_leader != now.current_leader
+                    || next.membership_config.log_id() != now.membership_config.log_id()
+            };
             let changed = tokio::select! {
                 biased;
-                changed = metrics.changed() => changed,
+                changed = metrics.wait_until(differs) => changed,
                 never = watching => never,
             };
             if changed.is_err() {

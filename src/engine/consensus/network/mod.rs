@@ -20,8 +20,8 @@ use openraft::entry::RaftEntry;
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2, stream_append_sequential};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{BasicNode, OptionalSend};
 use tokio::time::Instant;
@@ -32,7 +32,7 @@ use super::copying::copy_within;
 use super::machine::LogStart;
 use super::pair::copies::CopyTracker;
 use super::pair::is_witness;
-use super::peers::{Dial, Peer, Request, Response};
+use super::peers::{AppendResponse, Dial, Peer, Request, Response};
 use super::storage::Storage;
 use super::types::timing::Timing;
 use super::types::{LogId, MemberId, Types, Vote};
@@ -130,6 +130,66 @@ impl<P: Peer> Link<P> {
         accepted(self.paced.peer.call(request, timeout).await)
     }
 
+    async fn append(
+        &mut self,
+        mut rpc: AppendEntriesRequest<Types>,
+        option: RPCOption,
+    ) -> Result<AppendResponse> {
+        if let Some(copies) = self.copies_if_witness() {
+            let peer = &mut self.paced.peer;
+            return to_witness::report(&copies, self.target, peer, rpc, option.hard_ttl()).await;
+        }
+
+        // A slow link gets fewer entries. `PartialSuccess` then makes the library send the rest.
+        let wanted = rpc.entries.len();
+        rpc.entries.truncate(self.paced.fitting(&rpc.entries));
+        let count = rpc.entries.len();
+        let last = rpc.entries.last().map(RaftEntry::log_id);
+        // A request with entries repeats the previous commit index during `COMMIT_PERIOD`.
+        let now = Instant::now();
+        match self.last_commit {
+            Some(sent) if last.is_some() && now - sent.at < COMMIT_PERIOD => {
+                rpc.leader_commit = sent.entry
+            }
+            _ => self.last_commit = Some(SentCommit { entry: rpc.leader_commit, at: now }),
+        }
+
+        let end = last.or(rpc.prev_log_id);
+        let sent = self.copies.as_ref().map(|copies| copies.sending(self.target, rpc.vote, end));
+        let response = match last {
+            None => self.paced.peer.call(Request::Append(rpc), option.hard_ttl()).await,
+            Some(last) => {
+                // The library allows one heartbeat, which is too little for a slow disk.
+                let timeout = Timing::of_heartbeat(option.hard_ttl()).scaled(STORE_TIMEOUT);
+                let response = self.send_entries(rpc, last, timeout).await;
+                // The member may have refused a piece that is damaged in this log, which must then
+                // be repaired.
+                if matches!(response, Ok(Response::Failed(_))) {
+                    self.storage.check_pieces(last.index + 1 - count as u64..last.index + 1);
+                }
+                response
+            }
+        };
+
+        self.disputes.record_response(self.target, &response);
+        if let Some((copies, sent)) = self.copies.as_ref().zip(sent) {
+            copies.record_response(&sent, &response).map_err(|error| unreachable(&error))?;
+        }
+
+        match accepted(response)? {
+            Response::Append(response) if response.is_success() && count < wanted => {
+                Ok(AppendResponse::PartialSuccess(last))
+            }
+            Response::Append(response) => {
+                if response.is_success() && last.is_some_and(|last| self.is_spare(last)) {
+                    tokio::time::sleep(SPARE_PAUSE).await;
+                }
+                Ok(response)
+            }
+            _ => Err(unexpected()),
+        }
+    }
+
     /// `last` is the last entry of `rpc`.
     async fn send_entries(
         &mut self,
@@ -181,62 +241,13 @@ impl<P: Peer> RaftNetworkV2<Types> for Link<P> {
 
     async fn append_entries(
         &mut self,
-        mut rpc: AppendEntriesRequest<Types>,
+        rpc: AppendEntriesRequest<Types>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types>> {
-        if let Some(copies) = self.copies_if_witness() {
-            let peer = &mut self.paced.peer;
-            return to_witness::report(&copies, self.target, peer, rpc, option.hard_ttl()).await;
-        }
-
-        // A slow link gets fewer entries. `PartialSuccess` then makes the library send the rest.
-        let wanted = rpc.entries.len();
-        rpc.entries.truncate(self.paced.fitting(&rpc.entries));
-        let count = rpc.entries.len();
-        let last = rpc.entries.last().map(RaftEntry::log_id);
-        // A request with entries repeats the previous commit index during `COMMIT_PERIOD`.
-        let now = Instant::now();
-        match self.last_commit {
-            Some(sent) if last.is_some() && now - sent.at < COMMIT_PERIOD => {
-                rpc.leader_commit = sent.entry
-            }
-            _ => self.last_commit = Some(SentCommit { entry: rpc.leader_commit, at: now }),
-        }
-
-        let end = last.or(rpc.prev_log_id);
-        let sent = self.copies.as_ref().map(|copies| copies.sending(self.target, rpc.vote, end));
-        let response = match last {
-            None => self.paced.peer.call(Request::Append(rpc), option.hard_ttl()).await,
-            Some(last) => {
-                // The library allows one heartbeat, which is too little for a slow disk.
-                let timeout = Timing::of_heartbeat(option.hard_ttl()).scaled(STORE_TIMEOUT);
-                let response = self.send_entries(rpc, last, timeout).await;
-                // The member may have refused a piece that is damaged in this log, which must then
-                // be repaired.
-                if matches!(response, Ok(Response::Failed(_))) {
-                    self.storage.check_pieces(last.index + 1 - count as u64..last.index + 1);
-                }
-                response
-            }
-        };
-
-        self.disputes.record_response(self.target, &response);
-        if let Some((copies, sent)) = self.copies.as_ref().zip(sent) {
-            copies.record_response(&sent, &response).map_err(|error| unreachable(&error))?;
-        }
-
-        match accepted(response)? {
-            Response::Append(response) if response.is_success() && count < wanted => {
-                Ok(AppendEntriesResponse::PartialSuccess(last))
-            }
-            Response::Append(response) => {
-                if response.is_success() && last.is_some_and(|last| self.is_spare(last)) {
-                    tokio::time::sleep(SPARE_PAUSE).await;
-                }
-                Ok(response)
-            }
-            _ => Err(unexpected()),
-        }
+    ) -> Result<AppendResult<Types>> {
+        let previous = rpc.prev_log_id;
+        let end = rpc.entries.last().map(RaftEntry::log_id).or(previous);
+        let response = self.append(rpc, option).await?;
+        response.into_result(previous, end).map_err(|error| unreachable(&error))
     }
 
     /// Leaves out the requests that only report a commit, which are half of all. The member learns of
@@ -245,7 +256,7 @@ impl<P: Peer> RaftNetworkV2<Types> for Link<P> {
         &'s mut self,
         requests: S,
         option: RPCOption,
-    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<StreamAppendResult<Types>>>>>
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<AppendResult<Types>>>>>
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
     {
@@ -309,7 +320,7 @@ impl<P: Peer> RaftNetworkV2<Types> for Link<P> {
                 let peer = &mut self.paced.peer;
                 let reported = to_witness::report(&copies, self.target, peer, rpc, timeout).await;
                 return match reported.map_err(io::Error::other)? {
-                    AppendEntriesResponse::HigherVote(vote) => Ok(SnapshotResponse { vote }),
+                    AppendResponse::HigherVote(vote) => Ok(SnapshotResponse { vote }),
                     _ => Ok(SnapshotResponse { vote }),
                 };
             }

@@ -8,9 +8,9 @@
 use std::io;
 use std::time::Duration;
 
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use openraft::raft::AppendEntriesRequest;
 
-use crate::peers::{Peer, Request, Response};
+use crate::peers::{AppendResponse, Peer, Request, Response};
 use crate::storage::Storage;
 use crate::types::{LogId, Vote};
 use rmq_protocol::bodies::health::CONTRADICTION;
@@ -30,7 +30,7 @@ pub(super) async fn compare(
     };
 
     match peer.call(append(piece.previous, vec![piece.entry]), timeout).await? {
-        Response::Append(AppendEntriesResponse::Success) => return Ok(None),
+        Response::Append(AppendResponse::Success) => return Ok(None),
         Response::Failed(reason) if !reason.starts_with(CONTRADICTION) => {}
         other => return Ok(Some(other)),
     }
@@ -38,8 +38,8 @@ pub(super) async fn compare(
     // The follower lacks the piece, or refuses every request. Without the piece it has no later entry of
     // this log either, whatever the ids say.
     match peer.call(append(Some(previous), Vec::new()), timeout).await? {
-        Response::Append(AppendEntriesResponse::Success) => {
-            Ok(Some(Response::Append(AppendEntriesResponse::Conflict)))
+        Response::Append(AppendResponse::Success) => {
+            Ok(Some(Response::Append(AppendResponse::Conflict)))
         }
         other => Ok(Some(other)),
     }

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use openraft::entry::RaftEntry;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use openraft::raft::AppendEntriesRequest;
 
 use super::{Result, STORE_TIMEOUT, accepted, unexpected, unreachable};
 use crate::pair::copies::CopyTracker;
-use crate::peers::{Peer, Request, Response};
+use crate::peers::{AppendResponse, Peer, Request, Response};
 use crate::types::timing::Timing;
 use crate::types::{MemberId, Types};
 
@@ -19,7 +19,7 @@ pub(super) async fn report(
     peer: &mut impl Peer,
     rpc: AppendEntriesRequest<Types>,
     heartbeat: Duration,
-) -> Result<AppendEntriesResponse<Types>> {
+) -> Result<AppendResponse> {
     let vote = rpc.vote;
     let end = rpc.entries.last().map(RaftEntry::log_id).or(rpc.prev_log_id);
     let is_unrecorded = end > copies.recorded_by(witness, vote);
@@ -33,7 +33,7 @@ pub(super) async fn report(
         }
         _ if rpc.entries.is_empty() => (end, heartbeat),
         // An earlier report has covered these entries.
-        _ => return Ok(AppendEntriesResponse::Success),
+        _ => return Ok(AppendResponse::Success),
     };
 
     let report =

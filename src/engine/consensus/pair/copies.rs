@@ -10,7 +10,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use openraft::raft::AppendEntriesResponse;
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -206,7 +205,7 @@ impl CopyTracker {
             Ok(Response::Append(response)) => {
                 copy.failures = 0;
                 copy.silent_at = Instant::now() + longest_wait;
-                if matches!(response, AppendEntriesResponse::Success) {
+                if response.is_success() {
                     return copy.confirm(sent, longest_wait);
                 }
                 copy.confirmed = None;

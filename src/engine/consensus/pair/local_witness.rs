@@ -8,10 +8,10 @@
 
 use std::io;
 
-use openraft::raft::{AppendEntriesResponse, VoteResponse};
+use openraft::raft::VoteResponse;
 
 use super::{FIRST_WITNESS, WitnessAt};
-use crate::peers::{Request, Response};
+use crate::peers::{AppendResponse, Request, Response};
 use crate::types::MemberId;
 
 /// The numbers of witnesses in controllers end here. The local witness of member N has this number + N.
@@ -33,7 +33,7 @@ pub(crate) fn answer(host: MemberId, sender: MemberId, request: &Request) -> io:
         return Err(io::Error::other(format!("this witness answers only n{host}")));
     }
     match request {
-        Request::Append(_) => Ok(Response::Append(AppendEntriesResponse::Success)),
+        Request::Append(_) => Ok(Response::Append(AppendResponse::Success)),
         Request::Vote(rpc) | Request::PreVote(rpc) => {
             Ok(Response::Vote(VoteResponse::new(rpc.vote, rpc.last_log_id, true)))
         }

@@ -53,7 +53,7 @@ impl Member {
         let voters = BTreeSet::from([own_id]);
         let membership = Membership::new(vec![voters], nodes).map_err(io::Error::other)?;
         let response = self.raft.append_entries(self.forced(membership)).await;
-        if !response.map_err(io::Error::other)?.is_success() {
+        if response.map_err(io::Error::other)?.is_err() {
             return Err(io::Error::other("an election has begun meanwhile"));
         }
 

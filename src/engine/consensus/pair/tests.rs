@@ -12,7 +12,6 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use openraft::entry::RaftEntry;
-use openraft::raft::AppendEntriesResponse::{Conflict, Success};
 use openraft::vote::leader_id_std::CommittedLeaderId;
 use openraft::{EntryPayload, Membership};
 use parking_lot::Mutex;
@@ -23,6 +22,7 @@ use super::copies::CopyTracker;
 use super::{Contact, FIRST_WITNESS};
 use crate::journal::Journal;
 use crate::local::{LocalLog, LocalSettings, Scope};
+use crate::peers::AppendResponse::{Conflict, Success};
 use crate::peers::Response;
 use crate::storage::{FlushWork, Storage};
 use crate::types::timing::Timing;
@@ -139,6 +139,7 @@ impl PairLeader {
             closing: false.into(),
             flush,
             flusher: broker.clone(),
+            pending_flushes: Mutex::default(),
             boot: String::new(),
         });
         Self {

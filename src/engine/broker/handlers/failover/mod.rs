@@ -286,6 +286,7 @@ fn storage_of(
         closing: AtomicBool::default(),
         flush: broker.store.config().flush,
         flusher: Arc::new(FlushThread::start().map_err(failed)?),
+        pending_flushes: Mutex::default(),
         boot: platform::boot_id().map_err(failed)?,
     })
 }
