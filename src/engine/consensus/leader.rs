@@ -32,8 +32,6 @@ const DISPATCH_CHECK: Duration = Duration::from_millis(2);
 const SLOW_START: Duration = Duration::from_secs(5);
 /// The same time for a leader that only waits until a majority has copied its entries.
 const SLOW_COPY: Duration = Duration::from_secs(60);
-/// Time after which a member that was asked to lead is no longer expected to.
-const LOST_TRANSFER: Duration = Duration::from_secs(2);
 /// Length of a pause in the heartbeats in which the others surely begin an election.
 const SILENCE: Duration = Duration::from_secs(2);
 
@@ -170,17 +168,10 @@ async fn catch_up(member: &Member, term: u64, to_do: &mut ToDo) -> bool {
     true
 }
 
-/// The library refuses entries without a majority, and after it has asked another member to lead. If that
-/// member is gone, the library waits for somebody else to start an election, which a witness never does.
-/// This member then steps down, so that it can be elected again.
+/// The library refuses entries without a majority, and after it has asked another member to lead.
 async fn commit_blank_entry(member: &Member, term: u64) {
-    let began = Instant::now();
     while let Err(error) = member.raft.write_blank().await {
         tracing::debug!(%error, term, "this member does not lead yet");
-        let has_successor = error.forward_to_leader().is_some_and(|to| to.leader_id.is_some());
-        if has_successor && began.elapsed() > member.timing.scaled(LOST_TRANSFER) {
-            member.step_down(term).await;
-        }
         tokio::time::sleep(RETRY).await;
     }
 }

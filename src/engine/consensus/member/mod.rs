@@ -329,15 +329,6 @@ impl Member {
         Ok(())
     }
 
-    /// Ends the leadership of `term`. The library has no call for this, but follows a later vote.
-    pub(super) async fn step_down(&self, term: u64) {
-        let for_nobody = Vote::new(term + 1, MemberId::MAX);
-        let last = self.storage.journal.lock().last();
-        if let Err(error) = self.raft.vote(VoteRequest::new(for_nobody, last)).await {
-            tracing::warn!(%error, "this member does not step down");
-        }
-    }
-
     /// Proposes a change in `term`, which this member leads. Returns its future result.
     pub async fn propose(
         &self,

@@ -153,7 +153,7 @@ impl Member {
     }
 }
 
-/// The Raft library and the Raft log rely on this order.
+/// The Raft library and the Raft log rely on this order, and do not check it.
 fn is_consecutive(rpc: &AppendEntriesRequest<Types>) -> bool {
     let mut previous = rpc.prev_log_id;
     for entry in &rpc.entries {

@@ -46,8 +46,6 @@ const COMMIT_PERIOD: Duration = Duration::from_millis(10);
 const SPARE_PAUSE: Duration = Duration::from_millis(2);
 /// A member that lacks more bytes than this catches up without pauses.
 const SPARE_LAG: i64 = 256 << 10;
-/// Number of requests without entries in a row after which a stream ends. Commits cause only a few.
-const MOST_EMPTY_REQUESTS: u32 = 8;
 /// Longest time that a member may need to store entries.
 pub(super) const STORE_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -173,7 +171,7 @@ impl<P: Peer> Link<P> {
 
         self.disputes.record_response(self.target, &response);
         if let Some((copies, sent)) = self.copies.as_ref().zip(sent) {
-            copies.record_response(&sent, &response).map_err(|error| unreachable(&error))?;
+            copies.record_response(&sent, &response);
         }
 
         match accepted(response)? {
@@ -260,14 +258,6 @@ impl<P: Peer> RaftNetworkV2<Types> for Link<P> {
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
     {
-        // A stream whose entries were removed yields empty requests forever. Only after its end does
-        // the library look at what the member needs now.
-        let mut empty_requests = 0;
-        let requests = requests.take_while(move |rpc| {
-            empty_requests = if rpc.entries.is_empty() { empty_requests + 1 } else { 0 };
-            ready(empty_requests <= MOST_EMPTY_REQUESTS)
-        });
-
         // The first request can be a heartbeat, or ask where the log of the member ends.
         let mut is_first = true;
         let needed = requests
@@ -292,12 +282,7 @@ impl<P: Peer> RaftNetworkV2<Types> for Link<P> {
         option: RPCOption,
     ) -> Result<VoteResponse<Types>> {
         match self.call(Request::PreVote(rpc), option.hard_ttl()).await? {
-            Response::Vote(mut response) => {
-                // The library mistakes the committed form of its own vote for a newer vote, and cancels
-                // the round. It has no other use for the flag.
-                response.vote.committed = false;
-                Ok(response)
-            }
+            Response::Vote(response) => Ok(response),
             _ => Err(unexpected()),
         }
     }

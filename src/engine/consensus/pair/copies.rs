@@ -189,16 +189,9 @@ impl CopyTracker {
     }
 
     /// Records the response of a copy.
-    ///
-    /// Fails for a confirmation that a rejection has overtaken: the copy may have lost these entries
-    /// since, and the Raft library would count it for a majority again.
-    pub(crate) fn record_response(
-        &self,
-        sent: &SentRequest,
-        response: &io::Result<Response>,
-    ) -> io::Result<()> {
+    pub(crate) fn record_response(&self, sent: &SentRequest, response: &io::Result<Response>) {
         let longest_wait = self.longest_wait();
-        let Some(mut term) = self.term(sent.term) else { return Ok(()) };
+        let Some(mut term) = self.term(sent.term) else { return };
         let copy = self.copy(&mut term, sent.copy);
 
         match response {
@@ -220,7 +213,6 @@ impl CopyTracker {
                 }
             }
         }
-        Ok(())
     }
 
     /// The newest entry that `witness` has recorded for the leader with this `vote`.
@@ -431,9 +423,10 @@ impl TermState {
 }
 
 impl OtherCopy {
-    fn confirm(&mut self, sent: &SentRequest, longest_wait: Duration) -> io::Result<()> {
+    fn confirm(&mut self, sent: &SentRequest, longest_wait: Duration) {
+        // A rejection has overtaken this confirmation, so the copy may have lost these entries since.
         if sent.end.is_some() && sent.rejections != self.rejections {
-            return Err(io::Error::other("the member has rejected another request meanwhile"));
+            return;
         }
         self.confirmed = self.confirmed.max(sent.end);
         self.unconfirmed.take_if(|unconfirmed| Some(unconfirmed.entry) <= sent.end);
@@ -441,7 +434,6 @@ impl OtherCopy {
         if sent.is_all && sent.at.elapsed() < longest_wait / 2 {
             self.is_away = false;
         }
-        Ok(())
     }
 }
 

@@ -152,7 +152,7 @@ impl PairLeader {
 
     fn copy_responds(&self, index: u64, answer: &io::Result<Response>) {
         let sent = self.copies.sending(COPY, vote(), Some(entry(index)));
-        self.copies.record_response(&sent, answer).unwrap();
+        self.copies.record_response(&sent, answer);
     }
 
     fn copy_confirms(&self, index: u64) {
@@ -286,7 +286,7 @@ async fn a_copy_that_has_lost_entries_is_in_sync_when_it_has_the_reported_ones_a
     leader.copy_confirms(3);
     assert_eq!(leader.report(3).await, Ok(3));
     leader.copy_responds(3, &Ok(Response::Append(Conflict)));
-    assert!(leader.copies.record_response(&overtaken, &Ok(Response::Append(Success))).is_err());
+    leader.copies.record_response(&overtaken, &Ok(Response::Append(Success)));
     leader.copy_confirms(2);
     assert!(!leader.is_copy_in_sync());
     leader.copy_confirms(3);
@@ -299,7 +299,7 @@ async fn a_silent_copy_is_not_in_sync_until_it_answers_quickly() {
     leader.copy_confirms(LAST);
     let sent = leader.copies.sending(COPY, vote(), Some(entry(LAST)));
     leader.watch_for(LONG).await;
-    leader.copies.record_response(&sent, &Ok(Response::Append(Success))).unwrap();
+    leader.copies.record_response(&sent, &Ok(Response::Append(Success)));
     assert!(!leader.is_copy_in_sync());
     leader.copy_confirms(LAST);
     assert!(leader.is_copy_in_sync());
