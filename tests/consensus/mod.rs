@@ -17,6 +17,7 @@ mod restores;
 mod settings;
 mod simulation;
 mod slow_start;
+mod stalls;
 mod storage;
 mod table_crashes;
 mod witness;

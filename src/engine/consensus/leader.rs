@@ -11,6 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;
+use openraft::errors::{ClientWriteError, ForwardReason};
 use openraft::raft::ClientWriteResult;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
@@ -20,9 +21,9 @@ use super::member::Member;
 use super::types::{Change, MemberId, Piece, Types};
 
 /// Number of proposals that wait for a majority at a time. Pieces that are written meanwhile become
-/// one proposal.
+/// one proposal. [`propose_all`] keeps the order of at most two.
 const WINDOW: usize = 2;
-/// Pause before the member tries to lead again, after the others did not confirm it.
+/// Pause before the member repeats a proposal or tries to lead again, while no majority confirms it.
 const RETRY: Duration = Duration::from_millis(10);
 /// Time between checks whether a majority answers.
 const MAJORITY_CHECK: Duration = Duration::from_millis(200);
@@ -106,8 +107,19 @@ async fn lead_when_elected(
 
 /// A proposal that waits for a majority.
 struct Proposal {
+    change: Change,
     result: openraft::type_config::alias::OneshotReceiverOf<Types, ClientWriteResult<Types>>,
     confirm: Option<Confirmation>,
+}
+
+impl Proposal {
+    /// Waits until the library has appended or refused the entry. Returns whether it has a result already,
+    /// which a refused proposal always has.
+    async fn has_result(&mut self, member: &Member) -> io::Result<bool> {
+        // The library handles its calls in order.
+        member.raft.with_raft_state(|_| ()).await.map_err(io::Error::other)?;
+        Ok(!self.result.is_empty())
+    }
 }
 
 /// Accepts messages, and proposes what is written, until another member leads or the others do not
@@ -275,10 +287,10 @@ fn cut_unproposed(member: &Member, term: u64) -> io::Result<()> {
     if is_current { member.storage.trim_log(&journal) } else { Ok(()) }
 }
 
-/// Waits until no majority answers this member. It would wait forever for entries that it has proposed,
-/// and the name servers would know two leaders if the others elect a new one.
+/// Waits until a majority has been silent for longer than a stall. This member would wait forever for its
+/// proposals, and the name servers would know two leaders if the others elect a new one.
 async fn until_alone(member: &Member) {
-    while member.has_majority() {
+    while member.expects_majority() {
         tokio::time::sleep(MAJORITY_CHECK).await;
     }
 }
@@ -299,6 +311,10 @@ async fn until_replaced(member: &Member, term: u64) {
 
 /// Proposes the work in `to_do` in order, with at most [`WINDOW`] proposals open. Returns only with
 /// an error: a proposal has failed, or the store was closed.
+///
+/// The library refuses entries while its lease has expired, and accepts them again when a majority
+/// responds. A refused proposal is repeated. The next one is not made before the library has accepted it,
+/// so only the newest proposal can be refused, and none overtakes another.
 async fn propose_all(member: &Member, term: u64, to_do: &mut ToDo) -> io::Result<()> {
     let mut proposals: VecDeque<Proposal> = VecDeque::new();
     // Each leadership begins with all settings, because `catch_up` has dropped the queued changes.
@@ -307,16 +323,27 @@ async fn propose_all(member: &Member, term: u64, to_do: &mut ToDo) -> io::Result
         let has_capacity = proposals.len() < WINDOW;
         tokio::select! {
             biased;
-            Some(result) = first(&mut proposals) => {
-                result?;
-                if let Some(confirm) = proposals.pop_front().and_then(|proposal| proposal.confirm) {
-                    confirm();
+            Some((mut proposal, result)) = take_finished(&mut proposals) => {
+                if is_committed(result?)? {
+                    if let Some(confirm) = proposal.confirm {
+                        confirm();
+                    }
+                } else {
+                    assert!(proposals.is_empty(), "no proposal follows a refused one");
+                    tokio::time::sleep(RETRY).await;
+                    proposal.result = member.propose(term, proposal.change.clone()).await?;
+                    proposals.push_back(proposal);
                 }
             }
             work = to_do.recv(), if waiting.is_empty() => {
                 waiting.push_back(work.ok_or_else(|| io::Error::other("the store was closed"))?);
             }
             () = std::future::ready(()), if has_capacity && !waiting.is_empty() => {
+                if let Some(open) = proposals.front_mut()
+                    && open.has_result(member).await?
+                {
+                    continue;
+                }
                 while let Ok(work) = to_do.try_recv() {
                     add(&mut waiting, work);
                 }
@@ -336,14 +363,27 @@ fn add(waiting: &mut VecDeque<Work>, work: Work) {
     }
 }
 
-/// The result of the oldest proposal; `None` if there is none.
-async fn first(proposals: &mut VecDeque<Proposal>) -> Option<io::Result<()>> {
+/// Waits for the result of the oldest proposal, and then removes it. `None` if there is no proposal.
+async fn take_finished(
+    proposals: &mut VecDeque<Proposal>,
+) -> Option<(Proposal, io::Result<ClientWriteResult<Types>>)> {
     let result = (&mut proposals.front_mut()?.result).await;
-    Some(match result {
-        Ok(Ok(_)) => Ok(()),
-        Ok(Err(error)) => Err(io::Error::other(error)),
-        Err(_) => Err(io::Error::other("the Raft library has stopped")),
-    })
+    let result = result.map_err(|_| io::Error::other("the Raft library has stopped"));
+    Some((proposals.pop_front()?, result))
+}
+
+/// False if the library has not appended the entry because its lease has expired. Every other failure ends
+/// the leadership.
+fn is_committed(result: ClientWriteResult<Types>) -> io::Result<bool> {
+    match result {
+        Ok(_) => Ok(true),
+        Err(ClientWriteError::ForwardToLeader(refusal))
+            if refusal.reason == ForwardReason::LeaseExpired =>
+        {
+            Ok(false)
+        }
+        Err(error) => Err(io::Error::other(error)),
+    }
 }
 
 /// Proposes `work`. If a written range is longer than one piece, the rest returns to the front of
@@ -374,6 +414,6 @@ async fn propose(
             Change::Nothing
         }
     };
-    let result = member.propose(term, change).await?;
-    Ok(Proposal { result, confirm })
+    let result = member.propose(term, change.clone()).await?;
+    Ok(Proposal { change, result, confirm })
 }

@@ -282,10 +282,7 @@ impl Member {
         &self,
         change: ChangeMembers<MemberId, BasicNode>,
     ) -> io::Result<()> {
-        let changing = async {
-            let _paused = self.pause_proposals().await;
-            self.raft.change_membership(change, false).await
-        };
+        let changing = self.raft.change_membership(change, false);
         match tokio::time::timeout(self.timing.scaled(CONFIRMATION), changing).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(error)) if error.forward_to_leader().is_some() => {

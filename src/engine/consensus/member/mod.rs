@@ -27,7 +27,7 @@ use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::task::JoinSet;
 
 use self::inquiry::Inquiry;
-use self::majority::FormerMajority;
+pub use self::majority::LONGEST_STALL;
 pub(super) use self::requests::STORE_IS_COPY;
 use super::doubt::{Doubt, Progress};
 use super::journal::Complete;
@@ -87,9 +87,8 @@ pub struct Member {
     disputes: Arc<Disputes>,
     /// An entry that was committed before the start (`divergence.rs`).
     visible_at_start: Option<LogId>,
-    /// Held while an entry is proposed, and during a change of the members (`majority.rs`).
-    proposing: tokio::sync::Mutex<()>,
-    former_majority: Mutex<Option<FormerMajority>>,
+    /// The term and the time of the last response of a majority to this member (`majority.rs`).
+    majority_response: Mutex<Option<(u64, tokio::time::Instant)>>,
     /// Watches the leader. It ends with the member, because it keeps the Raft library alive.
     _watcher: JoinSet<()>,
 }
@@ -146,8 +145,7 @@ impl Member {
             copies,
             accepts_loss: false.into(),
             takeover: Notify::new(),
-            proposing: tokio::sync::Mutex::default(),
-            former_majority: Mutex::default(),
+            majority_response: Mutex::default(),
             dismissal: OnceLock::new(),
             has_orphans,
             disputes,
@@ -335,7 +333,6 @@ impl Member {
         term: u64,
         change: Change,
     ) -> io::Result<OneshotReceiverOf<Types, ClientWriteResult<Types>>> {
-        let _proposing = self.proposing.lock().await;
         let (responder, result) = ProgressResponder::complete_only();
         let request = self.raft.write(change).responder(responder);
         let request = request.with_leader(CommittedLeaderId { term });

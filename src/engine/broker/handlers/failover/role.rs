@@ -2,8 +2,10 @@
 //!
 //! The leader has broker id 0, and the member `nN` has id N + 1 while it follows, as in Apache. Name
 //! servers give id 0 to the broker that registered with it last. Therefore:
-//! - A leader drops id 0 when no majority responds. This task checks that outside the thread of the failover
-//!   group, which may be blocked by a disk that hangs.
+//! - A leader drops id 0 when a majority has been silent for longer than a stall. This task checks that
+//!   outside the thread of the failover group, which may be blocked by a disk that hangs.
+//! - Until then, the others may have replaced it, so this task starts no registration. A new leader registers
+//!   again when its predecessor has surely given up, because that may have registered for another reason.
 //! - A leader registers again when a silent member returns, since this member may have registered with
 //!   id 0 before it learned of the new leader.
 
@@ -19,6 +21,7 @@ use crate::config::BrokerRole;
 use crate::handlers::peers::role_tasks::RoleTasks;
 use crate::operations::lifecycle;
 use crate::state::failover::GroupPlace;
+use rmq_consensus::member::LONGEST_STALL;
 use rmq_protocol::bodies::route::MASTER_ID;
 use rmq_util::tasks::spawn_blocking;
 
@@ -38,11 +41,12 @@ pub async fn keep(
     let mut was_leader = false;
     let mut last_seen = None;
     let mut registration_due = None;
+    let mut predecessor_gone = None;
     let mut tasks = RoleTasks::start(&broker);
 
     loop {
         let current = *leadership.borrow_and_update();
-        let is_leader = current.is_mine && member.has_majority();
+        let is_leader = current.is_mine && member.expects_majority();
         if std::mem::replace(&mut was_leader, is_leader) != is_leader {
             if is_leader {
                 tasks.stop().await;
@@ -58,6 +62,7 @@ pub async fn keep(
                     }
                 }
                 take_role(&broker, BrokerRole::SyncMaster, MASTER_ID);
+                predecessor_gone = Some(Instant::now() + member.timing.scaled(LONGEST_STALL));
             } else {
                 // The role changes first, because stopping the tasks of a master may wait for the disk.
                 take_role(&broker, BrokerRole::Slave, follower_id);
@@ -71,7 +76,9 @@ pub async fn keep(
 
         // A follower registers too: the response names the broker from which it copies offsets.
         let seen = Some((current.leader, member.silent_members()));
-        if last_seen != seen {
+        let is_predecessor_gone = predecessor_gone.take_if(|at| *at <= Instant::now()).is_some();
+        let may_be_replaced = is_leader && !member.has_majority();
+        if last_seen != seen || is_predecessor_gone || may_be_replaced {
             last_seen = seen;
             registration_due = Some(Instant::now() + member.timing.scaled(REGISTRATION_TIME));
         } else if registration_due.take_if(|due| *due <= Instant::now()).is_some() {
