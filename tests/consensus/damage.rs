@@ -196,7 +196,7 @@ fn messages_that_no_journal_has_wait_for_the_operator_and_are_set_aside() {
         group.start(0..3).await.unwrap();
         sleep(ELECTIONS).await;
         assert!(group.leader().is_none());
-        group.nodes.values().for_each(|node| node.member.recover_without([].into()));
+        group.nodes.values().for_each(|node| node.recover_without([].into()));
         group.until("a leader", async |group| group.leader().is_some()).await.unwrap();
         assert!(group.nodes[&2].log.send(100, 8));
         sleep(ELECTIONS).await;

@@ -1,6 +1,7 @@
 //! A simulated group: the real members on simulated disks, network and clock.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -124,6 +125,13 @@ pub struct Node {
     pub leadership: watch::Receiver<Leadership>,
     pub flusher: Arc<SlowFlush>,
     tasks: JoinSet<()>,
+}
+
+impl Node {
+    /// Does what `rmq cluster recover` asks of a member.
+    pub fn recover_without(&self, lost: BTreeSet<u64>) {
+        let Ok(()) = self.member.recover_after::<Infallible>(lost, || Ok(()));
+    }
 }
 
 pub struct Group {

@@ -209,7 +209,7 @@ impl Trial {
         }
         self.accept_loss().await;
         let lost: BTreeSet<u64> = (0..2).filter(|id| !self.group.nodes.contains_key(id)).collect();
-        self.group.nodes.values().for_each(|node| node.member.recover_without(lost.clone()));
+        self.group.nodes.values().for_each(|node| node.recover_without(lost.clone()));
         if !self.serves().await? {
             return Err("the recovery elects no leader".to_owned());
         }

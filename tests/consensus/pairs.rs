@@ -271,7 +271,7 @@ fn the_last_copy_leads_without_a_witness_when_the_operator_gives_the_other_up() 
                 group.start([follower]).await.unwrap();
             }
             assert_nobody_leads(&group).await;
-            group.nodes[&follower].member.recover_without([leader].into());
+            group.nodes[&follower].recover_without([leader].into());
             group.settle().await.unwrap();
             group.stop(follower, Some(Crash::Kill)).await;
             group.start([follower]).await.unwrap();
@@ -288,7 +288,7 @@ fn one_of_three_members_without_controllers_does_not_take_over() {
         for id in [1, 2] {
             group.stop(id, Some(Crash::Kill)).await;
         }
-        group.nodes[&0].member.recover_without([1, 2].into());
+        group.nodes[&0].recover_without([1, 2].into());
         assert_nobody_leads(&group).await;
     });
 }
@@ -353,7 +353,7 @@ fn a_stale_copy_leads_only_when_the_operator_gives_the_other_up() {
         group.stop(leader, Some(Crash::Kill)).await;
         group.start([follower]).await.unwrap();
         assert_nobody_leads(&group).await;
-        group.nodes[&follower].member.recover_without([leader].into());
+        group.nodes[&follower].recover_without([leader].into());
         group.until("a leader", async |group| group.leader().is_some()).await.unwrap();
     });
 }
@@ -367,7 +367,7 @@ fn a_lone_leader_that_has_lost_its_disk_elects_nobody() {
         group.machines.insert(leader, Machine::new());
         group.start(0..2).await.unwrap();
         assert_nobody_leads(&group).await;
-        group.nodes.values().for_each(|node| node.member.recover_without([].into()));
+        group.nodes.values().for_each(|node| node.recover_without([].into()));
         group.until("a leader", async |group| group.leader().is_some()).await.unwrap();
     });
 }

@@ -85,7 +85,7 @@ fn a_restored_lone_leader_serves_when_the_operator_gives_the_other_broker_up() {
         group.model.lock().has_restores = true;
         group.start([leader]).await.unwrap();
         assert_nobody_leads(&group).await;
-        group.nodes[&leader].member.recover_without([follower].into());
+        group.nodes[&leader].recover_without([follower].into());
         acknowledge(&mut group, 1).await;
 
         group.stop(leader, Some(Crash::Kill)).await;

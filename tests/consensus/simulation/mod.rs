@@ -413,7 +413,7 @@ impl History {
                 group.stop(next, Some(Crash::Kill)).await;
                 group.machines.insert(next, Machine::new());
                 group.start([next]).await?;
-                group.nodes.values().for_each(|node| node.member.recover_without([id].into()));
+                group.nodes.values().for_each(|node| node.recover_without([id].into()));
                 group.acknowledge("an acknowledgement after a recovery").await?;
             }
             _ => {}

@@ -175,7 +175,7 @@ impl History {
         let members = || group.nodes.values().flat_map(|node| node.member.progress().members);
         if members().any(is_lost) || members().any(is_host_in_doubt) {
             let in_doubt = group.nodes.values().filter(|node| node.member.doubt() != Doubt::None);
-            in_doubt.for_each(|node| node.member.recover_without([].into()));
+            in_doubt.for_each(|node| node.recover_without([].into()));
         }
     }
 }

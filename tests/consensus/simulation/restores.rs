@@ -352,13 +352,13 @@ impl History {
         }
 
         tracing::info!("recovery");
-        nodes.values().for_each(|node| node.member.recover_without(self.dismissed.clone()));
+        nodes.values().for_each(|node| node.recover_without(self.dismissed.clone()));
         if self.settles().await? {
             return Ok(());
         }
         // A member can stop only now, when the first leader contacts it.
         let nodes = self.group.nodes.values();
-        nodes.for_each(|node| node.member.recover_without(self.dismissed.clone()));
+        nodes.for_each(|node| node.recover_without(self.dismissed.clone()));
         if self.settles().await? {
             return Ok(());
         }

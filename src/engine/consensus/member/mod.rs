@@ -7,7 +7,6 @@ mod reconcile;
 mod requests;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -210,13 +209,8 @@ impl Member {
         self.failure().or(reason.map(str::to_owned))
     }
 
-    /// Lets the group continue with the entries of its running members, without waiting for `lost`.
-    pub fn recover_without(&self, lost: BTreeSet<MemberId>) {
-        let Ok(()) = self.recover_after::<Infallible>(lost, || Ok(()));
-    }
-
-    /// Like [`Member::recover_without`]. If this member takes over as the last copy of a pair, it first
-    /// calls `before_takeover`.
+    /// Lets the group continue with the entries of its running members, without waiting for `lost`. If this
+    /// member takes over as the last copy of a pair, it first calls `before_takeover`.
     pub fn recover_after<E>(
         &self,
         lost: BTreeSet<MemberId>,
