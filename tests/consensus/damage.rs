@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rmq_consensus::doubt::Doubt;
-use rmq_consensus::journal::Journal;
 use rmq_consensus::local::LocalLog;
+use rmq_consensus::raft_log::RaftLog;
 use rmq_store::FlushMode;
 use tokio::time::sleep;
 
@@ -74,7 +74,7 @@ fn set_aside(machine: &Machine) -> Vec<u64> {
 }
 
 #[test]
-fn no_damage_to_a_file_or_folder_of_the_journal_loses_a_message() {
+fn no_damage_to_a_file_or_folder_of_the_raft_log_loses_a_message() {
     let marks = ["/group-marks", "/group-marks/state.json", "/group-marks/confirmed"];
     let places =
         ["/group", "/group/state.json", "/group/applied", ENTRIES].into_iter().chain(marks);
@@ -103,7 +103,7 @@ fn damage_to_one_file_makes_no_member_apply_old_entries_again() {
         let old = leave_member_2_behind(&mut group, None).await;
         let old = old.disk.image(Crash::Kill, &mut group.random);
         let disk = &group.machines[&1].disk;
-        let open = || Journal::open(Arc::new(disk.clone()), "/group".into(), group.per_file);
+        let open = || RaftLog::open(Arc::new(disk.clone()), "/group".into(), group.per_file);
         let (applied, _) = open().unwrap().applied();
         assert!(applied.is_some());
         // Each opening mends the damage.
@@ -131,7 +131,7 @@ fn a_member_judges_a_power_cut_by_the_flush_mode_that_it_had() {
 }
 
 #[test]
-fn a_member_without_a_journal_keeps_its_messages_even_alone() {
+fn a_member_without_a_raft_log_keeps_its_messages_even_alone() {
     for (size, has_real_stores) in [(3, true), (1, true), (1, false)] {
         simulate(0, size, async |mut group| {
             group.has_real_stores = has_real_stores;
@@ -187,7 +187,7 @@ fn a_member_does_not_follow_the_second_leader_of_a_term() {
 }
 
 #[test]
-fn messages_that_no_journal_has_wait_for_the_operator_and_are_set_aside() {
+fn messages_that_no_raft_log_has_wait_for_the_operator_and_are_set_aside() {
     simulate(0, 3, async |mut group| {
         group.has_real_stores = true;
         leave_member_2_behind(&mut group, None).await;
@@ -287,13 +287,13 @@ fn a_member_that_deletes_files_right_after_a_kill_still_sends_a_snapshot() {
             group.stop(id, Some(Crash::Kill)).await;
         }
 
-        // Its queues know that the messages are committed, and its journal does not.
+        // Its queues know that the messages are committed, and its Raft log does not.
         group.machines.get_mut(&0).unwrap().committed = committed;
         group.start([0]).await.unwrap();
         let restarted = group.nodes[&0].log.clone();
         let Files::Simple(log) = &restarted.files else { unreachable!() };
         log.delete_old_files(0).unwrap();
-        assert!(log.start() > group.nodes[&0].member.storage.journal.lock().applied().1);
+        assert!(log.start() > group.nodes[&0].member.storage.raft_log.lock().applied().1);
 
         group.start([2]).await.unwrap();
         group.settle().await.unwrap();

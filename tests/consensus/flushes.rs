@@ -1,5 +1,5 @@
 //! With `SYNC_FLUSH`, a group acknowledges a message only when a majority has flushed both the message
-//! and its journal entry.
+//! and its Raft log entry.
 
 use std::path::Path;
 use std::sync::Arc;

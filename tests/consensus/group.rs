@@ -14,11 +14,11 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use rmq_consensus::catch_up;
 use rmq_consensus::doubt::Doubt;
-use rmq_consensus::journal::Journal;
 use rmq_consensus::leader::{self, Leadership};
 use rmq_consensus::local::{LocalLog, LocalSettings, Scope, Work};
 use rmq_consensus::member::Member;
 use rmq_consensus::pair::Contact;
+use rmq_consensus::raft_log::RaftLog;
 use rmq_consensus::storage::Storage;
 use rmq_consensus::types::runtime::Runtime;
 use rmq_consensus::types::timing::Timing;
@@ -65,7 +65,7 @@ impl Hook for Conditions {
 
 /// What outlives the process of a member.
 pub struct Machine {
-    /// Has the journal, the tables and a [`FileLog`].
+    /// Has the Raft log, the tables and a [`FileLog`].
     pub disk: MemDisk,
     pub failing: Arc<Failing>,
     pub refuses_tables: Arc<AtomicBool>,
@@ -218,9 +218,9 @@ impl Group {
             to_do.clone(),
         )?;
         settings.tables.check(machine.disk.exists(Path::new("/group/state.json"))?);
-        let mut journal =
-            Journal::open(Arc::new(machine.disk.clone()), "/group".into(), self.per_file)?;
-        journal.note_identity(machine.identity)?;
+        let mut raft_log =
+            RaftLog::open(Arc::new(machine.disk.clone()), "/group".into(), self.per_file)?;
+        raft_log.note_identity(machine.identity)?;
         let files = if self.has_real_stores {
             Files::Real(StoreLog::open(&machine.store))
         } else {
@@ -233,7 +233,7 @@ impl Group {
         let flusher = Arc::new(SlowFlush::new(seed));
         let storage = Storage {
             member: id,
-            journal: Mutex::new(journal),
+            raft_log: Mutex::new(raft_log),
             log: log.clone(),
             settings: log.settings.clone(),
             applied: 0.into(),
@@ -273,7 +273,7 @@ impl Group {
             self.close_connections_to_witnesses(id);
         }
         drop(tasks);
-        // A real store is always closed, and must not get ahead of the journal meanwhile.
+        // A real store is always closed, and must not get ahead of the Raft log meanwhile.
         if crash.is_none() || self.has_real_stores {
             member.stop().await;
             close_store(&log);
@@ -358,7 +358,7 @@ impl Group {
         let Some(node) = self.nodes.get_mut(&id) else { return };
         let member = node.member.clone();
         let to_do = node.log.to_do.clone();
-        node.member.flush_journal();
+        node.member.flush_raft_log();
         node.tasks.spawn(async move { member.clean(&to_do).await });
     }
 

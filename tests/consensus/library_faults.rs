@@ -59,7 +59,7 @@ impl Trio {
     }
 
     fn vote(&self, id: u64) -> Vote {
-        self.member(id).storage.journal.lock().vote().unwrap()
+        self.member(id).storage.raft_log.lock().vote().unwrap()
     }
 
     fn last(&self, id: u64) -> LogId {
@@ -119,7 +119,7 @@ impl Trio {
     fn flushed_follower(&mut self) -> Machine {
         let storage = &self.member(self.follower).storage;
         storage.log.flush().unwrap();
-        storage.journal.lock().flush().unwrap();
+        storage.raft_log.lock().flush().unwrap();
         self.group.machines[&self.follower].after(Crash::PowerCut, &mut self.group.random)
     }
 
@@ -151,7 +151,7 @@ impl Trio {
 
     fn snapshot(&self, vote: Vote, last: LogId) -> Request {
         let storage = &self.member(self.follower).storage;
-        let last_membership = storage.journal.lock().membership_at(Some(last));
+        let last_membership = storage.raft_log.lock().membership_at(Some(last));
         let meta = SnapshotMeta { last_log_id: Some(last), last_membership };
         Request::Start(vote, meta, LogStart(storage.log.end()))
     }
@@ -173,7 +173,7 @@ impl Trio {
     }
 
     fn removed(&self, id: u64) -> Option<LogId> {
-        self.member(id).storage.journal.lock().removed()
+        self.member(id).storage.raft_log.lock().removed()
     }
 }
 

@@ -126,7 +126,7 @@ impl Net {
                     piece.start >= log.start()
                         && stored.is_none_or(|bytes| crc32fast::hash(&bytes) != piece.checksum)
                 };
-                let is_current = member.storage.journal.lock().vote() == Some(rpc.vote);
+                let is_current = member.storage.raft_log.lock().vote() == Some(rpc.vote);
                 if is_current && pieces(request).iter().any(lacks) {
                     self.problems.push(format!("member {id} confirms what it has not stored"));
                 }

@@ -390,11 +390,11 @@ fn a_leader_stops_flushing_each_entry_when_the_other_copy_is_back() {
     with_pair(async |mut pair| {
         let member = pair.group.leader().unwrap().member.clone();
         leave_alone(&mut pair).await;
-        assert!(member.storage.journal.lock().is_alone());
+        assert!(member.storage.raft_log.lock().is_alone());
         pair.group.start([pair.follower]).await.unwrap();
         pair.group.until_whole().await.unwrap();
         sleep(pair.group.heartbeat * 3).await;
-        assert!(!member.storage.journal.lock().is_alone());
+        assert!(!member.storage.raft_log.lock().is_alone());
     });
 }
 
@@ -406,7 +406,7 @@ fn a_whole_pair_needs_no_controller_even_after_a_power_cut() {
         for id in 0..2 {
             let node = &group.nodes[&id];
             node.log.flush().unwrap();
-            node.member.storage.journal.lock().flush().unwrap();
+            node.member.storage.raft_log.lock().flush().unwrap();
             group.stop(id, Some(Crash::PowerCut)).await;
         }
         group.start(0..2).await.unwrap();

@@ -1,7 +1,7 @@
-//! Runs the tests that the Raft library has for its storage on journal and state machine.
+//! Runs the tests that the Raft library has for its storage on Raft log and state machine.
 //!
-//! Ten of them do not apply. Seven remove entries that the journal does not have, or leave holes. The
-//! journal refuses that, because only a snapshot says where the commit log ends after such an entry. Three
+//! Ten of them do not apply. Seven remove entries that the Raft log does not have, or leave holes. The
+//! Raft log refuses that, because only a snapshot says where the commit log ends after such an entry. Three
 //! expect a snapshot of all applied entries, whereas here it only replaces those of deleted files.
 
 use std::sync::Arc;
@@ -11,8 +11,8 @@ use openraft::entry::RaftEntry;
 use openraft::testing::log::{StoreBuilder, Suite};
 use openraft::vote::leader_id_std::CommittedLeaderId;
 use parking_lot::Mutex;
-use rmq_consensus::journal::Journal;
 use rmq_consensus::machine::Machine;
+use rmq_consensus::raft_log::RaftLog;
 use rmq_consensus::storage::{LogStore, Storage};
 use rmq_consensus::types::{Entry, LogId, Types};
 use rmq_store::FlushMode;
@@ -32,7 +32,7 @@ impl StoreBuilder<Types, LogStore, Machine> for Empty {
         let settings = SimSettings::open(&disk, Role::Member, None, Arc::default(), to_do).unwrap();
         let storage = Arc::new(Storage {
             member: 0,
-            journal: Mutex::new(Journal::open(Arc::new(disk), "/consensus".into(), 8).unwrap()),
+            raft_log: Mutex::new(RaftLog::open(Arc::new(disk), "/consensus".into(), 8).unwrap()),
             log: Arc::new(log),
             settings: Arc::new(settings),
             applied: 0.into(),
@@ -48,7 +48,7 @@ impl StoreBuilder<Types, LogStore, Machine> for Empty {
     }
 }
 
-/// Defines tests whose first entry has the index `$first`. The journal gets those before it.
+/// Defines tests whose first entry has the index `$first`. The Raft log gets those before it.
 macro_rules! library_tests {
     ($first:literal: $($name:ident)*) => {$(
         #[tokio::test(start_paused = true)]
@@ -63,7 +63,7 @@ async fn with_entries(count: u64) -> (LogStore, Machine) {
     let ((), log, machine) = Empty.build().await.unwrap();
     for index in 0..count {
         let id = LogId { leader_id: CommittedLeaderId { term: 0 }, index };
-        log.0.journal.lock().append(&Entry::new_blank(id)).unwrap();
+        log.0.raft_log.lock().append(&Entry::new_blank(id)).unwrap();
     }
     (log, machine)
 }

@@ -61,7 +61,7 @@ async fn end_doubt<D: Dial>(member: &Member, dial: D, mut members: BTreeMap<Memb
     let dial = Locating { dial, addresses: member.addresses.clone() };
 
     // The members according to the Raft log are newer than those in the configuration.
-    let known = member.storage.journal.lock().latest_membership();
+    let known = member.storage.raft_log.lock().latest_membership();
     if known.log_id().is_some() {
         members = known.nodes().map(|(id, node)| (*id, node.addr.clone())).collect();
     }
@@ -197,8 +197,8 @@ async fn is_copy(member: &Member, other: &Progress, peer: &mut impl Peer) -> boo
 /// Whether this member has lost at most its unflushed entries. It then has every entry that it has
 /// reported to a witness.
 fn has_intact_disk(member: &Member) -> bool {
-    let journal = member.storage.journal.lock();
-    journal.loss().is_none() && !journal.is_vote_lost() && journal.last().is_some()
+    let raft_log = member.storage.raft_log.lock();
+    raft_log.loss().is_none() && !raft_log.is_vote_lost() && raft_log.last().is_some()
 }
 
 /// The number of members that can help to elect one of themselves. A witness counts only at first: it
@@ -245,7 +245,7 @@ fn end_if_caught_up(
 
     let now = member.progress();
     if !now.leads {
-        member.storage.trim_log(&member.storage.journal.lock())?;
+        member.storage.trim_log(&member.storage.raft_log.lock())?;
         member.has_orphans.store(false, Ordering::Relaxed);
         member.end_recovery();
     }
@@ -279,7 +279,7 @@ async fn lead_if_most_complete(
 
     // A damaged member objects if the best log lacks its committed messages. Members with longer commit
     // logs agree first, so that an objection holds the other members back.
-    let is_damaged = member.storage.journal.lock().loss().is_some();
+    let is_damaged = member.storage.raft_log.lock().loss().is_some();
     let objects = is_damaged && member.storage.committed_end() > best.log_end;
     let may_object = |other: &Progress| {
         other.doubt == Doubt::MayLack && other.log_end > best.log_end.max(now.log_end)

@@ -37,17 +37,17 @@ impl Storage {
     /// Appends a piece that the leader `vote` copies to this member.
     pub fn take_copy(&self, vote: Vote, piece: &Piece) -> io::Result<()> {
         let refuse = |reason| Err(io::Error::other(reason));
-        let mut journal = self.journal.lock();
-        if journal.last().is_some() {
+        let mut raft_log = self.raft_log.lock();
+        if raft_log.last().is_some() {
             return refuse(
                 "this member has messages of another group: move its store to a safe place, and give it an empty one",
             );
         }
-        if journal.vote().is_some_and(|saved| saved.leader_id.term > vote.leader_id.term) {
+        if raft_log.vote().is_some_and(|saved| saved.leader_id.term > vote.leader_id.term) {
             return refuse("another member leads");
         }
 
-        journal.set_older_messages()?;
+        raft_log.set_older_messages()?;
         if self.log.start() == self.log.end() && self.log.end() != piece.start {
             self.log.restart_at(piece.start)?;
         }

@@ -4,7 +4,7 @@
 //! a leader that lacks these entries. Three things break this promise:
 //! - With `ASYNC_FLUSH`, an entry counts as stored in the memory of a majority, and the machine is
 //!   restarted.
-//! - Files are damaged or missing (`journal/opening.rs`).
+//! - Files are damaged or missing (`raft_log/opening.rs`).
 //! - The disk is replaced, or restored from a copy. Then the vote is gone, too.
 //!
 //! Such a member is in doubt until it has caught up (`catch_up.rs`).

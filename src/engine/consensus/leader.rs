@@ -193,7 +193,7 @@ async fn commit_blank_entry(member: &Member, term: u64) {
 async fn propose_orphans(member: &Member, term: u64) -> io::Result<()> {
     let storage = &member.storage;
     let log = &member.storage.log;
-    let mut start = storage.journal.lock().log_end();
+    let mut start = storage.raft_log.lock().log_end();
     let has_orphans = member.has_orphans.load(Ordering::Relaxed) || start < storage.committed_end();
     while has_orphans && start < log.end() {
         let piece = if start < log.start() {
@@ -233,7 +233,7 @@ async fn allow_elections(member: &Member) -> Infallible {
 /// accepted the loss of the missing members.
 fn waits_for_settings(member: &Member) -> bool {
     let lacks_settings =
-        member.storage.journal.lock().lacks_settings() || !member.storage.settings.is_complete();
+        member.storage.raft_log.lock().lacks_settings() || !member.storage.settings.is_complete();
     lacks_settings && member.voters().len() > 1 && !member.is_recovering()
 }
 
@@ -282,9 +282,9 @@ async fn offer_leadership(member: &Member) -> Infallible {
 /// Removes what this member has written, but not proposed. In a later term, that is up to the next
 /// leader, which can be this member again.
 fn cut_unproposed(member: &Member, term: u64) -> io::Result<()> {
-    let journal = member.storage.journal.lock();
-    let is_current = journal.vote().is_some_and(|vote| vote.leader_id.term == term);
-    if is_current { member.storage.trim_log(&journal) } else { Ok(()) }
+    let raft_log = member.storage.raft_log.lock();
+    let is_current = raft_log.vote().is_some_and(|vote| vote.leader_id.term == term);
+    if is_current { member.storage.trim_log(&raft_log) } else { Ok(()) }
 }
 
 /// Waits until a majority has been silent for longer than a stall. This member would wait forever for its

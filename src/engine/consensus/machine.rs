@@ -42,17 +42,18 @@ impl Machine {
     /// Continues after the entries that are known to be applied. The others are applied again once
     /// the group confirms that they are committed.
     pub fn new(storage: Arc<Storage>) -> io::Result<Self> {
-        let mut journal = storage.journal.lock();
-        let removed = journal.removed();
-        let start = journal.removed_end();
-        let snapshot = removed.map(|last| snapshot_at(last, journal.membership_at(removed), start));
-        let (applied, end) = journal.applied();
-        let membership = journal.membership_at(applied);
-        journal.committed = applied;
-        if journal.lacks_settings() {
+        let mut raft_log = storage.raft_log.lock();
+        let removed = raft_log.removed();
+        let start = raft_log.removed_end();
+        let snapshot =
+            removed.map(|last| snapshot_at(last, raft_log.membership_at(removed), start));
+        let (applied, end) = raft_log.applied();
+        let membership = raft_log.membership_at(applied);
+        raft_log.committed = applied;
+        if raft_log.lacks_settings() {
             storage.settings.note_missed_entries();
         }
-        drop(journal);
+        drop(raft_log);
         storage.log.commit(end);
         Ok(Self { storage, applied, membership, snapshot })
     }
@@ -60,14 +61,14 @@ impl Machine {
     /// Adopts the settings of an entry, unless this member has proposed it or applied it before: then it
     /// may have newer ones already.
     async fn adopt(&self, id: LogId, content: Vec<u8>) {
-        let Storage { journal, settings, led, .. } = &*self.storage;
-        let lacks_settings = journal.lock().lacks_settings();
+        let Storage { raft_log, settings, led, .. } = &*self.storage;
+        let lacks_settings = raft_log.lock().lacks_settings();
         let completes = lacks_settings && settings.is_all(&content);
-        let is_known = !lacks_settings && journal.lock().has_settings_of(id);
+        let is_known = !lacks_settings && raft_log.lock().has_settings_of(id);
         if !is_known && led.load(Ordering::Acquire) != id.leader_id.term {
             settings.adopt(content).await;
         }
-        journal.lock().has_all_settings |= completes;
+        raft_log.lock().has_all_settings |= completes;
         self.storage.record_applied(id);
     }
 
@@ -76,9 +77,9 @@ impl Machine {
     /// a crash in between, the member knows that it lacks entries.
     fn continue_after(&self, last: LogId, end: PhysicalOffset) -> io::Result<()> {
         let log = &self.storage.log;
-        let mut journal = self.storage.journal.lock();
-        let is_copied = journal.has_older_messages() && log.end() == end;
-        if is_copied || log.committed() >= Some(end) || journal.contains(Some(last))? {
+        let mut raft_log = self.storage.raft_log.lock();
+        let is_copied = raft_log.has_older_messages() && log.end() == end;
+        if is_copied || log.committed() >= Some(end) || raft_log.contains(Some(last))? {
             // Nobody sends these messages again.
             log.flush()?;
             log.commit(end);
@@ -86,30 +87,30 @@ impl Machine {
             log.restart_at(end)?;
         }
 
-        journal.skip_settings_to(last)?;
-        if journal.lacks_settings() {
+        raft_log.skip_settings_to(last)?;
+        if raft_log.lacks_settings() {
             self.storage.settings.note_missed_entries();
         }
-        journal.committed = Some(last);
-        journal.remove_to(last, end)
+        raft_log.committed = Some(last);
+        raft_log.remove_to(last, end)
     }
 
     /// Makes a snapshot that replaces the entries of deleted commit log files.
     fn take_snapshot(&mut self) -> io::Result<Option<SnapshotOf>> {
-        let journal = self.storage.journal.lock();
+        let raft_log = self.storage.raft_log.lock();
         let saved = if self.storage.settings.is_saved() {
             self.applied
         } else {
-            self.applied.min(journal.applied().0)
+            self.applied.min(raft_log.applied().0)
         };
 
         let known = self.snapshot.as_ref().and_then(|snapshot| snapshot.meta.last_log_id);
-        let removable = journal.last_removable(self.storage.log.start(), saved)?;
+        let removable = raft_log.last_removable(self.storage.log.start(), saved)?;
         if removable > known
             && let Some(last) = removable
         {
-            let start = journal.end_after(last.index)?;
-            self.snapshot = Some(snapshot_at(last, journal.membership_at(Some(last)), start));
+            let start = raft_log.end_after(last.index)?;
+            self.snapshot = Some(snapshot_at(last, raft_log.membership_at(Some(last)), start));
         }
         Ok(self.snapshot.clone())
     }

@@ -137,7 +137,7 @@ impl Member {
             // New sends are held back now. Messages that are already written are committed before the
             // settings.
             let written = self.storage.log.end();
-            while self.storage.journal.lock().log_end() < written {
+            while self.storage.raft_log.lock().log_end() < written {
                 tokio::time::sleep(PROPOSAL_CHECK).await;
             }
             self.raft.client_write(settings).await.map_err(not_now)?;

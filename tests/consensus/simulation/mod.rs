@@ -241,7 +241,7 @@ impl History {
         match (fault, group.nodes.get(&id)) {
             (PowerCut, Some(node))
                 if node.member.storage.flush == FlushMode::Sync
-                    || node.member.storage.journal.lock().is_alone() =>
+                    || node.member.storage.raft_log.lock().is_alone() =>
             {
                 group.stop(id, Some(Crash::PowerCut)).await;
             }

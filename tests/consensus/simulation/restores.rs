@@ -6,7 +6,7 @@
 //! - A restored broker is *informed* if, in its first seconds, it reaches the other broker, or a witness
 //!   that knows an entry which the backup lacks. So is one whose backup has all entries of the other broker.
 //!   While every restore is informed, no acknowledged message is lost, and no broker stops. The pair needs
-//!   `cluster recover` only if no copy is left of some entry, or after a power cut has torn a journal.
+//!   `cluster recover` only if no copy is left of some entry, or after a power cut has torn a Raft log.
 //! - After any other restore, also that of a controller, two logs can arise. No broker then removes a
 //!   message that it knows to be committed. When they meet, at most one broker stops, and those that run
 //!   have the same log and keep one leader.
@@ -18,8 +18,8 @@ use std::time::Duration;
 use rand::RngExt;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rmq_consensus::doubt::Doubt;
-use rmq_consensus::journal::Journal;
 use rmq_consensus::local::LocalLog;
+use rmq_consensus::raft_log::RaftLog;
 use rmq_consensus::types::LogId;
 use rmq_store::FlushMode;
 use tokio::time::sleep;
@@ -260,8 +260,8 @@ impl History {
     fn stored_messages(&mut self, disk: &MemDisk) -> BTreeSet<u64> {
         let copy = MemDisk::from_image(&disk.image(Crash::Kill, &mut self.group.random));
         let log = FileLog::open(&copy, 0).unwrap();
-        let journal = Journal::open(Arc::new(copy), "/group".into(), self.group.per_file).unwrap();
-        let Some((_, end)) = journal.last_before(log.end()).unwrap() else {
+        let raft_log = RaftLog::open(Arc::new(copy), "/group".into(), self.group.per_file).unwrap();
+        let Some((_, end)) = raft_log.last_before(log.end()).unwrap() else {
             return BTreeSet::new();
         };
         records(&content(&log, log.start()..end), 0).map(|(id, _)| id).collect()

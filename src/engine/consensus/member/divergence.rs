@@ -9,10 +9,10 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::Member;
-use crate::journal::Journal;
 use crate::network::disputes::Dispute;
 use crate::pair::local_witness;
 use crate::peers::Request;
+use crate::raft_log::RaftLog;
 use crate::types::{Entry, LogId, MemberId, Vote};
 
 /// Why a member has stopped, and does not start again.
@@ -32,16 +32,16 @@ impl Member {
             Request::Start(vote, ..) => *vote,
             _ => return false,
         };
-        let journal = self.storage.journal.lock();
+        let raft_log = self.storage.raft_log.lock();
         // The library itself rejects the leader of an earlier term.
-        if journal.vote().is_some_and(|saved| saved > vote) {
+        if raft_log.vote().is_some_and(|saved| saved > vote) {
             return false;
         }
 
-        let is_of_other_log = |id: &LogId| self.is_of_other_log(&journal, *id);
+        let is_of_other_log = |id: &LogId| self.is_of_other_log(&raft_log, *id);
         // An entry that cannot be read proves nothing, and the library reports the error.
         let differs = |entry: &Entry| {
-            is_of_other_log(&entry.log_id) || journal.has_other_piece(entry).unwrap_or(false)
+            is_of_other_log(&entry.log_id) || raft_log.has_other_piece(entry).unwrap_or(false)
         };
         let has_other_entries = match request {
             Request::Append(rpc) => {
@@ -49,36 +49,36 @@ impl Member {
                     || rpc.entries.iter().any(differs)
             }
             Request::Start(_, meta, _) => meta.last_log_id.is_some_and(|last| {
-                is_of_other_log(&last) || self.was_committed_without_vote(&journal, last)
+                is_of_other_log(&last) || self.was_committed_without_vote(&raft_log, last)
             }),
             _ => false,
         };
-        let is_evidence = has_other_entries || is_second_leader(&journal, vote);
+        let is_evidence = has_other_entries || is_second_leader(&raft_log, vote);
         // Once a request has shown another log, all later requests with the same vote are refused
         // too.
         self.disputes.judge_leader(vote, is_evidence)
     }
 
     /// Whether a log with the entry `id` lacks an entry that this member knows to be committed.
-    fn is_of_other_log(&self, journal: &Journal, id: LogId) -> bool {
-        let known = journal.committed.max(self.visible_at_start);
-        let Some(committed) = known.max(journal.superseded_membership()) else { return false };
+    fn is_of_other_log(&self, raft_log: &RaftLog, id: LogId) -> bool {
+        let known = raft_log.committed.max(self.visible_at_start);
+        let Some(committed) = known.max(raft_log.superseded_membership()) else { return false };
         // Within one log, ids have the same order as their indexes.
         if id.cmp(&committed) != id.index.cmp(&committed.index) {
             return true;
         }
-        id.index <= committed.index && journal.has_other_id(id).unwrap_or(false)
+        id.index <= committed.index && raft_log.has_other_id(id).unwrap_or(false)
     }
 
     /// Whether this member has led with its local witness, and lacks the committed entry `id`. Every
     /// majority contains such a member. Only this shows the other log when its older entries are deleted.
-    fn was_committed_without_vote(&self, journal: &Journal, id: LogId) -> bool {
-        let stored = journal.latest_membership();
+    fn was_committed_without_vote(&self, raft_log: &RaftLog, id: LogId) -> bool {
+        let stored = raft_log.latest_membership();
         let [voters] = &stored.membership().get_joint_config()[..] else { return false };
         let own_id = Some(self.storage.member);
         voters.iter().any(|voter| local_witness::host_of(*voter) == own_id)
             && self.storage.led.load(Ordering::Acquire) > 0
-            && Some(id) > journal.last()
+            && Some(id) > raft_log.last()
     }
 
     /// The members whose logs have diverged from the log of this member.
@@ -94,7 +94,7 @@ impl Member {
             self.disputes.until_refusal().await;
             for dispute in self.disputes.all() {
                 if self.must_yield(&dispute).await {
-                    if let Err(error) = self.storage.journal.lock().set_diverged() {
+                    if let Err(error) = self.storage.raft_log.lock().set_diverged() {
                         tracing::error!(%error, "this member cannot save that its log has diverged");
                     }
                     self.dismiss(DIVERGED.to_owned());
@@ -133,9 +133,9 @@ impl Member {
 }
 
 /// Two leaders of one term give the same ids to different entries.
-fn is_second_leader(journal: &Journal, vote: Vote) -> bool {
+fn is_second_leader(raft_log: &RaftLog, vote: Vote) -> bool {
     let term = vote.leader_id.term;
     let is_other = |saved: Vote| saved.committed && saved.leader_id.term == term && saved != vote;
-    journal.last().is_some_and(|last| last.leader_id.term == term)
-        && journal.vote().is_some_and(is_other)
+    raft_log.last().is_some_and(|last| last.leader_id.term == term)
+        && raft_log.vote().is_some_and(is_other)
 }

@@ -23,8 +23,8 @@ use tokio::time::Instant;
 
 use super::Member;
 use crate::doubt::{Doubt, Progress};
-use crate::journal::Journal;
 use crate::pair::{is_witness, local_witness};
+use crate::raft_log::RaftLog;
 use crate::types::{LogId, MemberId};
 use rmq_util::tasks::join_all;
 
@@ -77,12 +77,12 @@ struct Sources {
 
 impl Inquiry {
     /// A member without entries is in doubt, and has nothing to compare.
-    pub(super) fn new(journal: &Journal) -> Self {
+    pub(super) fn new(raft_log: &RaftLog) -> Self {
         let mut state =
             InquiryState { phase: Phase::Over, required: None, preferred: None, reporting_term: 0 };
-        if journal.last().is_some() {
+        if raft_log.last().is_some() {
             state.phase = Phase::FirstRound;
-            state.required = journal.required_entry();
+            state.required = raft_log.required_entry();
         }
         Self { state: Mutex::new(state), first_round: Notify::new() }
     }
@@ -221,7 +221,7 @@ impl Member {
 
     /// Whether the inquiry allows this member to stand for election.
     pub(crate) fn has_all_known_entries(&self) -> bool {
-        self.inquiry.is_over() || self.inquiry.allows(self.storage.journal.lock().last())
+        self.inquiry.is_over() || self.inquiry.allows(self.storage.raft_log.lock().last())
     }
 
     /// Lets the Raft library begin elections, or forbids that.
@@ -232,13 +232,13 @@ impl Member {
     }
 
     fn saved_term(&self) -> u64 {
-        self.storage.journal.lock().vote().map_or(0, |vote| vote.leader_id.term)
+        self.storage.raft_log.lock().vote().map_or(0, |vote| vote.leader_id.term)
     }
 
     /// The members, and the witnesses of all controllers: the group may have had any of them since.
     fn sources(&self) -> Sources {
         let own_id = self.storage.member;
-        let stored = self.storage.journal.lock().latest_membership();
+        let stored = self.storage.raft_log.lock().latest_membership();
         let mut addresses: BTreeMap<MemberId, String> =
             stored.nodes().map(|(id, node)| (*id, node.addr.clone())).collect();
         for (id, address) in self.addresses.announced.lock().iter() {
@@ -252,7 +252,7 @@ impl Member {
     }
 
     fn record_first_response(&self, response: &Progress, sources: &Sources, term_at_start: u64) {
-        let own_last = self.storage.journal.lock().last();
+        let own_last = self.storage.raft_log.lock().last();
         let Some(entry) = response.last.filter(|last| Some(*last) > own_last) else { return };
         tracing::info!(
             source = response.member,
@@ -290,7 +290,7 @@ impl Member {
         }
 
         let lost = self.lost.lock().clone();
-        let mut newest = self.storage.journal.lock().last();
+        let mut newest = self.storage.raft_log.lock().last();
         for (id, response) in latest {
             let is_kept_copy = sources.copies.contains(id) && !lost.contains(id);
             if is_kept_copy || (is_witness(*id) && !is_recovering) {
@@ -330,9 +330,9 @@ impl Member {
 
     /// Saves the required entry while this member lacks it. The next round repeats a save that has failed.
     fn save_required_entry(&self) {
-        let mut journal = self.storage.journal.lock();
-        let required = self.inquiry.get().required.filter(|entry| Some(*entry) > journal.last());
-        if let Err(error) = journal.set_required_entry(required) {
+        let mut raft_log = self.storage.raft_log.lock();
+        let required = self.inquiry.get().required.filter(|entry| Some(*entry) > raft_log.last());
+        if let Err(error) = raft_log.set_required_entry(required) {
             tracing::warn!(%error, "this member cannot save which entries it lacks");
         }
     }

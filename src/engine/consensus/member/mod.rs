@@ -29,7 +29,6 @@ use self::inquiry::Inquiry;
 pub use self::majority::LONGEST_STALL;
 pub(super) use self::requests::STORE_IS_COPY;
 use super::doubt::{Doubt, Progress};
-use super::journal::Complete;
 use super::local::{Scope, Work};
 use super::machine::{LogStart, Machine};
 use super::network::addresses::{Addresses, Locating, progress_of};
@@ -39,6 +38,7 @@ use super::network::probes;
 use super::network::{Network, STORE_TIMEOUT, WithWitnesses};
 use super::pair::copies::{AloneRules, CopyTracker};
 use super::peers::Dial;
+use super::raft_log::Complete;
 use super::storage::{LogStore, Storage};
 use super::types::timing::Timing;
 use super::types::{Change, Entry, LogId, MemberId, StoredMembership, Types, Vote};
@@ -95,14 +95,14 @@ pub struct Member {
 impl Member {
     /// Makes the Raft log and the commit log consistent with each other, and starts the member.
     pub async fn start(storage: Storage, dial: impl Dial, timing: Timing) -> io::Result<Self> {
-        if storage.journal.lock().has_diverged() {
+        if storage.raft_log.lock().has_diverged() {
             return Err(io::Error::other(divergence::DIVERGED));
         }
 
         let doubt = reconcile::run(&storage)?;
-        let inquiry = Inquiry::new(&storage.journal.lock());
+        let inquiry = Inquiry::new(&storage.raft_log.lock());
         let visible_at_start = storage.last_visible_entry()?;
-        let has_orphans = storage.journal.lock().loss().is_some().into();
+        let has_orphans = storage.raft_log.lock().loss().is_some().into();
         let storage = Arc::new(storage);
 
         let config = Arc::new(raft_config(timing)?);
@@ -111,7 +111,7 @@ impl Member {
         let addresses = Arc::new(Addresses::of(storage.member));
         // In controller mode, members announce their addresses, and configured addresses must not
         // apply.
-        if storage.journal.lock().pair().is_some() {
+        if storage.raft_log.lock().pair().is_some() {
             addresses.configured.get_or_init(BTreeMap::new);
         }
         let dial = Locating { dial, addresses: addresses.clone() };
@@ -192,13 +192,13 @@ impl Member {
         }
 
         // The Raft log is locked while the disk hangs.
-        let journal = self.storage.journal.try_lock_for(self.timing.heartbeat);
-        let lacks_settings = journal.as_ref().is_some_and(|journal| journal.lacks_settings());
+        let raft_log = self.storage.raft_log.try_lock_for(self.timing.heartbeat);
+        let lacks_settings = raft_log.as_ref().is_some_and(|raft_log| raft_log.lacks_settings());
         let missing =
-            journal.as_ref().and_then(|journal| self.inquiry.missing_entry(journal.last()));
+            raft_log.as_ref().and_then(|raft_log| self.inquiry.missing_entry(raft_log.last()));
         let has_leader = self.raft.server_metrics().borrow_watched().current_leader.is_some();
 
-        let reason = match journal.as_ref().and_then(|journal| journal.loss()) {
+        let reason = match raft_log.as_ref().and_then(|raft_log| raft_log.loss()) {
             None if self.doubt() != Doubt::None => Some("it is new, or may have lost entries"),
             None if missing.is_some() && !has_leader => Some(LACKS_KNOWN_ENTRIES),
             None if lacks_settings || !self.storage.settings.is_complete() => {
@@ -255,7 +255,7 @@ impl Member {
     pub fn set_doubt(&self, doubt: Doubt) {
         if doubt == Doubt::None
             && let Err(error) =
-                reconcile::save_complete(&self.storage, &mut self.storage.journal.lock())
+                reconcile::save_complete(&self.storage, &mut self.storage.raft_log.lock())
         {
             tracing::error!(%error, "this member cannot vote yet");
             return;
@@ -266,8 +266,8 @@ impl Member {
 
     /// Whether this member has entries, and has not caught up since it found its files to be copies.
     pub(super) fn is_copy(&self) -> bool {
-        let journal = self.storage.journal.lock();
-        journal.is_vote_lost() && journal.last().is_some()
+        let raft_log = self.storage.raft_log.lock();
+        raft_log.is_vote_lost() && raft_log.last().is_some()
     }
 
     /// Asks the others for their votes now.
@@ -286,7 +286,7 @@ impl Member {
             (metrics.state == ServerState::Leader, metrics.vote.leader_id.term)
         };
 
-        let last = self.storage.journal.lock().last();
+        let last = self.storage.raft_log.lock().last();
         let doubt = match (self.doubt(), self.inquiry.missing_entry(last)) {
             // A member in doubt that has this entry must not wait for an election among the others.
             (Doubt::None, Some(entry)) => Doubt::VotesFrom(Some(entry)),
@@ -309,12 +309,12 @@ impl Member {
         // A vote for itself is one that no other member gets.
         let vote = Vote::new(term, self.storage.member);
         let request = {
-            let journal = self.storage.journal.lock();
+            let raft_log = self.storage.raft_log.lock();
             // Ignores the lease of the saved leader, which the library renews at each start.
             VoteRequest {
                 vote,
-                last_log_id: journal.last(),
-                leadership_transfer_from: journal.vote(),
+                last_log_id: raft_log.last(),
+                leadership_transfer_from: raft_log.vote(),
             }
         };
         self.raft.vote(request).await.map_err(io::Error::other)?;
@@ -344,9 +344,9 @@ impl Member {
         }
 
         let has_old = {
-            let journal = self.storage.journal.lock();
-            start > journal.removed_end()
-                && journal.last_removable(start, applied).map_or(true, |last| last.is_some())
+            let raft_log = self.storage.raft_log.lock();
+            start > raft_log.removed_end()
+                && raft_log.last_removable(start, applied).map_or(true, |last| last.is_some())
         };
         if has_old && let Err(error) = self.remove_old(to_do).await {
             tracing::warn!(%error, "old entries stay in the journal");
@@ -354,10 +354,12 @@ impl Member {
     }
 
     /// Flushes the Raft log, without waiting for the disk.
-    pub fn flush_journal(&self) {
-        let journal = self.storage.journal.lock();
-        let Some(file) = journal.unflushed_file(self.storage.flush_mode(&journal)) else { return };
-        drop(journal);
+    pub fn flush_raft_log(&self) {
+        let raft_log = self.storage.raft_log.lock();
+        let Some(file) = raft_log.unflushed_file(self.storage.flush_mode(&raft_log)) else {
+            return;
+        };
+        drop(raft_log);
         self.storage.flusher.run(Box::new(move || {
             if let Err(error) = file.sync_data() {
                 tracing::warn!(%error, "the journal is not flushed");
@@ -394,7 +396,7 @@ impl Member {
         let membership = Membership::new(vec![voters], nodes).map_err(io::Error::other)?;
 
         // The entry comes from a leader that does not exist: no member has this number.
-        let term = self.storage.journal.lock().vote().map_or(0, |vote| vote.leader_id.term + 1);
+        let term = self.storage.raft_log.lock().vote().map_or(0, |vote| vote.leader_id.term + 1);
         let vote = Vote::new_committed(term, MemberId::MAX);
         if self.storage.has_older_messages() {
             let last_membership = StoredMembership::new(Some(first), membership);
@@ -419,7 +421,7 @@ impl Member {
         meta: SnapshotMetaOf<Types>,
         start: LogStart,
     ) -> io::Result<SnapshotResponse<Types>> {
-        self.storage.journal.lock().know_membership(meta.last_membership.clone());
+        self.storage.raft_log.lock().know_membership(meta.last_membership.clone());
         let snapshot = Snapshot { meta, snapshot: start };
         self.raft.install_full_snapshot(vote, snapshot).await.map_err(io::Error::other)
     }
@@ -431,9 +433,9 @@ impl Member {
             self.storage.record_applied(applied);
         }
 
-        let mut journal = self.storage.journal.lock();
+        let mut raft_log = self.storage.raft_log.lock();
         if self.doubt() == Doubt::None
-            && let Err(error) = journal.set_complete(Complete::OnDisk)
+            && let Err(error) = raft_log.set_complete(Complete::OnDisk)
         {
             tracing::warn!(%error, "the journal did not close well");
         }

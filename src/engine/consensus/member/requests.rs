@@ -101,7 +101,7 @@ impl Member {
     /// of that leader. The candidate stands in the next term, and a term has only one leader.
     fn with_former_leader(&self, mut rpc: VoteRequest<Types>) -> VoteRequest<Types> {
         if let Some(former) = &mut rpc.leadership_transfer_from
-            && let Some(saved) = self.storage.journal.lock().vote()
+            && let Some(saved) = self.storage.raft_log.lock().vote()
             && saved.leader_id.term == former.leader_id.term
         {
             *former = saved;
@@ -147,9 +147,9 @@ impl Member {
         if piece_of(entry).is_none_or(Piece::is_intact) {
             return true;
         }
-        let journal = self.storage.journal.lock();
+        let raft_log = self.storage.raft_log.lock();
         let id = Some(entry.log_id);
-        id <= journal.removed() || journal.contains(id).unwrap_or(false)
+        id <= raft_log.removed() || raft_log.contains(id).unwrap_or(false)
     }
 }
 

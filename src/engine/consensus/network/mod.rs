@@ -121,7 +121,7 @@ impl<P: Peer> Link<P> {
         let is_near = |end| storage.log.end().since(end) < SPARE_LAG;
         storage.flush == FlushMode::Async
             && storage.applied.load(Ordering::Relaxed) >= last.index
-            && storage.journal.lock().end_after(last.index).is_ok_and(is_near)
+            && storage.raft_log.lock().end_after(last.index).is_ok_and(is_near)
     }
 
     async fn call(&mut self, request: Request, timeout: Duration) -> Result<Response> {

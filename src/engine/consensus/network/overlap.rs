@@ -24,7 +24,7 @@ pub(super) async fn compare(
     previous: LogId,
     timeout: Duration,
 ) -> io::Result<Option<Response>> {
-    let Some(piece) = storage.journal.lock().last_piece_up_to(previous)? else { return Ok(None) };
+    let Some(piece) = storage.raft_log.lock().last_piece_up_to(previous)? else { return Ok(None) };
     let append = |prev_log_id, entries| {
         Request::Append(AppendEntriesRequest { vote, prev_log_id, entries, leader_commit: None })
     };

@@ -157,7 +157,7 @@ impl CopyTracker {
     }
 
     fn others(&self) -> OtherVoters {
-        let stored = self.storage.journal.lock().latest_membership();
+        let stored = self.storage.raft_log.lock().latest_membership();
         let members = stored.membership();
         let is_other = |id: &MemberId| !is_witness(*id) && *id != self.storage.member;
         let copies = Vec::from_iter(members.voter_ids().filter(is_other));
@@ -270,7 +270,7 @@ impl CopyTracker {
     }
 
     fn clearance(&self, witness: MemberId, vote: Vote, least: LogId) -> io::Result<Clearance> {
-        let leads = self.storage.journal.lock().vote() == Some(vote);
+        let leads = self.storage.raft_log.lock().vote() == Some(vote);
         if !leads || self.storage.closing.load(Ordering::Acquire) {
             return Err(replaced());
         }
@@ -325,7 +325,7 @@ impl CopyTracker {
 
     /// Whether the last change of the voters has ended, and the copy `id` has its last entry.
     pub(super) fn knows_final_voters(&self, number: u64, id: MemberId) -> bool {
-        let stored = self.storage.journal.lock().latest_membership();
+        let stored = self.storage.raft_log.lock().latest_membership();
         if stored.membership().get_joint_config().len() > 1 {
             return false;
         }
@@ -357,11 +357,11 @@ impl CopyTracker {
         let mut was_alone = false;
         loop {
             tokio::time::sleep(self.timing.heartbeat).await;
-            let journal = self.storage.journal.lock();
-            let vote = journal.vote();
-            let last = journal.last();
-            let flushes_all = journal.is_alone();
-            drop(journal);
+            let raft_log = self.storage.raft_log.lock();
+            let vote = raft_log.vote();
+            let last = raft_log.last();
+            let flushes_all = raft_log.is_alone();
+            drop(raft_log);
             let Some(leader) = vote.filter(|vote| vote.committed).map(|vote| vote.leader_id) else {
                 continue;
             };

@@ -31,40 +31,40 @@ impl Storage {
 
     /// Flushes the entries at least up to `least`, and returns the last flushed entry. Blocks.
     fn flush_from(&self, vote: Vote, least: LogId) -> io::Result<LogId> {
-        let journal = self.journal.lock();
-        let last = match journal.last() {
-            Some(last) if journal.vote() == Some(vote) => last,
+        let raft_log = self.raft_log.lock();
+        let last = match raft_log.last() {
+            Some(last) if raft_log.vote() == Some(vote) => last,
             _ => return Err(io::Error::other("this member no longer leads")),
         };
-        if self.flush_mode(&journal) == FlushMode::Sync
-            && let Some(flushed) = journal.confirmed().filter(|flushed| *flushed >= least)
+        if self.flush_mode(&raft_log) == FlushMode::Sync
+            && let Some(flushed) = raft_log.confirmed().filter(|flushed| *flushed >= least)
         {
             return Ok(flushed);
         }
 
-        let file = journal.last_file();
-        drop(journal);
+        let file = raft_log.last_file();
+        drop(raft_log);
         self.flush_to(Some(last), file.as_deref())?;
         Ok(last)
     }
 
     /// Flushes both logs, and records that this member flushes every entry from now on. Blocks.
     fn begin_alone(&self) -> io::Result<()> {
-        if self.journal.lock().is_alone() {
+        if self.raft_log.lock().is_alone() {
             return Ok(());
         }
         // Most of the work is done without the lock, for which heartbeats wait.
         self.log.flush()?;
-        let mut journal = self.journal.lock();
+        let mut raft_log = self.raft_log.lock();
         self.log.flush()?;
-        journal.set_alone(true)
+        raft_log.set_alone(true)
     }
 
     /// Returns to the configured flushes, without waiting for the disk.
     pub(super) fn end_alone(self: &Arc<Self>) {
         let storage = self.clone();
         self.flusher.run(Box::new(move || {
-            if let Err(error) = storage.journal.lock().set_alone(false) {
+            if let Err(error) = storage.raft_log.lock().set_alone(false) {
                 tracing::warn!(%error, "this member goes on flushing each entry");
             }
         }));

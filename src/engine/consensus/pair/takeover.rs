@@ -18,7 +18,7 @@ use crate::types::{Entry, LogId, MemberId, Types, Vote};
 impl Member {
     /// Whether this member of a pair is the only one that can lead without the members `lost`.
     pub(crate) fn is_last_copy(&self, lost: &BTreeSet<MemberId>) -> bool {
-        let is_pair = self.witness().is_some() || self.storage.journal.lock().pair().is_some();
+        let is_pair = self.witness().is_some() || self.storage.raft_log.lock().pair().is_some();
         if !is_pair {
             return false;
         }
@@ -65,16 +65,16 @@ impl Member {
 
     /// A request that appends `membership`, from a leader that does not exist.
     fn forced(&self, membership: Membership<MemberId, BasicNode>) -> AppendEntriesRequest<Types> {
-        let journal = self.storage.journal.lock();
-        let voted = journal.vote().map_or(0, |vote| vote.leader_id.term);
+        let raft_log = self.storage.raft_log.lock();
+        let voted = raft_log.vote().map_or(0, |vote| vote.leader_id.term);
         // A damaged Raft log can remember a membership whose entry it has lost.
-        let changed = journal.latest_membership().log_id().map_or(0, |id| id.leader_id.term);
+        let changed = raft_log.latest_membership().log_id().map_or(0, |id| id.leader_id.term);
         let term = voted.max(changed) + 1;
-        let index = journal.last().map_or(0, |last| last.index + 1);
+        let index = raft_log.last().map_or(0, |last| last.index + 1);
         let log_id = LogId { leader_id: CommittedLeaderId { term }, index };
         AppendEntriesRequest {
             vote: Vote::new_committed(term, MemberId::MAX),
-            prev_log_id: journal.last(),
+            prev_log_id: raft_log.last(),
             entries: vec![Entry { log_id, payload: EntryPayload::Membership(membership) }],
             leader_commit: None,
         }

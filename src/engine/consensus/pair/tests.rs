@@ -20,10 +20,10 @@ use tokio::time::{sleep, timeout};
 
 use super::copies::CopyTracker;
 use super::{Contact, FIRST_WITNESS};
-use crate::journal::Journal;
 use crate::local::{LocalLog, LocalSettings, Scope};
 use crate::peers::AppendResponse::{Conflict, Success};
 use crate::peers::Response;
+use crate::raft_log::RaftLog;
 use crate::storage::{FlushWork, Storage};
 use crate::types::timing::Timing;
 use crate::types::{Entry, LogId, Vote};
@@ -120,18 +120,18 @@ struct PairLeader {
 impl PairLeader {
     fn new(flush: FlushMode) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let mut journal = Journal::open(Arc::new(OsDisk), dir.path().join("group"), 16).unwrap();
-        journal.save_vote(vote()).unwrap();
+        let mut raft_log = RaftLog::open(Arc::new(OsDisk), dir.path().join("group"), 16).unwrap();
+        raft_log.save_vote(vote()).unwrap();
         let voters = BTreeSet::from([0, COPY, FIRST_WITNESS]);
         let payload = EntryPayload::Membership(Membership::new_with_defaults(vec![voters], []));
-        journal.append(&Entry { log_id: entry(0), payload }).unwrap();
+        raft_log.append(&Entry { log_id: entry(0), payload }).unwrap();
         for index in 1..=LAST {
-            journal.append(&Entry::new_blank(entry(index))).unwrap();
+            raft_log.append(&Entry::new_blank(entry(index))).unwrap();
         }
         let broker = Arc::new(EmptyBroker::default());
         let storage = Arc::new(Storage {
             member: 0,
-            journal: journal.into(),
+            raft_log: raft_log.into(),
             log: broker.clone(),
             settings: broker.clone(),
             led: TERM.into(),
@@ -211,7 +211,7 @@ async fn the_witness_learns_of_no_entry_that_the_leader_has_not_flushed() {
         let leader = PairLeader::new(flush);
         // Only with `SYNC_FLUSH` are confirmed entries on disk.
         let confirmed = if flush == FlushMode::Sync { 2 } else { LAST };
-        leader.storage.journal.lock().confirm(Some(entry(confirmed))).unwrap();
+        leader.storage.raft_log.lock().confirm(Some(entry(confirmed))).unwrap();
         *leader.broker.flushes_left.lock() = Some(0);
         leader.copy_confirms(LAST);
         assert_eq!(leader.report(3).await, Err(ErrorKind::StorageFull));
@@ -219,7 +219,7 @@ async fn the_witness_learns_of_no_entry_that_the_leader_has_not_flushed() {
         *leader.broker.flushes_left.lock() = Some(1);
         leader.lose_copy();
         assert_eq!(leader.report(3).await, Err(ErrorKind::StorageFull));
-        assert!(!leader.storage.journal.lock().is_alone());
+        assert!(!leader.storage.raft_log.lock().is_alone());
     }
 }
 
@@ -229,7 +229,7 @@ async fn a_leader_that_is_replaced_before_its_flush_reports_nothing() {
     leader.copy_confirms(3);
     let mut report = pin!(leader.report(3));
     assert_eq!(report.as_mut().now_or_never(), None);
-    leader.storage.journal.lock().save_vote(Vote::new(TERM + 1, COPY)).unwrap();
+    leader.storage.raft_log.lock().save_vote(Vote::new(TERM + 1, COPY)).unwrap();
     assert_eq!(report.await, Err(ErrorKind::Other));
     assert_eq!(leader.report(4).await, Err(ErrorKind::Other));
 }
@@ -260,7 +260,7 @@ async fn a_lone_leader_flushes_each_entry_until_the_copy_has_caught_up() {
     for index in [LAST - 1, LAST] {
         leader.copy_confirms(index);
         leader.watch_for(Duration::from_millis(200)).await;
-        assert_eq!(leader.storage.journal.lock().is_alone(), index < LAST);
+        assert_eq!(leader.storage.raft_log.lock().is_alone(), index < LAST);
     }
 }
 

@@ -38,10 +38,10 @@ use crate::config::start_error::{StartError, listen_address, not_bound};
 use crate::state::failover::addresses::MemberAddresses;
 use crate::state::failover::keys::{MemberKeys, SigningDial};
 use crate::state::failover::{GroupPlace, HeldRequests, group_timing};
-use rmq_consensus::journal::Journal;
 use rmq_consensus::leader::Leadership;
 use rmq_consensus::local::Work;
 use rmq_consensus::member::Member;
+use rmq_consensus::raft_log::RaftLog;
 use rmq_consensus::storage::Storage;
 use rmq_consensus::transport::MemberRouter;
 use rmq_consensus::{catch_up, leader};
@@ -68,17 +68,17 @@ const CONTROLLER_MODE_STORE: &str = "the store belongs to a group in controller 
 /// What a broker knows about its group before it opens its ports.
 pub(crate) struct JoinPlan {
     group: GroupMember,
-    journal: Journal,
+    raft_log: RaftLog,
     /// Only in controller mode.
     slot: Option<NodeSlot>,
 }
 
 impl JoinPlan {
     pub fn listed(config: &BrokerConfig, group: GroupMember) -> Result<Self, StartError> {
-        let journal = open_raft_log(config).map_err(failed)?;
-        match journal.pair() {
+        let raft_log = open_raft_log(config).map_err(failed)?;
+        match raft_log.pair() {
             Some(_) => Err(failed(CONTROLLER_MODE_STORE)),
-            None => Ok(Self { group, journal, slot: None }),
+            None => Ok(Self { group, raft_log, slot: None }),
         }
     }
 
@@ -88,12 +88,13 @@ impl JoinPlan {
         was_master: bool,
         on_wait: Option<oneshot::Sender<()>>,
     ) -> Result<Self, StartError> {
-        let mut journal = open_raft_log(&broker.config()).map_err(failed)?;
-        let slot = acquire_slot(broker, &mut journal, was_master, on_wait).await.map_err(failed)?;
+        let mut raft_log = open_raft_log(&broker.config()).map_err(failed)?;
+        let slot =
+            acquire_slot(broker, &mut raft_log, was_master, on_wait).await.map_err(failed)?;
         broker.registration.pair.get_or_init(|| slot.pair.clone());
         let group = slot.group(broker.config().ha_address());
         broker.live_config.set_role(BrokerRole::Slave, group.follower_id());
-        Ok(Self { group, journal, slot: Some(slot) })
+        Ok(Self { group, raft_log, slot: Some(slot) })
     }
 }
 
@@ -188,11 +189,11 @@ impl Joining {
     /// Starts the member, its server and its tasks on the current thread.
     async fn join(self) -> Result<(GroupPlace, Server, JoinSet<()>), StartError> {
         let Self { broker, join_plan, tls, clients, held, runtime, stop } = self;
-        let JoinPlan { group, journal, slot } = join_plan;
+        let JoinPlan { group, raft_log, slot } = join_plan;
         let config = broker.config();
         let (work_queue, work) = mpsc::unbounded_channel();
         let settings = BrokerSettings::watch(&broker, work_queue.clone());
-        let storage = storage_of(&broker, group.id, journal, &settings, work_queue.clone())?;
+        let storage = storage_of(&broker, group.id, raft_log, &settings, work_queue.clone())?;
 
         let timing = group_timing(&config);
         let acl = broker.acl.clone();
@@ -270,7 +271,7 @@ impl Joining {
 fn storage_of(
     broker: &Broker,
     member: u64,
-    journal: Journal,
+    raft_log: RaftLog,
     settings: &Arc<BrokerSettings>,
     work_queue: UnboundedSender<Work>,
 ) -> Result<Storage, StartError> {
@@ -278,7 +279,7 @@ fn storage_of(
     log.on_written(move |piece| drop(work_queue.send(Work::Written(piece))));
     Ok(Storage {
         member,
-        journal: Mutex::new(journal),
+        raft_log: Mutex::new(raft_log),
         log,
         settings: settings.clone(),
         applied: AtomicU64::default(),
@@ -293,18 +294,18 @@ fn storage_of(
 
 /// Opens the Raft log in the folder of the store. Only the owner can read it, since it contains the
 /// passwords of accounts.
-fn open_raft_log(config: &BrokerConfig) -> std::io::Result<Journal> {
+fn open_raft_log(config: &BrokerConfig) -> std::io::Result<RaftLog> {
     let dir = Path::new(config.root()).join(GROUP_DIR);
     std::fs::create_dir_all(&dir)?;
     platform::restrict_path(&dir)?;
-    let mut journal = Journal::open(Arc::new(OsDisk), dir, ENTRIES_PER_FILE)?;
+    let mut raft_log = RaftLog::open(Arc::new(OsDisk), dir, ENTRIES_PER_FILE)?;
 
     // This file is never replaced, so its creation time identifies the store.
     let mark = config.root().join(GROUP_MARKS_DIR).join("confirmed");
     if let Some(time) = platform::creation_time(&mark)? {
-        journal.note_identity(time)?;
+        raft_log.note_identity(time)?;
     }
-    Ok(journal)
+    Ok(raft_log)
 }
 
 /// Removes the Raft log of a broker that belongs to no group any more. Otherwise the broker would remove
@@ -336,7 +337,7 @@ async fn clean(
 /// Flushes the Raft log as often as the store flushes its commit log, until `stop` is true.
 async fn flush(member: Arc<Member>, mut stop: watch::Receiver<bool>) {
     while tokio::time::timeout(FLUSH_INTERVAL, stop.wait_for(|stop| *stop)).await.is_err() {
-        member.flush_journal();
+        member.flush_raft_log();
     }
 }
 

@@ -8,9 +8,9 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::controllers::ControllerResponse;
-use rmq_consensus::journal::PairIdentity;
 use rmq_consensus::member::Member;
 use rmq_consensus::pair::WitnessAt;
+use rmq_consensus::raft_log::PairIdentity;
 use rmq_protocol::bodies::pair::{RECOVERED_GROUP_FIELD, Standing, is_recovery_of};
 use rmq_protocol::frame::Frame;
 

@@ -22,8 +22,8 @@ use crate::state::failover::apache_epochs;
 use crate::state::failover::controllers::{ControllerResponse, Controllers};
 use crate::state::failover::keys::MemberKeys;
 use crate::state::failover::pair::Pair;
-use rmq_consensus::journal::{Journal, PairIdentity};
 use rmq_consensus::member::Member;
+use rmq_consensus::raft_log::{PairIdentity, RaftLog};
 use rmq_protocol::bodies::five::controller::Epoch;
 use rmq_protocol::bodies::pair::{Caller, MAX_MEMBERS, Rank, Standing, Welcome, is_recovery_of};
 use rmq_store::{GROUP_DIR, GroupLog};
@@ -63,21 +63,21 @@ impl NodeSlot {
 /// With `on_wait`, a broker that has to wait opens its client port, and then signals `on_wait`.
 pub async fn acquire_slot(
     broker: &Broker,
-    journal: &mut Journal,
+    raft_log: &mut RaftLog,
     was_master: bool,
     on_wait: Option<oneshot::Sender<()>>,
 ) -> io::Result<NodeSlot> {
     let controllers = Controllers::new(broker.registration.tls());
     let mut first_responses = Vec::new();
-    let identity = match journal.pair() {
+    let identity = match raft_log.pair() {
         Some(known) => {
             first_responses = check_identity(broker, &controllers, known).await?;
             known.clone()
         }
-        None if !journal.is_vote_lost() => return Err(io::Error::other(DLEDGER_STORE)),
+        None if !raft_log.is_vote_lost() => return Err(io::Error::other(DLEDGER_STORE)),
         None => {
-            let new_broker = NewBroker::new(broker, journal.is_new()?, was_master, on_wait)?;
-            new_broker.enrol(&controllers, journal).await?
+            let new_broker = NewBroker::new(broker, raft_log.is_new()?, was_master, on_wait)?;
+            new_broker.enrol(&controllers, raft_log).await?
         }
     };
     Ok(NodeSlot { pair: Arc::new(Pair::new(identity)), controllers, first_responses })
@@ -197,7 +197,7 @@ impl<'b> NewBroker<'b> {
     async fn enrol(
         mut self,
         controllers: &Controllers,
-        journal: &mut Journal,
+        raft_log: &mut RaftLog,
     ) -> io::Result<PairIdentity> {
         let welcome = self.wait(controllers).await;
         if let Some(notice) = self.notice.take() {
@@ -220,7 +220,7 @@ impl<'b> NewBroker<'b> {
             epochs,
             is_left_behind: false,
         };
-        journal.enrol(identity.clone(), term, self.log.end() > self.log.start())?;
+        raft_log.enrol(identity.clone(), term, self.log.end() > self.log.start())?;
         apache_epochs::retire(&self.broker.config().epoch_file())?;
         Ok(identity)
     }

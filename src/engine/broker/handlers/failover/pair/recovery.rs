@@ -10,8 +10,8 @@ use std::sync::Arc;
 
 use crate::state::failover::GroupPlace;
 use crate::state::failover::pair::Pair;
-use rmq_consensus::journal::PairIdentity;
 use rmq_consensus::member::Member;
+use rmq_consensus::raft_log::PairIdentity;
 use rmq_consensus::types::MemberId;
 use rmq_protocol::bodies::pair::recovered_group;
 
@@ -47,7 +47,7 @@ pub fn left_behind(name: &str) -> String {
 }
 
 fn save(member: &Member, pair: &Pair, identity: PairIdentity) -> io::Result<()> {
-    member.storage.journal.lock().save_pair(identity.clone())?;
+    member.storage.raft_log.lock().save_pair(identity.clone())?;
     pair.identity.store(Arc::new(identity));
     Ok(())
 }

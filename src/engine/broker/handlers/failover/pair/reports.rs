@@ -77,7 +77,7 @@ pub fn epochs(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<R
     let Some((place, pair)) = place.and_then(|place| Some((place, place.pair.as_ref()?))) else {
         return Err(Reply::not_supported(request.code));
     };
-    let terms = place.member.storage.journal.lock().term_starts(MAX_TERMS);
+    let terms = place.member.storage.raft_log.lock().term_starts(MAX_TERMS);
     let terms =
         terms.map_err(|error| Reply::refuse(ResponseCode::SystemError, error.to_string()))?;
 

@@ -1,4 +1,4 @@
-//! [`Journal`] is the Raft log: it stores the vote and the entries of this member on disk.
+//! [`RaftLog`] stores the vote and the entries of this member on disk.
 //!
 //! An entry is a record of fixed length, because nearly all entries describe a piece of the commit
 //! log. So an index leads directly to its record. Settings and memberships follow the records in the
@@ -9,7 +9,7 @@
 //! member has confirmed. So a member can detect lost entries, even if the whole first folder is gone.
 //!
 //! Invariants:
-//! - The vote is on disk before [`Journal::save_vote`] returns.
+//! - The vote is on disk before [`RaftLog::save_vote`] returns.
 //! - A loss is saved before the evidence for it is removed.
 //! - Removed entries are on disk as zeros before new entries replace them, so that no old entry can
 //!   follow a new one after a power cut.
@@ -47,7 +47,7 @@ const KEPT_IN_MEMORY: usize = 4096;
 const READ_STEP: u64 = 16_384;
 
 /// An open Raft log.
-pub struct Journal {
+pub struct RaftLog {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
     /// Number of records in a file.
@@ -75,7 +75,7 @@ pub struct Journal {
     must_rewrite: AtomicBool,
 }
 
-impl Journal {
+impl RaftLog {
     fn remember(&mut self, entry: &Entry, record: Record) {
         assert_eq!(record.id.index, self.next_index(), "the journal has no gaps");
         if let EntryPayload::Membership(membership) = &entry.payload {
@@ -90,7 +90,7 @@ impl Journal {
         }
     }
 
-    /// Checks the invariants that [`Journal::record`] and [`Journal::read`] need after entries were
+    /// Checks the invariants that [`RaftLog::record`] and [`RaftLog::read`] need after entries were
     /// removed.
     fn assert_consistent(&self) {
         debug_assert!(
@@ -182,7 +182,7 @@ impl Journal {
         self.state.removed
     }
 
-    /// End of the commit log after the entry [`Journal::removed`].
+    /// End of the commit log after the entry [`RaftLog::removed`].
     pub fn removed_end(&self) -> PhysicalOffset {
         self.state.removed_end
     }
@@ -283,7 +283,7 @@ impl Journal {
         self.state.is_alone
     }
 
-    /// Sets [`Journal::is_alone`] durably. Before it becomes true, the commit log must be flushed.
+    /// Sets [`RaftLog::is_alone`] durably. Before it becomes true, the commit log must be flushed.
     pub(super) fn set_alone(&mut self, is_alone: bool) -> io::Result<()> {
         if is_alone == self.state.is_alone {
             return Ok(());
@@ -364,12 +364,12 @@ impl Journal {
         if self.state.loss.is_some() { &Complete::Unknown } else { &self.state.complete }
     }
 
-    /// Sets [`Journal::complete`] durably.
+    /// Sets [`RaftLog::complete`] durably.
     pub fn set_complete(&mut self, complete: Complete) -> io::Result<()> {
         self.set_complete_with(complete, FlushMode::Async)
     }
 
-    /// Like [`Journal::set_complete`], for a member that confirms further entries according to `flush`.
+    /// Like [`RaftLog::set_complete`], for a member that confirms further entries according to `flush`.
     pub(super) fn set_complete_with(
         &mut self,
         complete: Complete,
@@ -444,8 +444,8 @@ impl Journal {
         Ok(entries)
     }
 
-    /// Appends an entry. A piece that does not begin at [`Journal::log_end`] is replaced by
-    /// [`Change::Nothing`]. Not on disk before [`Journal::flush`].
+    /// Appends an entry. A piece that does not begin at [`RaftLog::log_end`] is replaced by
+    /// [`Change::Nothing`]. Not on disk before [`RaftLog::flush`].
     pub fn append(&mut self, entry: &Entry) -> io::Result<()> {
         let id = entry.log_id();
         // A new membership is also saved in `state.json`, so that a member that loses its entries

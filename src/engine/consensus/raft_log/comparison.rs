@@ -2,7 +2,7 @@
 
 use std::io;
 
-use super::Journal;
+use super::RaftLog;
 use super::record::Kind;
 use super::state::RaftLogState;
 use crate::types::{Entry, LogId, piece_of};
@@ -14,7 +14,7 @@ pub(crate) struct StoredPiece {
     pub entry: Entry,
 }
 
-impl Journal {
+impl RaftLog {
     /// Whether the Raft log has an entry of another term at the index of `id`.
     pub(crate) fn has_other_id(&self, id: LogId) -> io::Result<bool> {
         let is_inside = (self.first_index()..self.next_index()).contains(&id.index);
@@ -73,7 +73,7 @@ impl Journal {
         self.state.required_entry
     }
 
-    /// Sets [`Journal::required_entry`] durably.
+    /// Sets [`RaftLog::required_entry`] durably.
     pub(crate) fn set_required_entry(&mut self, required_entry: Option<LogId>) -> io::Result<()> {
         if required_entry == self.state.required_entry {
             return Ok(());
@@ -86,7 +86,7 @@ impl Journal {
         self.state.has_diverged
     }
 
-    /// Sets [`Journal::has_diverged`] durably.
+    /// Sets [`RaftLog::has_diverged`] durably.
     pub(crate) fn set_diverged(&mut self) -> io::Result<()> {
         self.save(RaftLogState { has_diverged: true, ..self.state.clone() })
     }

@@ -11,13 +11,13 @@ use std::sync::Arc;
 use super::mark::{DoubleMark, Mark};
 use super::record::{RECORD_LEN, Record};
 use super::state::{Complete, FORMAT, RaftLogState, StateFiles};
-use super::{Journal, READ_STEP};
+use super::{READ_STEP, RaftLog};
 use crate::types::{LogId, MemberId, StoredMembership, Vote};
 use rmq_protocol::names::PhysicalOffset;
 use rmq_store::durable_file::unless_bad_sector;
 use rmq_store::{Disk, data_len};
 
-impl Journal {
+impl RaftLog {
     /// Opens the Raft log in `dir`, or creates it. Files have `per_file` records.
     pub fn open(disk: Arc<dyn Disk>, dir: PathBuf, per_file: u64) -> io::Result<Self> {
         let mut marks = dir.clone();
@@ -40,7 +40,7 @@ impl Journal {
         let (state_files, state) = StateFiles::load(&disk, [&dir, &marks])?;
         let is_state_lost = state.is_none() && !(state_files.is_new() && files.is_empty());
         let state = state.unwrap_or(RaftLogState { format: FORMAT, ..RaftLogState::default() });
-        let mut journal = Self {
+        let mut raft_log = Self {
             applied: DoubleMark::open(&*disk, &dir.join("applied"))?,
             confirmed: Mark::open(&*disk, &marks.join("confirmed"))?,
             last: state.removed,
@@ -60,27 +60,27 @@ impl Journal {
         };
 
         // A loss is saved before `keep_up_to` zeroes the damaged records.
-        let damage = journal.load()?;
+        let damage = raft_log.load()?;
         if is_state_lost {
-            journal.lose_vote("both copies of state.json are damaged or missing")?;
+            raft_log.lose_vote("both copies of state.json are damaged or missing")?;
         } else if let Some(damage) = damage {
-            journal.record_loss(damage)?;
+            raft_log.record_loss(damage)?;
         }
         // Zeroes everything after the last intact entry, and records a loss if a mark names a later
         // entry.
-        journal.keep_up_to(journal.last, "the journal")?;
-        journal.state.latest_membership = journal.latest_membership();
+        raft_log.keep_up_to(raft_log.last, "the journal")?;
+        raft_log.state.latest_membership = raft_log.latest_membership();
 
-        if journal.state.complete == Complete::OnDisk {
-            if journal.applied.id().is_none() {
+        if raft_log.state.complete == Complete::OnDisk {
+            if raft_log.applied.id().is_none() {
                 tracing::warn!(
                     "the mark of applied entries is damaged or missing: they are applied again"
                 );
-            } else if journal.applied.was_damaged {
+            } else if raft_log.applied.was_damaged {
                 tracing::warn!("one copy of the mark of applied entries is damaged or missing");
             }
         }
-        Ok(journal)
+        Ok(raft_log)
     }
 
     /// Loads the entries up to the first one that is missing or damaged. Returns a description of the
