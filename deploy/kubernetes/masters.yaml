@@ -7,7 +7,7 @@ metadata:
   labels:
     app.kubernetes.io/name: rmq
     app.kubernetes.io/instance: rmq
-    app.kubernetes.io/version: "0.1.4"
+    app.kubernetes.io/version: "0.2.0"
 spec:
   maxUnavailable: 1
   selector:
@@ -24,7 +24,7 @@ metadata:
   labels:
     app.kubernetes.io/name: rmq
     app.kubernetes.io/instance: rmq
-    app.kubernetes.io/version: "0.1.4"
+    app.kubernetes.io/version: "0.2.0"
 spec:
   maxUnavailable: 1
   selector:
@@ -42,7 +42,7 @@ metadata:
   labels:
     app.kubernetes.io/name: rmq
     app.kubernetes.io/instance: rmq
-    app.kubernetes.io/version: "0.1.4"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: broker
     monitor: "true"
 spec:
@@ -62,7 +62,7 @@ metadata:
   labels:
     app.kubernetes.io/name: rmq
     app.kubernetes.io/instance: rmq
-    app.kubernetes.io/version: "0.1.4"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: broker
 spec:
   publishNotReadyAddresses: true
@@ -82,7 +82,7 @@ metadata:
   labels:
     app.kubernetes.io/name: rmq
     app.kubernetes.io/instance: rmq
-    app.kubernetes.io/version: "0.1.4"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: broker
 spec:
   publishNotReadyAddresses: true
@@ -102,7 +102,7 @@ metadata:
   labels:
     app.kubernetes.io/name: rmq
     app.kubernetes.io/instance: rmq
-    app.kubernetes.io/version: "0.1.4"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: broker
 spec:
   publishNotReadyAddresses: true
@@ -122,7 +122,7 @@ metadata:
   labels:
     app.kubernetes.io/name: rmq
     app.kubernetes.io/instance: rmq
-    app.kubernetes.io/version: "0.1.4"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: broker
 spec:
   publishNotReadyAddresses: true
@@ -142,7 +142,7 @@ metadata:
   labels:
     app.kubernetes.io/name: rmq
     app.kubernetes.io/instance: rmq
-    app.kubernetes.io/version: "0.1.4"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: broker
 spec:
   publishNotReadyAddresses: true
@@ -162,7 +162,7 @@ metadata:
   labels:
     app.kubernetes.io/name: rmq
     app.kubernetes.io/instance: rmq
-    app.kubernetes.io/version: "0.1.4"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: console
 spec:
   selector:
@@ -180,7 +180,7 @@ metadata:
   labels:
     app.kubernetes.io/name: rmq
     app.kubernetes.io/instance: rmq
-    app.kubernetes.io/version: "0.1.4"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: namesrv
     monitor: "true"
 spec:
@@ -198,7 +198,7 @@ metadata:
   labels:
     app.kubernetes.io/name: rmq
     app.kubernetes.io/instance: rmq
-    app.kubernetes.io/version: "0.1.4"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: namesrv
 spec:
   publishNotReadyAddresses: true
@@ -216,7 +216,7 @@ metadata:
   labels:
     app.kubernetes.io/name: rmq
     app.kubernetes.io/instance: rmq
-    app.kubernetes.io/version: "0.1.4"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: namesrv
 spec:
   publishNotReadyAddresses: true
@@ -234,7 +234,7 @@ metadata:
   labels:
     app.kubernetes.io/name: rmq
     app.kubernetes.io/instance: rmq
-    app.kubernetes.io/version: "0.1.4"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: console
 spec:
   replicas: 1 # logins and charts are in the memory of one process
@@ -263,7 +263,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: console
-          image: rmq:0.1.4
+          image: rmq:0.2.0
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false
@@ -308,7 +308,7 @@ metadata:
   labels:
     app.kubernetes.io/name: rmq
     app.kubernetes.io/instance: rmq
-    app.kubernetes.io/version: "0.1.4"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: broker
 spec:
   serviceName: rmq-broker
@@ -359,7 +359,7 @@ spec:
               weight: 50
       containers:
         - name: broker
-          image: rmq:0.1.4
+          image: rmq:0.2.0
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false
@@ -436,7 +436,7 @@ metadata:
   labels:
     app.kubernetes.io/name: rmq
     app.kubernetes.io/instance: rmq
-    app.kubernetes.io/version: "0.1.4"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: namesrv
 spec:
   serviceName: rmq-namesrv
@@ -477,7 +477,7 @@ spec:
                     app.kubernetes.io/component: namesrv
       containers:
         - name: namesrv
-          image: rmq:0.1.4
+          image: rmq:0.2.0
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false

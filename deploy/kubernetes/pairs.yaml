@@ -7,7 +7,7 @@ metadata:
   labels:
     app.kubernetes.io/name: rmq
     app.kubernetes.io/instance: rmq
-    app.kubernetes.io/version: "0.1.4"
+    app.kubernetes.io/version: "0.2.0"
 spec:
   maxUnavailable: 1
   selector:
@@ -24,7 +24,7 @@ metadata:
   labels:
     app.kubernetes.io/name: rmq
     app.kubernetes.io/instance: rmq
-    app.kubernetes.io/version: "0.1.4"
+    app.kubernetes.io/version: "0.2.0"
 spec:
   maxUnavailable: 1
   selector:
@@ -42,7 +42,7 @@ metadata:
   labels:
     app.kubernetes.io/name: rmq
     app.kubernetes.io/instance: rmq
-    app.kubernetes.io/version: "0.1.4"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: broker
     monitor: "true"
 spec:
@@ -63,7 +63,7 @@ metadata:
   labels:
     app.kubernetes.io/name: rmq
     app.kubernetes.io/instance: rmq
-    app.kubernetes.io/version: "0.1.4"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: broker
 spec:
   selector:
@@ -81,7 +81,7 @@ metadata:
   labels:
     app.kubernetes.io/name: rmq
     app.kubernetes.io/instance: rmq
-    app.kubernetes.io/version: "0.1.4"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: broker
 spec:
   publishNotReadyAddresses: true
@@ -101,7 +101,7 @@ metadata:
   labels:
     app.kubernetes.io/name: rmq
     app.kubernetes.io/instance: rmq
-    app.kubernetes.io/version: "0.1.4"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: broker
 spec:
   publishNotReadyAddresses: true
@@ -121,7 +121,7 @@ metadata:
   labels:
     app.kubernetes.io/name: rmq
     app.kubernetes.io/instance: rmq
-    app.kubernetes.io/version: "0.1.4"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: console
 spec:
   selector:
@@ -139,7 +139,7 @@ metadata:
   labels:
     app.kubernetes.io/name: rmq
     app.kubernetes.io/instance: rmq
-    app.kubernetes.io/version: "0.1.4"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: namesrv
     monitor: "true"
 spec:
@@ -157,7 +157,7 @@ metadata:
   labels:
     app.kubernetes.io/name: rmq
     app.kubernetes.io/instance: rmq
-    app.kubernetes.io/version: "0.1.4"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: namesrv
 spec:
   publishNotReadyAddresses: true
@@ -176,7 +176,7 @@ metadata:
   labels:
     app.kubernetes.io/name: rmq
     app.kubernetes.io/instance: rmq
-    app.kubernetes.io/version: "0.1.4"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: namesrv
 spec:
   publishNotReadyAddresses: true
@@ -195,7 +195,7 @@ metadata:
   labels:
     app.kubernetes.io/name: rmq
     app.kubernetes.io/instance: rmq
-    app.kubernetes.io/version: "0.1.4"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: console
 spec:
   replicas: 1 # logins and charts are in the memory of one process
@@ -224,7 +224,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: console
-          image: rmq:0.1.4
+          image: rmq:0.2.0
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false
@@ -269,7 +269,7 @@ metadata:
   labels:
     app.kubernetes.io/name: rmq
     app.kubernetes.io/instance: rmq
-    app.kubernetes.io/version: "0.1.4"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: broker
 spec:
   serviceName: rmq-broker
@@ -339,7 +339,7 @@ spec:
               weight: 50
       containers:
         - name: broker
-          image: rmq:0.1.4
+          image: rmq:0.2.0
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false
@@ -429,7 +429,7 @@ metadata:
   labels:
     app.kubernetes.io/name: rmq
     app.kubernetes.io/instance: rmq
-    app.kubernetes.io/version: "0.1.4"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: namesrv
 spec:
   serviceName: rmq-namesrv
@@ -478,7 +478,7 @@ spec:
                     app.kubernetes.io/component: broker
       containers:
         - name: namesrv
-          image: rmq:0.1.4
+          image: rmq:0.2.0
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false

@@ -7,7 +7,7 @@ metadata:
   labels:
     app.kubernetes.io/name: rmq
     app.kubernetes.io/instance: rmq
-    app.kubernetes.io/version: "0.1.4"
+    app.kubernetes.io/version: "0.2.0"
 spec:
   maxUnavailable: 1
   selector:
@@ -24,7 +24,7 @@ metadata:
   labels:
     app.kubernetes.io/name: rmq
     app.kubernetes.io/instance: rmq
-    app.kubernetes.io/version: "0.1.4"
+    app.kubernetes.io/version: "0.2.0"
 spec:
   maxUnavailable: 1
   selector:
@@ -42,7 +42,7 @@ metadata:
   labels:
     app.kubernetes.io/name: rmq
     app.kubernetes.io/instance: rmq
-    app.kubernetes.io/version: "0.1.4"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: broker
     monitor: "true"
 spec:
@@ -62,7 +62,7 @@ metadata:
   labels:
     app.kubernetes.io/name: rmq
     app.kubernetes.io/instance: rmq
-    app.kubernetes.io/version: "0.1.4"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: broker
 spec:
   publishNotReadyAddresses: true
@@ -82,7 +82,7 @@ metadata:
   labels:
     app.kubernetes.io/name: rmq
     app.kubernetes.io/instance: rmq
-    app.kubernetes.io/version: "0.1.4"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: broker
 spec:
   publishNotReadyAddresses: true
@@ -102,7 +102,7 @@ metadata:
   labels:
     app.kubernetes.io/name: rmq
     app.kubernetes.io/instance: rmq
-    app.kubernetes.io/version: "0.1.4"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: broker
 spec:
   publishNotReadyAddresses: true
@@ -122,7 +122,7 @@ metadata:
   labels:
     app.kubernetes.io/name: rmq
     app.kubernetes.io/instance: rmq
-    app.kubernetes.io/version: "0.1.4"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: broker
 spec:
   publishNotReadyAddresses: true
@@ -142,7 +142,7 @@ metadata:
   labels:
     app.kubernetes.io/name: rmq
     app.kubernetes.io/instance: rmq
-    app.kubernetes.io/version: "0.1.4"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: broker
 spec:
   publishNotReadyAddresses: true
@@ -162,7 +162,7 @@ metadata:
   labels:
     app.kubernetes.io/name: rmq
     app.kubernetes.io/instance: rmq
-    app.kubernetes.io/version: "0.1.4"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: broker
 spec:
   publishNotReadyAddresses: true
@@ -182,7 +182,7 @@ metadata:
   labels:
     app.kubernetes.io/name: rmq
     app.kubernetes.io/instance: rmq
-    app.kubernetes.io/version: "0.1.4"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: broker
 spec:
   publishNotReadyAddresses: true
@@ -202,7 +202,7 @@ metadata:
   labels:
     app.kubernetes.io/name: rmq
     app.kubernetes.io/instance: rmq
-    app.kubernetes.io/version: "0.1.4"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: broker
 spec:
   publishNotReadyAddresses: true
@@ -222,7 +222,7 @@ metadata:
   labels:
     app.kubernetes.io/name: rmq
     app.kubernetes.io/instance: rmq
-    app.kubernetes.io/version: "0.1.4"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: broker
 spec:
   publishNotReadyAddresses: true
@@ -242,7 +242,7 @@ metadata:
   labels:
     app.kubernetes.io/name: rmq
     app.kubernetes.io/instance: rmq
-    app.kubernetes.io/version: "0.1.4"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: broker
 spec:
   publishNotReadyAddresses: true
@@ -262,7 +262,7 @@ metadata:
   labels:
     app.kubernetes.io/name: rmq
     app.kubernetes.io/instance: rmq
-    app.kubernetes.io/version: "0.1.4"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: console
 spec:
   selector:
@@ -280,7 +280,7 @@ metadata:
   labels:
     app.kubernetes.io/name: rmq
     app.kubernetes.io/instance: rmq
-    app.kubernetes.io/version: "0.1.4"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: namesrv
     monitor: "true"
 spec:
@@ -298,7 +298,7 @@ metadata:
   labels:
     app.kubernetes.io/name: rmq
     app.kubernetes.io/instance: rmq
-    app.kubernetes.io/version: "0.1.4"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: namesrv
 spec:
   publishNotReadyAddresses: true
@@ -316,7 +316,7 @@ metadata:
   labels:
     app.kubernetes.io/name: rmq
     app.kubernetes.io/instance: rmq
-    app.kubernetes.io/version: "0.1.4"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: namesrv
 spec:
   publishNotReadyAddresses: true
@@ -334,7 +334,7 @@ metadata:
   labels:
     app.kubernetes.io/name: rmq
     app.kubernetes.io/instance: rmq
-    app.kubernetes.io/version: "0.1.4"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: console
 spec:
   replicas: 1 # logins and charts are in the memory of one process
@@ -363,7 +363,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: console
-          image: rmq:0.1.4
+          image: rmq:0.2.0
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false
@@ -408,7 +408,7 @@ metadata:
   labels:
     app.kubernetes.io/name: rmq
     app.kubernetes.io/instance: rmq
-    app.kubernetes.io/version: "0.1.4"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: broker
 spec:
   serviceName: rmq-broker
@@ -459,7 +459,7 @@ spec:
               weight: 50
       containers:
         - name: broker
-          image: rmq:0.1.4
+          image: rmq:0.2.0
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false
@@ -536,7 +536,7 @@ metadata:
   labels:
     app.kubernetes.io/name: rmq
     app.kubernetes.io/instance: rmq
-    app.kubernetes.io/version: "0.1.4"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: broker
 spec:
   serviceName: rmq-broker
@@ -589,7 +589,7 @@ spec:
               weight: 50
       containers:
         - name: broker
-          image: rmq:0.1.4
+          image: rmq:0.2.0
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false
@@ -670,7 +670,7 @@ metadata:
   labels:
     app.kubernetes.io/name: rmq
     app.kubernetes.io/instance: rmq
-    app.kubernetes.io/version: "0.1.4"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: namesrv
 spec:
   serviceName: rmq-namesrv
@@ -711,7 +711,7 @@ spec:
                     app.kubernetes.io/component: namesrv
       containers:
         - name: namesrv
-          image: rmq:0.1.4
+          image: rmq:0.2.0
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false
