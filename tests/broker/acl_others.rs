@@ -3,7 +3,7 @@
 
 use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::groups::heartbeat::{HeartbeatData, ProducerData};
-use rmq_protocol::bodies::groups::lock_batch::{LockBatchBody, LockBatchReply};
+use rmq_protocol::bodies::groups::lock_batch::{LockBatchBody, LockBatchResponse};
 use rmq_protocol::frame::{Frame, Request};
 use rmq_protocol::headers::messages::query::QueryMessageHeader;
 use rmq_protocol::headers::messages::transaction::EndTransactionHeader;
@@ -258,7 +258,7 @@ async fn queues_are_locked_for_own_groups_only() {
         accepted(&world.me.call(lock(code, "mine")).await);
     }
     let answer = world.them.call(lock(RequestCode::LockBatchMq, "theirs")).await;
-    assert_eq!(LockBatchReply::decode(answer.body()).unwrap().lock_ok_mq_set.len(), 1);
+    assert_eq!(LockBatchResponse::decode(answer.body()).unwrap().lock_ok_mq_set.len(), 1);
     world.end().await;
 }
 

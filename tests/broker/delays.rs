@@ -7,7 +7,7 @@ use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::groups::offsets::DelayOffsetTable;
 use rmq_protocol::bodies::lists::KvTable;
 use rmq_protocol::frame::Request;
-use rmq_protocol::headers::messages::send::{SendMessageHeader, SendMessageReply};
+use rmq_protocol::headers::messages::send::{SendMessageHeader, SendMessageResponseHeader};
 use rmq_protocol::message::properties::property_value;
 use rmq_protocol::names::{QueueId, QueueOffset};
 use rmq_protocol::request::codes::RequestCode;
@@ -54,7 +54,7 @@ async fn a_delayed_message_waits_and_is_delivered_when_it_is_due() {
     let text = "TAGS\u{1}A\u{2}KEYS\u{1}k\u{2}DELAY\u{1}2\u{2}WAIT\u{1}true\u{2}";
     let answer = raw.ask(&message(text), 1).await;
     assert_eq!((answer.response_code(), answer.remark.as_deref()), (ResponseCode::Success, None));
-    let reply: SendMessageReply = answer.header().unwrap();
+    let reply: SendMessageResponseHeader = answer.header().unwrap();
     assert_eq!((reply.queue_id, reply.queue_offset), (QueueId(3), QueueOffset(0)));
     let [waiting] = broker.stored(SCHEDULE, 1).try_into().unwrap();
     assert_eq!(waiting.physical_offset.0, java_store::place_of(&reply.msg_id));

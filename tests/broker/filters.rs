@@ -14,7 +14,7 @@ use rmq_protocol::bodies::groups::consumer_filter::ConsumerFilterFile;
 use rmq_protocol::bodies::groups::heartbeat::{CheckClientBody, HeartbeatData, SubscriptionData};
 use rmq_protocol::frame::{Frame, Request};
 use rmq_protocol::headers::clients::UnregisterClientHeader;
-use rmq_protocol::headers::messages::pull::{PullMessageHeader, PullMessageReply};
+use rmq_protocol::headers::messages::pull::{PullMessageHeader, PullMessageResponseHeader};
 use rmq_protocol::message::received::decode_records;
 use rmq_protocol::names::{ClientId, GroupName, QueueOffset, TopicName};
 use rmq_protocol::request::codes::RequestCode;
@@ -186,7 +186,7 @@ fn found(answer: &Frame) -> (ResponseCode, Vec<String>, i64) {
     let (messages, error) = decode_records(answer.body_bytes());
     assert!(error.is_none(), "{error:?}");
     let bodies = messages.iter().map(|m| String::from_utf8(m.body.to_vec()).unwrap()).collect();
-    let next = answer.header::<PullMessageReply>().unwrap().next_begin_offset.0;
+    let next = answer.header::<PullMessageResponseHeader>().unwrap().next_begin_offset.0;
     (answer.response_code(), bodies, next)
 }
 

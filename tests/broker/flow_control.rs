@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::lists::KvTable;
-use rmq_protocol::frame::{Frame, Reply, Request};
-use rmq_protocol::headers::messages::send::{SendMessageHeader, SendMessageReply};
+use rmq_protocol::frame::{Frame, Request, Response};
+use rmq_protocol::headers::messages::send::{SendMessageHeader, SendMessageResponseHeader};
 use rmq_protocol::headers::messages::transaction::EndTransactionHeader;
 use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
@@ -139,7 +139,7 @@ async fn the_sends_of_a_large_round_are_all_answered_with_their_own_offsets() {
     for (number, mut producer) in producers {
         let answer = producer.frame().await;
         assert_eq!((answer.response_code(), answer.opaque), (ResponseCode::Success, number));
-        offsets.push(answer.header::<SendMessageReply>().unwrap().queue_offset.0 as usize);
+        offsets.push(answer.header::<SendMessageResponseHeader>().unwrap().queue_offset.0 as usize);
     }
     let messages = broker.stored("T", 0);
     for (number, offset) in offsets.into_iter().enumerate() {
@@ -325,7 +325,7 @@ impl Router for FallsSilent {
     fn handle(&self, connection: &Arc<Connection>, frames: &mut Vec<Frame>) {
         for frame in frames.drain(..) {
             if !self.0.swap(true, Ordering::Relaxed) {
-                connection.reply(&frame, &Reply::success());
+                connection.reply(&frame, &Response::success());
             }
         }
     }

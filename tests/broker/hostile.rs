@@ -6,7 +6,7 @@ use std::time::Duration;
 use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::groups::connections::ConsumerConnection;
 use rmq_protocol::bodies::groups::heartbeat::{HeartbeatData, SubscriptionData};
-use rmq_protocol::frame::{Reply, Request};
+use rmq_protocol::frame::{Request, Response};
 use rmq_protocol::headers::messages::pull::PullMessageHeader;
 use rmq_protocol::headers::messages::send::SendMessageHeader;
 use rmq_protocol::names::{GroupName, TopicName};
@@ -174,7 +174,7 @@ async fn answered(raw: &mut AsyncPeer, code: i32, fields: &FieldList, body: &[u8
         }
         if !frame.is_oneway() {
             let mut refusal = Vec::new();
-            Reply::not_supported(frame.code).encode(&frame, &mut refusal);
+            Response::not_supported(frame.code).encode(&frame, &mut refusal);
             raw.write(&refusal).await;
         }
     }

@@ -4,7 +4,7 @@ use rmq_broker::config::keys::BrokerConfig;
 use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::groups::heartbeat::{CheckClientBody, SubscriptionData};
 use rmq_protocol::frame::{Frame, Request};
-use rmq_protocol::headers::messages::pull::PullMessageReply;
+use rmq_protocol::headers::messages::pull::PullMessageResponseHeader;
 use rmq_protocol::headers::messages::query::QueryMessageHeader;
 use rmq_protocol::headers::messages::send::SendMessageHeader;
 use rmq_protocol::headers::topics::TopicHeader;
@@ -111,7 +111,7 @@ impl Running {
     /// Returns the number of messages in a pull response, and the broker id that it suggests.
     async fn pulled(&mut self) -> (usize, i64) {
         let answer = self.raw.ask(&pull(&header("T", 0)), 3).await;
-        let reply: PullMessageReply = answer.header().unwrap();
+        let reply: PullMessageResponseHeader = answer.header().unwrap();
         (decode_records(answer.body_bytes()).0.len(), reply.suggest_which_broker_id)
     }
 
@@ -323,11 +323,11 @@ async fn changes_groups(key: &str) -> bool {
             let mut running = Running::start("").await.with_messages().await;
             running.change("autoDeleteUnusedStats=true").await;
             let stats = &running.broker.broker.stats();
-            assert!(stats.figures("", "TOPIC_PUT_NUMS", "T").is_some());
+            assert!(stats.statistics("", "TOPIC_PUT_NUMS", "T").is_some());
             let header = TopicHeader { topic: "T".into() };
             let delete = Request::with_header(RequestCode::DeleteTopicInBroker, &header);
             assert_eq!(running.raw.ask(&delete, 5).await.response_code(), ResponseCode::Success);
-            assert!(stats.figures("", "TOPIC_PUT_NUMS", "T").is_none());
+            assert!(stats.statistics("", "TOPIC_PUT_NUMS", "T").is_none());
         }
         "transactionCheckMax" => {
             let start = "fileReservedTime=1000000\ntransactionCheckInterval=20\n\

@@ -2,7 +2,7 @@
 
 use rmq_protocol::bodies::groups::heartbeat::SubscriptionData;
 use rmq_protocol::frame::{Frame, Request};
-use rmq_protocol::headers::messages::pop::{AckMessageHeader, PopMessageReply};
+use rmq_protocol::headers::messages::pop::{AckMessageHeader, PopMessageResponseHeader};
 use rmq_protocol::message::received::decode_records;
 use rmq_protocol::names::QueueId;
 use rmq_protocol::request::codes::RequestCode;
@@ -73,7 +73,7 @@ impl Member {
             "{:?}",
             answer.remark
         );
-        let reply: PopMessageReply = answer.header().unwrap();
+        let reply: PopMessageResponseHeader = answer.header().unwrap();
         for message in decode_records(answer.body_bytes()).0 {
             self.unacknowledged.push(AckMessageHeader {
                 consumer_group: "g".into(),

@@ -3,8 +3,8 @@
 //! `PullMessageProcessor` and `PullRequestHoldService`.
 
 use rmq_protocol::frame::{Frame, Request};
-use rmq_protocol::headers::messages::pull::{PullMessageHeader, PullMessageReply};
-use rmq_protocol::headers::messages::send::{SendMessageHeader, SendMessageReply};
+use rmq_protocol::headers::messages::pull::{PullMessageHeader, PullMessageResponseHeader};
+use rmq_protocol::headers::messages::send::{SendMessageHeader, SendMessageResponseHeader};
 use rmq_protocol::message::batch::BatchMessage;
 use rmq_protocol::message::record::Record;
 use rmq_protocol::message::sys_flag::{PULL_COMMIT_OFFSET, PULL_SUBSCRIPTION, PULL_SUSPEND};
@@ -80,7 +80,7 @@ async fn read(peer: &TestClient, offset: i64, expression: &str) -> (Vec<String>,
         let mut header = pull_header(offset, PULL_SUSPEND, expression);
         header.suspend_timeout_millis = 15_000;
         let reply = peer.call(pull(&header)).await;
-        offset = reply.header::<PullMessageReply>().unwrap().next_begin_offset.0;
+        offset = reply.header::<PullMessageResponseHeader>().unwrap().next_begin_offset.0;
         match reply.response_code() {
             ResponseCode::Success => return (bodies(&reply), offset),
             // No message matched up to the new offset.
@@ -99,7 +99,7 @@ async fn what_is_sent_is_pulled() {
         let properties = format!("TAGS\u{1}{tag}\u{2}");
         let reply = peer.call(send(&properties, &format!("{n}{tag}"))).await;
         assert_eq!(reply.response_code(), ResponseCode::Success, "{:?}", reply.remark);
-        let header: SendMessageReply = reply.header().unwrap();
+        let header: SendMessageResponseHeader = reply.header().unwrap();
         assert_eq!((header.queue_id, header.queue_offset), (QueueId(0), QueueOffset(n as i64)));
         // An IPv4 address, a port and an offset, in hex.
         assert_eq!(header.msg_id.len(), 32);
@@ -122,7 +122,7 @@ async fn what_is_sent_is_pulled() {
         let reply = peer.call(pull(&pull_header(offset, 0, expression))).await;
         assert_eq!(reply.response_code(), code, "offset {offset} by {expression}");
         if code != ResponseCode::SubscriptionParseFailed {
-            let header: PullMessageReply = reply.header().unwrap();
+            let header: PullMessageResponseHeader = reply.header().unwrap();
             assert_eq!((header.next_begin_offset.0, header.max_offset.0), (next, 3));
         }
     }

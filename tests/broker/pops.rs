@@ -5,16 +5,16 @@ use std::sync::Arc;
 
 use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::groups::assignment::{
-    AssignmentReply, QueryAssignmentBody, ReceiveMode, ReceiveModeBody, ReceiveModes,
+    AssignmentResponse, QueryAssignmentBody, ReceiveMode, ReceiveModeBody, ReceiveModes,
 };
 use rmq_protocol::bodies::groups::batch_ack::{BatchAck, BatchAckBody};
 use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
 use rmq_protocol::frame::{Frame, Request};
 use rmq_protocol::headers::groups::GroupHeader;
 use rmq_protocol::headers::messages::pop::{
-    AckMessageHeader, ChangeInvisibleTimeHeader, ChangeInvisibleTimeReply, NotificationHeader,
-    NotificationReply, PeekMessageHeader, PollingInfoHeader, PollingInfoReply, PopMessageHeader,
-    PopMessageReply,
+    AckMessageHeader, ChangeInvisibleTimeHeader, ChangeInvisibleTimeResponseHeader,
+    NotificationHeader, NotificationResponseHeader, PeekMessageHeader, PollingInfoHeader,
+    PollingInfoResponseHeader, PopMessageHeader, PopMessageResponseHeader,
 };
 use rmq_protocol::message::receipt_handle::ReceiptHandle;
 use rmq_protocol::message::received::{ReceivedMessage, decode_records};
@@ -57,7 +57,7 @@ async fn receive(
         "{:?}",
         answer.remark
     );
-    let reply: PopMessageReply = answer.header().unwrap();
+    let reply: PopMessageResponseHeader = answer.header().unwrap();
     let (messages, error) = decode_records(answer.body_bytes());
     assert!(error.is_none());
     let with_handle = messages.into_iter().map(|message| {
@@ -88,7 +88,7 @@ async fn waiting_members(peer: &TestClient) -> i32 {
     let header =
         PollingInfoHeader { consumer_group: "G".into(), topic: "T".into(), queue_id: QueueId(-1) };
     let answer = peer.call(Request::with_header(RequestCode::PollingInfo, &header)).await;
-    answer.header::<PollingInfoReply>().unwrap().polling_num
+    answer.header::<PollingInfoResponseHeader>().unwrap().polling_num
 }
 
 fn bodies(received: &[(ReceivedMessage, String)]) -> Vec<String> {
@@ -237,7 +237,7 @@ async fn the_invisible_time_can_be_changed_and_wrong_handles_are_refused() {
         );
     }
     let answer = peer.call(change(handle, QueueOffset(0))).await;
-    let reply: ChangeInvisibleTimeReply = answer.header().unwrap();
+    let reply: ChangeInvisibleTimeResponseHeader = answer.header().unwrap();
     assert_eq!((answer.response_code(), reply.invisible_time), (ResponseCode::Success, 0));
     assert_eq!(bodies(&receive(&peer, pop(1, FOREVER)).await), ["0"]);
     broker.broker.stop().await;
@@ -325,7 +325,7 @@ async fn a_client_learns_how_its_group_receives_messages() {
     let update = Request::of(RequestCode::UpdateAndCreateSubscriptionGroup).with_body(group);
     assert_eq!(peer.call(update).await.response_code(), ResponseCode::Success);
     let answer = query().await;
-    let [all] = AssignmentReply::decode(answer.body())
+    let [all] = AssignmentResponse::decode(answer.body())
         .unwrap()
         .message_queue_assignments
         .try_into()
@@ -387,7 +387,8 @@ async fn a_group_looks_at_messages_without_receiving_them() {
         let header = NotificationHeader { consumer_group, topic, queue_id, poll_time };
         Request::with_header(RequestCode::Notification, &header)
     };
-    let has_message = |answer: Frame| answer.header::<NotificationReply>().unwrap().has_msg;
+    let has_message =
+        |answer: Frame| answer.header::<NotificationResponseHeader>().unwrap().has_msg;
     assert!(!has_message(peer.call(notification(1)).await));
     let storing = async {
         while waiting_members(&other).await != 1 {
@@ -403,7 +404,7 @@ async fn a_group_looks_at_messages_without_receiving_them() {
         let answer = peek().await;
         let (messages, _) = decode_records(answer.body_bytes());
         assert_eq!(messages.iter().map(|m| &m.body[..]).collect::<Vec<_>>(), [b"0", b"1"]);
-        assert_eq!(answer.header::<PopMessageReply>().unwrap().rest_num, 3);
+        assert_eq!(answer.header::<PopMessageResponseHeader>().unwrap().rest_num, 3);
     }
     assert_eq!(bodies(&receive(&peer, pop(32, FOREVER)).await), ["0", "1", "2"]);
     assert!(!has_message(peer.call(notification(1)).await));

@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use rmq_protocol::bodies::groups::heartbeat::MessageModel;
 use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
 use rmq_protocol::frame::{Frame, Head, HeaderForm, Request};
-use rmq_protocol::headers::messages::pull::{PullMessageHeader, PullMessageReply};
-use rmq_protocol::headers::messages::send::{SendMessageHeader, SendMessageReply};
+use rmq_protocol::headers::messages::pull::{PullMessageHeader, PullMessageResponseHeader};
+use rmq_protocol::headers::messages::send::{SendMessageHeader, SendMessageResponseHeader};
 use rmq_protocol::headers::offsets::TopicQueueHeader;
 use rmq_protocol::message::properties::properties;
 use rmq_protocol::message::received::{ReceivedMessage, decode_records};
@@ -64,7 +64,7 @@ fn bodies(answer: &Frame) -> Vec<String> {
 type Outcome<'a> = (ResponseCode, &'a str, i64, i64, i64);
 
 fn outcome(answer: &Frame) -> Outcome<'_> {
-    let reply: PullMessageReply = answer.header().unwrap();
+    let reply: PullMessageResponseHeader = answer.header().unwrap();
     assert_eq!(reply.suggest_which_broker_id, 0);
     let remark = answer.remark.as_deref().unwrap();
     let next = reply.next_begin_offset;
@@ -652,7 +652,7 @@ async fn the_second_port_serves_everything_but_pulls() {
     let asked = SendMessageHeader { topic: "T".into(), ..SendMessageHeader::default() };
     let send = Request::with_short_header(RequestCode::SendMessageV2, &asked).with_body(&b"x"[..]);
     let answer = raw.ask(&send, 2).await;
-    assert_eq!(answer.header::<SendMessageReply>().unwrap().queue_offset, QueueOffset(0));
+    assert_eq!(answer.header::<SendMessageResponseHeader>().unwrap().queue_offset, QueueOffset(0));
     let peer = TestClient::new(&second);
     peer.heartbeat(&consumer("1", "G", &["T"])).await;
     assert!(broker.broker.consumers().is_online("G"));
@@ -685,13 +685,13 @@ async fn a_message_that_was_damaged_on_the_disk_is_passed_over() {
     let one = PullMessageHeader { max_msg_nums: 1, ..header("T", 0) };
     let answer = peer.call(pull(&one)).await;
     let mut found = bodies(&answer);
-    let mut at = answer.header::<PullMessageReply>().unwrap().next_begin_offset.0;
+    let mut at = answer.header::<PullMessageResponseHeader>().unwrap().next_begin_offset.0;
     assert_eq!((answer.response_code(), at), (ResponseCode::Success, 2));
     while at < 40 {
         let answer = peer.call(pull(&header("T", at))).await;
         assert_eq!(answer.response_code(), ResponseCode::Success);
         found.extend(bodies(&answer));
-        at = answer.header::<PullMessageReply>().unwrap().next_begin_offset.0;
+        at = answer.header::<PullMessageResponseHeader>().unwrap().next_begin_offset.0;
     }
     let expected: Vec<String> = (1..40).filter(|n| *n != 5).map(|n| format!("body {n}")).collect();
     assert_eq!(found, expected);

@@ -8,10 +8,10 @@ use rmq_protocol::bodies::lists::GroupList;
 use rmq_protocol::frame::{Frame, Request};
 use rmq_protocol::headers::groups::DeleteSubscriptionGroupHeader;
 use rmq_protocol::headers::messages::query::{
-    QueryMessageHeader, QueryMessageReply, ViewMessageHeader,
+    QueryMessageHeader, QueryMessageResponseHeader, ViewMessageHeader,
 };
 use rmq_protocol::headers::offsets::{
-    OffsetReply, QueryConsumerOffsetHeader, SearchOffsetHeader, TopicQueueHeader,
+    OffsetResponseHeader, QueryConsumerOffsetHeader, SearchOffsetHeader, TopicQueueHeader,
     UpdateConsumerOffsetHeader,
 };
 use rmq_protocol::headers::topics::{TopicHeader, UpdateTopicHeader};
@@ -27,7 +27,7 @@ use crate::support::async_connection::AsyncPeer;
 
 fn offset(reply: &Frame) -> i64 {
     assert_eq!((reply.response_code(), reply.remark.clone()), (ResponseCode::Success, None));
-    reply.header::<OffsetReply>().unwrap().offset.unwrap().0
+    reply.header::<OffsetResponseHeader>().unwrap().offset.unwrap().0
 }
 
 fn queue_request(code: RequestCode, topic: &str) -> Request {
@@ -65,7 +65,7 @@ async fn messages_are_found_by_key_and_place() {
     };
     let (reply, found) = ask("three", 32, None).await;
     assert_eq!((reply.response_code(), found), (ResponseCode::Success, vec!["other".to_owned()]));
-    let fields: QueryMessageReply = reply.header().unwrap();
+    let fields: QueryMessageResponseHeader = reply.header().unwrap();
     assert!(fields.index_last_update_physical_offset > stored[99].physical_offset);
     // Returns the requested number, but at most `maxMsgsNumBatch`. For a unique key, the limit is
     // always 32.

@@ -7,9 +7,9 @@ use rmq_namesrv::config::keys::NamesrvConfig;
 use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::register_broker::RegisterBrokerBody;
 use rmq_protocol::bodies::topic_config::{PERM_READ, PERM_WRITE, TopicConfig};
-use rmq_protocol::frame::{Frame, Reply, Request};
+use rmq_protocol::frame::{Frame, Request, Response};
 use rmq_protocol::headers::register::{
-    BrokerIdentityHeader, QueryDataVersionReply, RegisterBrokerHeader,
+    BrokerIdentityHeader, QueryDataVersionResponseHeader, RegisterBrokerHeader,
 };
 use rmq_protocol::headers::topics::UpdateTopicHeader;
 use rmq_protocol::message::record::body_crc;
@@ -36,13 +36,13 @@ impl Router for Registrar {
         for frame in frames.drain(..) {
             let reply = match frame.request_code() {
                 RequestCode::QueryDataVersion => {
-                    Reply::with_header(&QueryDataVersionReply { changed: false })
+                    Response::with_header(&QueryDataVersionResponseHeader { changed: false })
                 }
                 RequestCode::GetRouteInfoByTopic => {
-                    connection.reply(&frame, &Reply::not_supported(frame.code));
+                    connection.reply(&frame, &Response::not_supported(frame.code));
                     continue;
                 }
-                _ => Reply::with_body(self.body),
+                _ => Response::with_body(self.body),
             };
             connection.reply(&frame, &reply);
             let _ = self.seen.send(frame);
@@ -205,12 +205,12 @@ async fn a_topic_that_is_created_during_the_first_registration_is_registered_too
     let (connection, first) = requests.recv().await.unwrap();
     let late = broker.broker.clone();
     tokio::task::spawn_blocking(move || late.announcer().create("late", 4, 0)).await.unwrap();
-    connection.reply(&first, &Reply::success());
+    connection.reply(&first, &Response::success());
     let (connection, second) =
         tokio::time::timeout(PATIENCE, requests.recv()).await.unwrap().unwrap();
     let topics = registration(&second).1.topic_config_serialize_wrapper.topic_config_table;
     assert!(topics.contains_key("late"));
-    connection.reply(&second, &Reply::success());
+    connection.reply(&second, &Response::success());
     drop(requests);
     broker.broker.stop().await;
     server.stop().await;
@@ -226,24 +226,24 @@ async fn a_name_server_that_misses_a_new_topic_gets_all_topics_under_another_ver
         Server::bind("127.0.0.1:0".parse().unwrap(), Arc::new(Slow(asked)), idle).await.unwrap();
     let properties = format!("namesrvAddr={}\n", server.local_addr());
     let broker = TestBroker::start(root.path(), &properties).await;
-    let mut answer_next = async |reply: Reply| {
+    let mut answer_next = async |reply: Response| {
         let request = tokio::time::timeout(PATIENCE, requests.recv()).await;
         let (connection, frame) = request.unwrap().unwrap();
         connection.reply(&frame, &reply);
         registration(&frame).1.topic_config_serialize_wrapper
     };
     let is_registered = || broker.broker.registration().status().values().all(|knows| *knows);
-    answer_next(Reply::success()).await;
+    answer_next(Response::success()).await;
     until("the first registration", is_registered).await;
 
     let owner = broker.broker.clone();
     tokio::task::spawn_blocking(move || owner.announcer().create("new", 4, 0));
-    let part = answer_next(Reply::not_supported(0)).await;
+    let part = answer_next(Response::not_supported(0)).await;
     assert_eq!(part.topic_config_table.len(), 1);
     assert_ne!(part.data_version, broker.broker.topics().version());
 
     until("the refusal", || !is_registered()).await;
-    let whole = answer_next(Reply::success()).await;
+    let whole = answer_next(Response::success()).await;
     assert!(whole.topic_config_table.contains_key("new"));
     assert_eq!(whole.data_version, broker.broker.topics().version());
     server.stop().await;
@@ -389,7 +389,8 @@ struct Refuser(UnboundedSender<Frame>);
 impl Router for Refuser {
     fn handle(&self, connection: &Arc<Connection>, frames: &mut Vec<Frame>) {
         for frame in frames.drain(..) {
-            connection.reply(&frame, &Reply::refuse(ResponseCode::SystemError, "crc32 not match"));
+            connection
+                .reply(&frame, &Response::refuse(ResponseCode::SystemError, "crc32 not match"));
             let _ = self.0.send(frame);
         }
     }

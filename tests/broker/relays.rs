@@ -8,7 +8,7 @@ use rmq_protocol::bodies::groups::connections::ProducerTable;
 use rmq_protocol::bodies::groups::heartbeat::{HeartbeatData, ProducerData};
 use rmq_protocol::bodies::groups::time_span::ConsumeTimeSpanBody;
 use rmq_protocol::bodies::stats::ConsumeStatsList;
-use rmq_protocol::frame::{Frame, Reply, Request};
+use rmq_protocol::frame::{Frame, Request, Response};
 use rmq_protocol::headers::groups::{
     CloneGroupOffsetHeader, QueryConsumeTimeSpanHeader, QueryCorrectionOffsetHeader,
 };
@@ -44,15 +44,15 @@ async fn client(broker: &TestBroker, data: &HeartbeatData) -> AsyncPeer {
     }
 }
 
-async fn answer(raw: &mut AsyncPeer, request: &Frame, reply: &Reply) {
+async fn answer(raw: &mut AsyncPeer, request: &Frame, reply: &Response) {
     let mut out = Vec::new();
     reply.encode(request, &mut out);
     raw.write(&out).await;
 }
 
 /// Turns the captured response of a client into a reply to another request.
-fn reply_of(captured: &Frame) -> Reply {
-    let mut reply = Reply::with_body(captured.body_bytes());
+fn reply_of(captured: &Frame) -> Response {
+    let mut reply = Response::with_body(captured.body_bytes());
     reply.remark = captured.remark.clone().map(Into::into);
     reply
 }
@@ -111,7 +111,7 @@ async fn a_reply_reaches_who_asked_and_is_stored() {
         (head, rest, frame.body_bytes())
     };
     assert_eq!(plain(&push), plain(&captured));
-    answer(&mut requester, &push, &Reply::success()).await;
+    answer(&mut requester, &push, &Response::success()).await;
     let mut ours = head(&replier.frame().await);
     let mut theirs = head(&theirs);
     assert!(ours.5.as_mut().unwrap().remove("msgId").is_some());
@@ -124,7 +124,7 @@ async fn a_reply_reaches_who_asked_and_is_stored() {
     let requester_id = property_value(&properties, "REPLY_TO_CLIENT").unwrap();
     replier.write(&bytes).await;
     let push = requester.frame().await;
-    let refusal = Reply::refuse(ResponseCode::SystemError, "no");
+    let refusal = Response::refuse(ResponseCode::SystemError, "no");
     answer(&mut requester, &push, &refusal).await;
     let refused = replier.frame().await;
     assert_eq!(refused.remark, Some(format!("push reply message to {requester_id}fail.")));

@@ -8,7 +8,7 @@ use rmq_namesrv::config::keys::NamesrvConfig;
 use rmq_namesrv::{NameServer, Running};
 use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
 use rmq_protocol::frame::Request;
-use rmq_protocol::headers::messages::pull::{PullMessageHeader, PullMessageReply};
+use rmq_protocol::headers::messages::pull::{PullMessageHeader, PullMessageResponseHeader};
 use rmq_protocol::headers::messages::send::SendMessageHeader;
 use rmq_protocol::names::{PhysicalOffset, QueueId, QueueOffset};
 use rmq_protocol::request::codes::RequestCode;
@@ -301,7 +301,7 @@ async fn a_slave_serves_pulls_and_refuses_sends() {
     let copied = slave.broker.stats().totals();
     let stored = end(&master).0.unsigned_abs();
     assert_eq!((copied.puts, copied.put_bytes), (3, stored));
-    assert_eq!(slave.broker.stats().figures("DefaultCluster", "TOPIC_PUT_NUMS", "T"), None);
+    assert_eq!(slave.broker.stats().statistics("DefaultCluster", "TOPIC_PUT_NUMS", "T"), None);
     slave.broker.topics().create_if_absent("T", 1, 6, 0).unwrap();
     let mut raw = AsyncPeer::connect(&slave.address).await;
     let pull = |offset| PullMessageHeader {
@@ -314,14 +314,14 @@ async fn a_slave_serves_pulls_and_refuses_sends() {
         ..PullMessageHeader::default()
     };
     let answer = raw.ask(&Request::with_header(RequestCode::PullMessage, &pull(0)), 1).await;
-    let reply: PullMessageReply = answer.header().unwrap();
+    let reply: PullMessageResponseHeader = answer.header().unwrap();
     assert_eq!(
         (answer.response_code(), reply.next_begin_offset.0, reply.max_offset.0),
         (ResponseCode::Success, 3, 3)
     );
     // The master may have the missing messages, so the consumer's offset must not change.
     let answer = raw.ask(&Request::with_header(RequestCode::PullMessage, &pull(9)), 2).await;
-    let reply: PullMessageReply = answer.header().unwrap();
+    let reply: PullMessageResponseHeader = answer.header().unwrap();
     assert_eq!(
         (answer.response_code(), reply.next_begin_offset.0),
         (ResponseCode::PullRetryImmediately, 9)

@@ -6,7 +6,7 @@ use rmq_admin::groups::offset::reset_request;
 use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::groups::heartbeat::{ConsumeType, HeartbeatData, MessageModel};
 use rmq_protocol::frame::{Frame, Request};
-use rmq_protocol::headers::messages::pull::{PullMessageHeader, PullMessageReply};
+use rmq_protocol::headers::messages::pull::{PullMessageHeader, PullMessageResponseHeader};
 use rmq_protocol::headers::offsets::UpdateConsumerOffsetHeader;
 use rmq_protocol::names::{QueueId, QueueOffset};
 use rmq_protocol::request::codes::RequestCode;
@@ -78,7 +78,10 @@ async fn a_pull_consumer_is_moved_by_its_next_pull() {
     };
     let answer = peer.call(Request::with_header(RequestCode::PullMessage, &pull)).await;
     assert_eq!(answer.response_code(), ResponseCode::PullOffsetMoved);
-    assert_eq!(answer.header::<PullMessageReply>().unwrap().next_begin_offset, QueueOffset(0));
+    assert_eq!(
+        answer.header::<PullMessageResponseHeader>().unwrap().next_begin_offset,
+        QueueOffset(0)
+    );
     broker.broker.stop().await;
 }
 

@@ -3,7 +3,7 @@
 
 use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
 use rmq_protocol::frame::{Frame, Request};
-use rmq_protocol::headers::messages::send::{SendMessageHeader, SendMessageReply};
+use rmq_protocol::headers::messages::send::{SendMessageHeader, SendMessageResponseHeader};
 use rmq_protocol::headers::messages::send_back::SendMessageBackHeader;
 use rmq_protocol::message::properties::property_value;
 use rmq_protocol::message::received::ReceivedMessage;
@@ -241,7 +241,7 @@ async fn plain_sends_to_a_retry_topic_end_among_the_dead_letters_too() {
             (ResponseCode::Success, None)
         );
         // The response names the requested queue, even when the message became a dead letter.
-        assert_eq!(answer.header::<SendMessageReply>().unwrap().queue_id, QueueId(1));
+        assert_eq!(answer.header::<SendMessageResponseHeader>().unwrap().queue_id, QueueId(1));
         (broker.stored("%RETRY%G", 1).len(), broker.stored("%DLQ%G", 0).len())
     };
     let code = RequestCode::SendMessageV2;

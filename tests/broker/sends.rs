@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use rmq_protocol::frame::{Frame, HeaderForm, Request};
-use rmq_protocol::headers::messages::send::{SendMessageHeader, SendMessageReply};
+use rmq_protocol::headers::messages::send::{SendMessageHeader, SendMessageResponseHeader};
 use rmq_protocol::message::batch::BatchMessage;
 use rmq_protocol::message::properties::properties;
 use rmq_protocol::message::record::parse_offset_message_id;
@@ -55,7 +55,7 @@ fn map(text: &str) -> BTreeMap<&str, &str> {
 /// there.
 fn place(broker: &TestBroker, answer: &Frame) -> (i32, i64) {
     assert_eq!((answer.response_code(), answer.remark.as_deref()), (ResponseCode::Success, None));
-    let reply: SendMessageReply = answer.header().unwrap();
+    let reply: SendMessageResponseHeader = answer.header().unwrap();
     assert_eq!(reply.region.as_deref(), Some("DefaultRegion"));
     assert_eq!(reply.trace_on.as_deref(), Some("true"));
     let (host, offset) = parse_offset_message_id(&reply.msg_id).unwrap();
@@ -199,7 +199,7 @@ async fn a_batch_is_stored_message_by_message() {
     let messages: [(&[u8], &str); 3] =
         [(b"a", "TAGS\u{1}A\u{2}UNIQ_KEY\u{1}U1"), (b"", ""), (b"c", "TAGS\u{1}C\u{2}")];
     let answer = raw.ask(&batch(&asked, &messages), 2).await;
-    let reply: SendMessageReply = answer.header().unwrap();
+    let reply: SendMessageResponseHeader = answer.header().unwrap();
     assert_eq!(
         (answer.response_code(), reply.queue_id, reply.queue_offset),
         (ResponseCode::Success, QueueId(0), QueueOffset(1))
@@ -473,7 +473,7 @@ async fn sends_in_one_write_are_each_answered() {
     let mut opaques = BTreeSet::new();
     for _ in 0..300 {
         let answer = raw.frame().await;
-        let reply: SendMessageReply = answer.header().unwrap();
+        let reply: SendMessageResponseHeader = answer.header().unwrap();
         // Sends of one connection to one queue are stored in their order.
         assert_eq!(
             (answer.response_code(), reply.queue_offset.0),
@@ -503,7 +503,7 @@ async fn the_broker_chooses_a_queue_when_asked_to() {
             (answer.response_code(), answer.form),
             (ResponseCode::Success, HeaderForm::Json)
         );
-        used.insert(answer.header::<SendMessageReply>().unwrap().queue_id.0);
+        used.insert(answer.header::<SendMessageResponseHeader>().unwrap().queue_id.0);
     }
     assert_eq!(used, BTreeSet::from([0, 1, 2, 3]));
     broker.broker.stop().await;
@@ -515,7 +515,7 @@ async fn a_synchronous_master_says_that_no_slave_is_there() {
     let broker = TestBroker::start(root.path(), "brokerRole=SYNC_MASTER\n").await;
     let mut raw = AsyncPeer::connect(&broker.address).await;
     let answer = raw.ask(&send(&header("T"), b"x"), 1).await;
-    let reply: SendMessageReply = answer.header().unwrap();
+    let reply: SendMessageResponseHeader = answer.header().unwrap();
     assert_eq!(
         (answer.response_code(), reply.queue_offset.0, reply.msg_id.len()),
         (ResponseCode::SlaveNotAvailable, 0, 32)

@@ -2,7 +2,7 @@
 //! slave has the message.
 
 use rmq_protocol::frame::Request;
-use rmq_protocol::headers::messages::send::{SendMessageHeader, SendMessageReply};
+use rmq_protocol::headers::messages::send::{SendMessageHeader, SendMessageResponseHeader};
 use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_util::clock::TimestampMs;
@@ -62,7 +62,7 @@ async fn an_answer_comes_when_a_slave_has_the_message() {
     for opaque in [1, 2] {
         let answer = raw.frame().await;
         assert_eq!((answer.opaque, answer.response_code()), (opaque, ResponseCode::Success));
-        let reply: SendMessageReply = answer.header().unwrap();
+        let reply: SendMessageResponseHeader = answer.header().unwrap();
         assert_eq!(reply.queue_offset.0, i64::from(opaque));
     }
     broker.broker.stop().await;
@@ -78,7 +78,7 @@ async fn a_slave_that_is_late_or_far_behind_is_told_of() {
     let max = broker.broker.store().max_physical_offset().0;
     let mut slave = slave_of(&broker, max).await;
     let late = raw.ask(&send(""), 2).await;
-    let reply: SendMessageReply = late.header().unwrap();
+    let reply: SendMessageResponseHeader = late.header().unwrap();
     assert_eq!(
         (late.response_code(), reply.queue_offset.0, reply.msg_id.len()),
         (ResponseCode::FlushSlaveTimeout, 1, 32)

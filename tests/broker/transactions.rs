@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use rmq_protocol::bodies::groups::heartbeat::{HeartbeatData, ProducerData};
 use rmq_protocol::frame::{Frame, Request};
-use rmq_protocol::headers::messages::send::SendMessageReply;
+use rmq_protocol::headers::messages::send::SendMessageResponseHeader;
 use rmq_protocol::headers::messages::transaction::{
     CheckTransactionStateHeader, EndTransactionHeader, ResumeCheckHalfMessageHeader,
 };
@@ -84,7 +84,7 @@ async fn commit_and_rollback() {
             (answer.response_code(), answer.remark.as_deref()),
             (ResponseCode::Success, None)
         );
-        let reply: SendMessageReply = answer.header().unwrap();
+        let reply: SendMessageResponseHeader = answer.header().unwrap();
         assert_eq!((reply.queue_id, reply.queue_offset.0), (QueueId(3), i64::from(n)));
     }
     let halves = broker.stored(HALF, 0);

@@ -4,7 +4,7 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc;
 
-use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::frame::{Frame, Response};
 use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
 
@@ -38,8 +38,8 @@ fn is_unknown_to_4_2(code: RequestCode) -> bool {
     matches!(code.code(), 18 | 50..=61 | 225 | 321..)
 }
 
-fn like_4_2(request: &Frame) -> Option<Reply> {
-    is_unknown_to_4_2(request.request_code()).then(|| Reply::not_supported(request.code))
+fn like_4_2(request: &Frame) -> Option<Response> {
+    is_unknown_to_4_2(request.request_code()).then(|| Response::not_supported(request.code))
 }
 
 #[test]
@@ -126,7 +126,7 @@ fn a_topic_that_appears_after_the_answer_is_created() {
     let apache = Disguise::start(&world, "4.4.0", move |request| {
         let is_early = request.request_code() == RequestCode::GetAllTopicConfig
             && reads.fetch_add(1, Ordering::Relaxed) < 2;
-        is_early.then(|| Reply::with_body(r#"{"topicConfigTable":{}}"#))
+        is_early.then(|| Response::with_body(r#"{"topicConfigTable":{}}"#))
     });
     assert!(world.ok(&apache.line("topic create Orders")).contains("done"));
 }
@@ -147,7 +147,7 @@ fn dead_letters_are_read_from_a_topic_that_is_only_writable() {
     let apache = Disguise::start(&world, "4.7.1", |request| {
         (request.request_code() == RequestCode::SendMessageV2
             && header_field(request, "l").is_empty())
-        .then(|| Reply::refuse(ResponseCode::SystemError, "null"))
+        .then(|| Response::refuse(ResponseCode::SystemError, "null"))
     });
     world.ok(&apache.line("dlq resend billing --all --yes"));
     assert!(world.ok("dlq list -o json").contains("\"messages\": 0"));
@@ -160,8 +160,8 @@ fn delayed_messages_are_counted_where_their_queues_have_no_topic() {
     world.ok("produce Orders later --delay-level 17");
     until("the message waits", || world.ok("message waiting --list").contains("later"));
     let apache = Disguise::start(&world, "4.4.0", |request| match request.request_code() {
-        RequestCode::GetBrokerRuntimeInfo => Some(Reply::with_body(r#"{"table":{}}"#)),
-        RequestCode::GetTopicStatsInfo => Some(Reply::refuse(ResponseCode::TopicNotExist, "")),
+        RequestCode::GetBrokerRuntimeInfo => Some(Response::with_body(r#"{"table":{}}"#)),
+        RequestCode::GetTopicStatsInfo => Some(Response::refuse(ResponseCode::TopicNotExist, "")),
         _ => None,
     });
     let waiting = world.ok(&apache.line("message waiting -o json"));
@@ -189,7 +189,7 @@ fn accounts_are_changed_where_they_cannot_be_listed() {
     let world = with_orders(World::with_accounts());
     let apache = Disguise::start(&world, "5.3.1", |request| {
         (request.request_code() == RequestCode::GetBrokerClusterAclConfig)
-            .then(|| Reply::not_supported(request.code))
+            .then(|| Response::not_supported(request.code))
     });
     let set = "acl set new-team --secret new-secret --topic Orders=SUB";
     assert_ends(&world.run(&apache.line(set)), 2, "cannot list its accounts");
@@ -274,7 +274,7 @@ fn a_table_that_changes_between_its_pages_is_read_again() {
         let start: usize = header_field(request, "groupSeq").parse().unwrap();
         let group = [["deleted", "first"], ["first", "second"]][version][start];
         let body = serde_json::json!({"dataVersion": {"counter": version}, "subscriptionGroupTable": {group: {"groupName": group}}});
-        Some(with_numbers(Reply::with_body(body.to_string()), &[("totalGroupNum", 2)]))
+        Some(with_numbers(Response::with_body(body.to_string()), &[("totalGroupNum", 2)]))
     });
     let exported = world.ok(&apache.line("export metadata"));
     assert_eq!(
@@ -283,7 +283,7 @@ fn a_table_that_changes_between_its_pages_is_read_again() {
     );
 }
 
-fn like_a_proxy(request: &Frame) -> Option<Reply> {
+fn like_a_proxy(request: &Frame) -> Option<Response> {
     match request.request_code() {
         RequestCode::PullMessage
         | RequestCode::QueryConsumerOffset
@@ -293,7 +293,7 @@ fn like_a_proxy(request: &Frame) -> Option<Reply> {
         | RequestCode::GetMinOffset
             if header_field(request, "bname").is_empty() =>
         {
-            Some(Reply::refuse(ResponseCode::VersionNotSupported, "bname is missing"))
+            Some(Response::refuse(ResponseCode::VersionNotSupported, "bname is missing"))
         }
         RequestCode::PullMessage
         | RequestCode::QueryConsumerOffset
@@ -308,7 +308,7 @@ fn like_a_proxy(request: &Frame) -> Option<Reply> {
         | RequestCode::GetConsumerConnectionList
         | RequestCode::SendMessageV2
         | RequestCode::SendBatchMessage => None,
-        _ => Some(Reply::not_supported(request.code)),
+        _ => Some(Response::not_supported(request.code)),
     }
 }
 

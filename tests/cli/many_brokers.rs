@@ -13,7 +13,7 @@ use rmq_namesrv::{NameServer, Running};
 use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::lists::KvTable;
 use rmq_protocol::bodies::register_broker::RegisterBrokerBody;
-use rmq_protocol::frame::{Frame, Reply, Request};
+use rmq_protocol::frame::{Frame, Request, Response};
 use rmq_protocol::headers::register::RegisterBrokerHeader;
 use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
@@ -38,9 +38,9 @@ impl Router for Script {
                 RequestCode::GetBrokerRuntimeInfo => {
                     let statistics = [("brokerVersionDesc", "V4_9_7"), ("putTps", "1.0 1.0 1.0")];
                     let table = statistics.map(|(key, value)| (key.to_owned(), value.to_owned()));
-                    Reply::with_body(KvTable { table: table.into() }.encode())
+                    Response::with_body(KvTable { table: table.into() }.encode())
                 }
-                _ => Reply::refuse(ResponseCode::RequestCodeNotSupported, "a script"),
+                _ => Response::refuse(ResponseCode::RequestCodeNotSupported, "a script"),
             };
             connection.reply(&request, &reply);
         }

@@ -10,7 +10,7 @@ use rmq_client::error::ClientError;
 use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::lists::KvTable;
 use rmq_protocol::bodies::topic_config::{TopicConfig, TopicConfigTable};
-use rmq_protocol::frame::Reply;
+use rmq_protocol::frame::Response;
 use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
 
@@ -21,23 +21,23 @@ async fn name_server(a: String, b: String) -> Fake {
     let is_deleted = AtomicBool::new(false);
     Fake::start(move |request| {
         Some(match request.request_code() {
-            RequestCode::GetBrokerClusterInfo => Reply::with_body(format!(
+            RequestCode::GetBrokerClusterInfo => Response::with_body(format!(
                 "{{\"brokerAddrTable\":{{\"a\":{{\"brokerAddrs\":{{0:\"{a}\"}},\"brokerName\":\"a\",\
                  \"cluster\":\"C\"}},\"b\":{{\"brokerAddrs\":{{0:\"{b}\"}},\"brokerName\":\"b\",\
                  \"cluster\":\"C\"}}}},\"clusterAddrTable\":{{\"C\":[\"b\",\"a\"]}}}}"
             )),
             RequestCode::DeleteTopicInNamesrv => {
                 is_deleted.store(true, Ordering::SeqCst);
-                Reply::success()
+                Response::success()
             }
             RequestCode::GetRouteInfoByTopic if is_deleted.load(Ordering::SeqCst) => {
-                Reply::refuse(ResponseCode::TopicNotExist, "no route")
+                Response::refuse(ResponseCode::TopicNotExist, "no route")
             }
             RequestCode::GetRouteInfoByTopic => {
                 let brokers = [("a", a.clone()), ("b", b.clone())];
-                Reply::with_body(route(&brokers, 8).encode())
+                Response::with_body(route(&brokers, 8).encode())
             }
-            _ => Reply::success(),
+            _ => Response::success(),
         })
     })
     .await
@@ -49,9 +49,9 @@ async fn broker() -> Fake {
         Some(match request.request_code() {
             RequestCode::UpdateAndCreateTopic => {
                 topics.lock().topic_config_table.insert("T".into(), TopicConfig::new("T", 8));
-                Reply::success()
+                Response::success()
             }
-            RequestCode::GetAllTopicConfig => Reply::with_body(topics.lock().encode()),
+            RequestCode::GetAllTopicConfig => Response::with_body(topics.lock().encode()),
             RequestCode::GetBrokerRuntimeInfo => {
                 let table = [
                     ("brokerVersionDesc", "V4_9_7"),
@@ -63,13 +63,13 @@ async fn broker() -> Fake {
                     ("msgPutTotalTodayNow", "610859"),
                 ];
                 let table = table.map(|(k, v)| (k.to_owned(), v.to_owned())).into();
-                Reply::with_body(KvTable { table }.encode())
+                Response::with_body(KvTable { table }.encode())
             }
-            RequestCode::GetTopicStatsInfo => Reply::with_body(
+            RequestCode::GetTopicStatsInfo => Response::with_body(
                 "{\"offsetTable\":{{\"brokerName\":\"a\",\"queueId\":3,\"topic\":\"T\"}:\
                  {\"lastUpdateTimestamp\":0,\"maxOffset\":7,\"minOffset\":2}}}",
             ),
-            _ => Reply::success(),
+            _ => Response::success(),
         })
     })
     .await
@@ -98,7 +98,7 @@ async fn an_unreachable_broker_is_a_row_with_its_error() {
 #[tokio::test]
 async fn a_topic_created_on_one_of_two_brokers_has_a_row_for_each() {
     let a = broker().await;
-    let b = Fake::start(|_| Some(Reply::refuse(ResponseCode::SystemError, "scripted"))).await;
+    let b = Fake::start(|_| Some(Response::refuse(ResponseCode::SystemError, "scripted"))).await;
     let namesrv = name_server(a.address(), b.address()).await;
     let admin = Admin::with_config(config(&[namesrv.address()]));
     let spec = TopicSpec::new("T");
@@ -178,9 +178,9 @@ async fn a_search_finds_the_group_of_a_pop_retry_topic_once() {
     let namesrv = Fake::start(|request| {
         Some(match request.request_code() {
             RequestCode::GetAllTopicListFromNameserver => {
-                Reply::with_body(r#"{"topicList":["%RETRY%shop","%RETRY%shop+Orders"]}"#)
+                Response::with_body(r#"{"topicList":["%RETRY%shop","%RETRY%shop+Orders"]}"#)
             }
-            _ => Reply::with_body(r#"{"brokerAddrTable":{},"clusterAddrTable":{}}"#),
+            _ => Response::with_body(r#"{"brokerAddrTable":{},"clusterAddrTable":{}}"#),
         })
     })
     .await;
@@ -195,10 +195,10 @@ async fn health_compares_the_disk_with_the_limit_of_each_broker() {
     let with_disk = |used: &'static str, settings: &'static str| {
         Fake::start(move |request| {
             Some(match request.request_code() {
-                RequestCode::GetBrokerConfig => Reply::with_body(settings),
+                RequestCode::GetBrokerConfig => Response::with_body(settings),
                 _ => {
                     let table = [("commitLogDiskRatio".to_owned(), used.to_owned())].into();
-                    Reply::with_body(KvTable { table }.encode())
+                    Response::with_body(KvTable { table }.encode())
                 }
             })
         })
@@ -223,7 +223,7 @@ async fn a_slave_that_has_stopped_replicating_is_unhealthy_without_a_lag() {
     let broker = Fake::start(|_| {
         let figures = [("commitLogMaxOffset", "100"), ("replicationStopped", "true")];
         let table = figures.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
-        Some(Reply::with_body(KvTable { table }.encode()))
+        Some(Response::with_body(KvTable { table }.encode()))
     })
     .await;
     let namesrv = name_server(broker.address(), broker.address()).await;

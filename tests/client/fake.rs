@@ -10,10 +10,10 @@ use rmq_client::session::config::{ClientConfig, NamesrvAddrs};
 use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::lists::ConsumerList;
 use rmq_protocol::bodies::route::{BrokerData, QueueData, TopicRouteData};
-use rmq_protocol::frame::{Frame, Reply, Request};
-use rmq_protocol::headers::messages::pull::PullMessageReply;
-use rmq_protocol::headers::messages::send::SendMessageReply;
-use rmq_protocol::headers::offsets::OffsetReply;
+use rmq_protocol::frame::{Frame, Request, Response};
+use rmq_protocol::headers::messages::pull::PullMessageResponseHeader;
+use rmq_protocol::headers::messages::send::SendMessageResponseHeader;
+use rmq_protocol::headers::offsets::OffsetResponseHeader;
 use rmq_protocol::message::record::{Record, body_crc};
 use rmq_protocol::names::{PhysicalOffset, QueueId, QueueOffset, TopicName};
 use rmq_protocol::request::codes::RequestCode;
@@ -27,7 +27,7 @@ use crate::support::waiting::PATIENCE;
 use crate::support::waiting::in_task::eventually;
 
 /// Returns the response to a request, or `None` for no response.
-type Script = Box<dyn Fn(&Frame) -> Option<Reply> + Send + Sync>;
+type Script = Box<dyn Fn(&Frame) -> Option<Response> + Send + Sync>;
 
 /// State that the server shares with its test.
 struct Inner {
@@ -75,7 +75,7 @@ pub(crate) struct Fake {
 impl Fake {
     /// Starts a server on a free local port.
     pub(crate) async fn start(
-        script: impl Fn(&Frame) -> Option<Reply> + Send + Sync + 'static,
+        script: impl Fn(&Frame) -> Option<Response> + Send + Sync + 'static,
     ) -> Self {
         let inner = Arc::new(Inner {
             script: Box::new(script),
@@ -164,8 +164,8 @@ pub(crate) async fn name_server(routes: Vec<(&'static str, TopicRouteData)>) -> 
         assert_eq!(request.request_code(), RequestCode::GetRouteInfoByTopic);
         let topic = request.fields().get("topic").unwrap().unwrap().into_owned();
         Some(match routes.iter().find(|(name, _)| *name == topic) {
-            Some((_, route)) => Reply::with_body(route.encode()),
-            None => Reply::refuse(
+            Some((_, route)) => Response::with_body(route.encode()),
+            None => Response::refuse(
                 ResponseCode::TopicNotExist,
                 format!("No topic route info in name server for the topic: {topic}"),
             ),
@@ -175,12 +175,12 @@ pub(crate) async fn name_server(routes: Vec<(&'static str, TopicRouteData)>) -> 
 }
 
 /// The response to a send of a stored message.
-pub(crate) fn stored() -> Reply {
-    Reply::with_header(&SendMessageReply {
+pub(crate) fn stored() -> Response {
+    Response::with_header(&SendMessageResponseHeader {
         msg_id: "7F000001000051AF0000000000000409".to_owned(),
         queue_id: QueueId(1),
         queue_offset: QueueOffset(42),
-        ..SendMessageReply::default()
+        ..SendMessageResponseHeader::default()
     })
 }
 
@@ -210,22 +210,22 @@ pub(crate) fn record(topic: &str, offset: i64, body: &str, properties: &str) -> 
 }
 
 /// Builds the response to a pull.
-pub(crate) fn pulled(code: ResponseCode, next: i64, records: Vec<u8>) -> Reply {
-    let header = PullMessageReply {
+pub(crate) fn pulled(code: ResponseCode, next: i64, records: Vec<u8>) -> Response {
+    let header = PullMessageResponseHeader {
         suggest_which_broker_id: 0,
         next_begin_offset: QueueOffset(next),
         min_offset: QueueOffset(0),
         max_offset: QueueOffset(100),
     };
-    Reply { code, ..Reply::with_header(&header) }.with_bytes(records)
+    Response { code, ..Response::with_header(&header) }.with_bytes(records)
 }
 
 /// Starts a broker whose group has one member, the sender of the last heartbeat. `pull` answers
 /// pulls from `topic`. `other` may answer any request; the rest succeeds.
 pub(crate) async fn broker(
     topic: &'static str,
-    pull: impl Fn(i64) -> Option<Reply> + Send + Sync + 'static,
-    other: impl Fn(&Frame) -> Option<Reply> + Send + Sync + 'static,
+    pull: impl Fn(i64) -> Option<Response> + Send + Sync + 'static,
+    other: impl Fn(&Frame) -> Option<Response> + Send + Sync + 'static,
 ) -> Fake {
     let member = Mutex::new(String::new());
     Fake::start(move |request| {
@@ -236,21 +236,21 @@ pub(crate) async fn broker(
             RequestCode::HeartBeat => {
                 let body: serde_json::Value = serde_json::from_slice(request.body()).unwrap();
                 *member.lock() = body["clientID"].as_str().unwrap().to_owned();
-                Some(Reply::success())
+                Some(Response::success())
             }
             RequestCode::GetConsumerListByGroup => {
                 let list = ConsumerList { consumer_id_list: vec![member.lock().as_str().into()] };
-                Some(Reply::with_body(list.encode()))
+                Some(Response::with_body(list.encode()))
             }
             RequestCode::QueryConsumerOffset => {
-                Some(Reply::with_header(&OffsetReply { offset: Some(QueueOffset(0)) }))
+                Some(Response::with_header(&OffsetResponseHeader { offset: Some(QueueOffset(0)) }))
             }
             RequestCode::PullMessage => {
                 let asked = request.fields().get("topic").unwrap().unwrap();
                 let offset = request.fields().get("queueOffset").unwrap().unwrap();
                 if *asked == *TopicName::from(topic) { pull(offset.parse().unwrap()) } else { None }
             }
-            _ => Some(Reply::success()),
+            _ => Some(Response::success()),
         }
     })
     .await
@@ -267,7 +267,7 @@ pub(crate) trait WithBytes {
     fn with_bytes(self, bytes: Vec<u8>) -> Self;
 }
 
-impl WithBytes for Reply {
+impl WithBytes for Response {
     fn with_bytes(mut self, bytes: Vec<u8>) -> Self {
         self.body = bytes.into();
         self

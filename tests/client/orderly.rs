@@ -10,8 +10,8 @@ use rmq_client::consume::push::PushConsumer;
 use rmq_client::consume::push_config::PushConfig;
 use rmq_client::consume::subscription::Filter;
 use rmq_protocol::bodies::Body;
-use rmq_protocol::bodies::groups::lock_batch::{LockBatchBody, LockBatchReply};
-use rmq_protocol::frame::{Frame, Reply, Request};
+use rmq_protocol::bodies::groups::lock_batch::{LockBatchBody, LockBatchResponse};
+use rmq_protocol::frame::{Frame, Request, Response};
 use rmq_protocol::headers::clients::ConsumerGroupHeader;
 use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
@@ -29,13 +29,13 @@ struct Rules {
 }
 
 impl Rules {
-    fn answer(&self, request: &Frame) -> Option<Reply> {
+    fn answer(&self, request: &Frame) -> Option<Response> {
         match request.request_code() {
             RequestCode::LockBatchMq => {
                 let asked = LockBatchBody::decode(request.body()).unwrap();
                 assert_eq!(asked.consumer_group.as_str(), "G");
                 let ours = if *self.refuses_locks.lock() { Vec::new() } else { asked.mq_set };
-                Some(Reply::with_body(LockBatchReply { lock_ok_mq_set: ours }.encode()))
+                Some(Response::with_body(LockBatchResponse { lock_ok_mq_set: ours }.encode()))
             }
             RequestCode::SendMessageV2 => Some(stored()),
             _ => None,
@@ -179,7 +179,7 @@ async fn a_queue_is_released_after_the_message_that_is_being_consumed() {
         (request.request_code() == RequestCode::GetConsumerListByGroup && *others_only.lock()).then(
             || {
                 let me = ME.lock().clone();
-                Reply::with_body(
+                Response::with_body(
                     serde_json::json!({ "consumerIdList": ["!first", me] }).to_string(),
                 )
             },

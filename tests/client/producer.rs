@@ -10,7 +10,7 @@ use rmq_client::error::ClientError;
 use rmq_client::produce::outgoing::Message;
 use rmq_client::produce::producer::{Producer, QueueChoice, SendStatus};
 use rmq_protocol::bodies::Body;
-use rmq_protocol::frame::Reply;
+use rmq_protocol::frame::Response;
 use rmq_protocol::message::batch::decode_batch;
 use rmq_protocol::message::compression::Compression;
 use rmq_protocol::message::properties::{property, property_value};
@@ -31,8 +31,8 @@ async fn taking() -> Fake {
 async fn refusing(code: ResponseCode) -> Fake {
     Fake::start(move |request| {
         Some(match request.request_code() {
-            RequestCode::HeartBeat => Reply::success(),
-            _ => Reply::refuse(code, "scripted"),
+            RequestCode::HeartBeat => Response::success(),
+            _ => Response::refuse(code, "scripted"),
         })
     })
     .await
@@ -164,7 +164,7 @@ async fn a_send_to_a_silent_broker_times_out() {
 #[tokio::test]
 async fn a_message_that_is_stored_but_not_flushed_counts_as_sent() {
     let broker =
-        Fake::start(|_| Some(Reply { code: ResponseCode::FlushDiskTimeout, ..stored() })).await;
+        Fake::start(|_| Some(Response { code: ResponseCode::FlushDiskTimeout, ..stored() })).await;
     let (producer, _namesrv) = producer_of(&[("a", broker.address())], 1).await;
     let sent = producer.send(&Message::new("T", "x")).await.unwrap();
     assert_eq!(sent.status, SendStatus::FlushDiskTimeout);
@@ -218,8 +218,8 @@ async fn every_name_server_is_asked_before_a_refusal_counts() {
             let asked = asked.clone();
             let route = route.clone();
             Fake::start(move |_| match asked.fetch_add(1, Ordering::SeqCst) {
-                0 => Some(Reply::refuse(code, "name server not ready")),
-                _ => Some(Reply::with_body(route.encode())),
+                0 => Some(Response::refuse(code, "name server not ready")),
+                _ => Some(Response::with_body(route.encode())),
             })
         };
         let servers = [start().await, start().await];
@@ -373,7 +373,11 @@ async fn the_command_repeats_what_a_busy_broker_rejects() {
     let sends = AtomicUsize::new(0);
     let broker = Fake::start(move |request| {
         let is_busy = request.request_code() == SEND && sends.fetch_add(1, Ordering::Relaxed) < 2;
-        Some(if is_busy { Reply::refuse(ResponseCode::SystemBusy, "scripted") } else { stored() })
+        Some(if is_busy {
+            Response::refuse(ResponseCode::SystemBusy, "scripted")
+        } else {
+            stored()
+        })
     })
     .await;
     let namesrv = name_server(vec![("T", route(&[("a", broker.address())], 1))]).await;

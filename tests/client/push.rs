@@ -11,7 +11,7 @@ use rmq_client::consume::push::PushConsumer;
 use rmq_client::consume::push_config::PushConfig;
 use rmq_client::consume::subscription::Filter;
 use rmq_protocol::bodies::Body;
-use rmq_protocol::frame::{Frame, Reply, Request};
+use rmq_protocol::frame::{Frame, Request, Response};
 use rmq_protocol::headers::clients::ConsumerGroupHeader;
 use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
@@ -234,7 +234,7 @@ async fn a_message_that_cannot_be_sent_back_goes_to_the_retry_topic() {
         },
         |request| match request.request_code() {
             RequestCode::ConsumerSendMsgBack => {
-                Some(Reply::refuse(ResponseCode::SystemError, "scripted"))
+                Some(Response::refuse(ResponseCode::SystemError, "scripted"))
             }
             RequestCode::SendMessageV2 => Some(stored()),
             _ => None,
@@ -288,7 +288,7 @@ async fn queues_move_to_a_second_member_and_back() {
             RequestCode::GetConsumerListByGroup => {
                 let ids: Vec<String> = listed.lock().clone();
                 let body = serde_json::json!({ "consumerIdList": ids }).to_string();
-                Some(Reply::with_body(body))
+                Some(Response::with_body(body))
             }
             _ => None,
         },
@@ -362,7 +362,7 @@ async fn a_broker_that_lost_the_subscription_gets_another_heartbeat() {
     let broker = broker(
         "T",
         move |offset| match pulls.fetch_add(1, std::sync::atomic::Ordering::Relaxed) {
-            0 => Some(Reply::refuse(ResponseCode::SubscriptionNotExist, "scripted")),
+            0 => Some(Response::refuse(ResponseCode::SubscriptionNotExist, "scripted")),
             _ => (offset == 0).then(|| pulled(FOUND, 1, record("T", 0, "x", ""))),
         },
         |_| None,
@@ -394,7 +394,7 @@ async fn a_new_broker_gets_one_heartbeat_before_the_first_pull() {
     let new = broker("T", |_| None, |_| None).await;
     let topic = Arc::new(Mutex::new(route(&[("a", old.address())], 1)));
     let routes = topic.clone();
-    let namesrv = Fake::start(move |_| Some(Reply::with_body(routes.lock().encode()))).await;
+    let namesrv = Fake::start(move |_| Some(Response::with_body(routes.lock().encode()))).await;
     let mut client = config(&[namesrv.address()]);
     client.poll_namesrv_interval = Duration::from_millis(20);
     let mut settings = PushConfig::new(client, "G").subscribe("T", Filter::All);

@@ -7,7 +7,7 @@ use std::time::Duration;
 use rmq_client::error::ClientError;
 use rmq_client::produce::outgoing::Message;
 use rmq_client::produce::producer::{Producer, QueueChoice};
-use rmq_protocol::frame::{Reply, Request};
+use rmq_protocol::frame::{Request, Response};
 use rmq_protocol::headers::messages::reply_message::ReplyMessageHeader;
 use rmq_protocol::message::properties::{property, property_value};
 use rmq_protocol::message::received::ReceivedMessage;
@@ -19,7 +19,7 @@ async fn cluster() -> (Arc<Fake>, Producer, Fake) {
     let broker = Fake::start(|request| {
         Some(match request.request_code() {
             RequestCode::SendMessageV2 | RequestCode::SendReplyMessageV2 => stored(),
-            _ => Reply::success(),
+            _ => Response::success(),
         })
     })
     .await;

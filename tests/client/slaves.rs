@@ -25,7 +25,7 @@ use crate::client::fake::{
 use crate::support::waiting::PATIENCE;
 use crate::support::waiting::in_task::eventually;
 
-fn three(offset: i64) -> Option<rmq_protocol::frame::Reply> {
+fn three(offset: i64) -> Option<rmq_protocol::frame::Response> {
     let rest: Vec<u8> = (offset..3).flat_map(|n| record("T", n, &n.to_string(), "")).collect();
     (offset < 3).then(|| pulled(ResponseCode::Success, 3, rest))
 }

@@ -9,8 +9,8 @@ use rmq_client::consume::subscription::Filter;
 use rmq_client::produce::outgoing::Message;
 use rmq_client::produce::producer::{Producer, QueueChoice};
 use rmq_client::trace::encode::{Consumed, Line, Published, Subject, TransactionEnd};
-use rmq_protocol::frame::{Frame, Reply};
-use rmq_protocol::headers::messages::send::SendMessageReply;
+use rmq_protocol::frame::{Frame, Response};
+use rmq_protocol::headers::messages::send::SendMessageResponseHeader;
 use rmq_protocol::message::properties::{property, property_value};
 use rmq_protocol::names::TopicName;
 use rmq_protocol::request::codes::RequestCode;
@@ -78,12 +78,12 @@ fn traces_have_the_format_of_apache() {
 
 const TRACES: &str = "RMQ_SYS_TRACE_TOPIC";
 
-fn stored_in_a_region() -> Reply {
-    Reply::with_header(&SendMessageReply {
+fn stored_in_a_region() -> Response {
+    Response::with_header(&SendMessageResponseHeader {
         msg_id: "7F000001000051AF0000000000000409".to_owned(),
         region: Some("moon".to_owned()),
         trace_on: Some("true".to_owned()),
-        ..SendMessageReply::default()
+        ..SendMessageResponseHeader::default()
     })
 }
 

@@ -3,7 +3,7 @@
 
 use rmq_client::produce::outgoing::Message;
 use rmq_client::produce::transaction::{LocalState, TransactionProducer};
-use rmq_protocol::frame::{Frame, Reply, Request};
+use rmq_protocol::frame::{Frame, Request, Response};
 use rmq_protocol::headers::messages::transaction::CheckTransactionStateHeader;
 use rmq_protocol::message::properties::{property, property_value};
 use rmq_protocol::names::{PhysicalOffset, QueueOffset};
@@ -14,12 +14,12 @@ use crate::client::fake::{Fake, field, name_server, producer_config, record, rou
 
 const END: RequestCode = RequestCode::EndTransaction;
 
-async fn broker_that(answers: impl Fn(&Frame) -> Option<Reply> + Send + Sync + 'static) -> Fake {
+async fn broker_that(answers: impl Fn(&Frame) -> Option<Response> + Send + Sync + 'static) -> Fake {
     Fake::start(move |request| {
         answers(request).or_else(|| {
             Some(match request.request_code() {
                 RequestCode::SendMessageV2 => stored(),
-                _ => Reply::success(),
+                _ => Response::success(),
             })
         })
     })
@@ -80,7 +80,7 @@ async fn the_state_of_the_transaction_is_sent_after_the_half_message() {
 async fn a_half_message_that_is_not_flushed_is_rolled_back() {
     let broker = broker_that(|request| {
         (request.request_code() == RequestCode::SendMessageV2)
-            .then(|| Reply { code: ResponseCode::FlushDiskTimeout, ..stored() })
+            .then(|| Response { code: ResponseCode::FlushDiskTimeout, ..stored() })
     })
     .await;
     let (producer, _namesrv) = producer_of(&broker).await;
@@ -94,7 +94,7 @@ async fn a_half_message_that_is_not_flushed_is_rolled_back() {
 async fn the_error_of_a_rejected_transaction_state_is_returned() {
     let broker = broker_that(|request| {
         (request.request_code() == END)
-            .then(|| Reply::refuse(ResponseCode::SystemError, "scripted"))
+            .then(|| Response::refuse(ResponseCode::SystemError, "scripted"))
     })
     .await;
     let (producer, _namesrv) = producer_of(&broker).await;

@@ -11,7 +11,7 @@ use openraft::{BasicNode, EntryPayload, Membership, SnapshotMeta};
 use rmq_consensus::doubt::{Doubt, Progress};
 use rmq_consensus::machine::LogStart;
 use rmq_consensus::peers::{AppendResponse, Request, Response};
-use rmq_consensus::types::{Change, Entry, LogId, Piece, StoredMembership, Vote};
+use rmq_consensus::types::{Entry, EntryContent, LogId, Piece, StoredMembership, Vote};
 use rmq_protocol::names::PhysicalOffset;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -44,9 +44,9 @@ fn requests_keep_their_bytes() {
     let piece = Piece::new(PhysicalOffset(9), "abc".into());
     let payloads = [
         EntryPayload::Blank,
-        EntryPayload::Normal(Change::Piece(piece.clone())),
-        EntryPayload::Normal(Change::Settings(vec![0xaa])),
-        EntryPayload::Normal(Change::Nothing),
+        EntryPayload::Normal(EntryContent::Piece(piece.clone())),
+        EntryPayload::Normal(EntryContent::Settings(vec![0xaa])),
+        EntryPayload::Normal(EntryContent::Nothing),
         EntryPayload::Membership(membership()),
     ];
     let entries = (5..).zip(payloads).map(|(at, payload)| Entry { log_id: id(at), payload });

@@ -11,7 +11,7 @@ use rand::RngExt;
 use rand::rngs::StdRng;
 use rmq_consensus::member::Member;
 use rmq_consensus::peers::{Dial, Peer, Request, Response};
-use rmq_consensus::types::{Change, Piece};
+use rmq_consensus::types::{EntryContent, Piece};
 use tokio::sync::oneshot;
 
 use super::controllers::{CONTROLLERS, Controller, controller_at};
@@ -139,7 +139,7 @@ impl Net {
 fn pieces(request: &Request) -> Vec<&Piece> {
     let Request::Append(rpc) = request else { return Vec::new() };
     let pieces = rpc.entries.iter().filter_map(|entry| match &entry.payload {
-        EntryPayload::Normal(Change::Piece(piece)) => Some(piece),
+        EntryPayload::Normal(EntryContent::Piece(piece)) => Some(piece),
         _ => None,
     });
     pieces.collect()

@@ -14,18 +14,18 @@ use crate::store::disk::{Crash, EIO, Hook, Image, MemDisk, Op, Verdict};
 use crate::support::damage::Damage;
 use crate::support::runs::sized;
 
-struct Change {
+struct EntryContent {
     table: Table,
     name: &'static str,
     exists: bool,
 }
 
-const fn change(table: Table, name: &'static str, exists: bool) -> Change {
-    Change { table, name, exists }
+const fn change(table: Table, name: &'static str, exists: bool) -> EntryContent {
+    EntryContent { table, name, exists }
 }
 
 /// The users return to an earlier text, which must not be taken for an old copy.
-const SMALL: [Change; 9] = [
+const SMALL: [EntryContent; 9] = [
     change(Table::Topics, "first", true),
     change(Table::Users, "first", true),
     change(Table::Moves, "first", true),
@@ -37,7 +37,7 @@ const SMALL: [Change; 9] = [
     change(Table::Groups, "first", true),
 ];
 /// For a table that saves new entries in a second file.
-const LARGE: [Change; 4] = [
+const LARGE: [EntryContent; 4] = [
     change(Table::Topics, "first", true),
     change(Table::Topics, "second", true),
     change(Table::Topics, "first", false),
@@ -113,7 +113,7 @@ fn start(disk: &MemDisk, role: Role, was_used: bool) -> Result<SimSettings, Stri
 }
 
 /// Makes `changes`, and returns the recording of their saves.
-fn record(role: Role, changes: &[Change], failing: Option<usize>) -> Arc<Recorder> {
+fn record(role: Role, changes: &[EntryContent], failing: Option<usize>) -> Arc<Recorder> {
     let disk = MemDisk::new(true);
     let settings = start(&disk, role, false).unwrap();
     if changes.len() == LARGE.len() {
@@ -121,7 +121,7 @@ fn record(role: Role, changes: &[Change], failing: Option<usize>) -> Arc<Recorde
     }
     let recorder = Recorder::new(failing, Confirmed::default());
     disk.set_hook(recorder.clone());
-    for &Change { table, name, exists } in changes {
+    for &EntryContent { table, name, exists } in changes {
         recorder.state.lock().confirmed.0.remove(&(table, name, !exists));
         if settings.change(table, name, exists) {
             recorder.state.lock().confirmed.0.insert((table, name, exists));

@@ -28,7 +28,7 @@ use rmq_admin::Admin;
 use rmq_client::session::config::NamesrvAddrs;
 use rmq_protocol::frame::Request;
 use rmq_protocol::headers::messages::pull::PullMessageHeader;
-use rmq_protocol::headers::messages::send::{SendMessageHeader, SendMessageReply};
+use rmq_protocol::headers::messages::send::{SendMessageHeader, SendMessageResponseHeader};
 use rmq_protocol::message::received::decode_records;
 use rmq_protocol::names::{BrokerName, QueueId, QueueOffset};
 use rmq_protocol::request::codes::RequestCode;
@@ -157,7 +157,7 @@ async fn produce(known: Arc<Known>, ports: Vec<u16>, queue: i32, extent: Extent)
             if let Some(answer) =
                 answer.filter(|answer| answer.response_code() == ResponseCode::Success)
             {
-                let reply: SendMessageReply = answer.header().unwrap();
+                let reply: SendMessageResponseHeader = answer.header().unwrap();
                 known.acknowledged.lock().insert((queue, reply.queue_offset.0), body);
                 break;
             }

@@ -4,8 +4,8 @@
 use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::lists::KvTable;
 use rmq_protocol::frame::Request;
-use rmq_protocol::headers::messages::pull::PullMessageReply;
-use rmq_protocol::headers::offsets::{OffsetReply, QueryConsumerOffsetHeader};
+use rmq_protocol::headers::messages::pull::PullMessageResponseHeader;
+use rmq_protocol::headers::offsets::{OffsetResponseHeader, QueryConsumerOffsetHeader};
 use rmq_protocol::message::received::{ReceivedMessage, decode_records};
 use rmq_protocol::names::{GroupName, QueueId, QueueOffset};
 use rmq_protocol::request::codes::RequestCode;
@@ -49,7 +49,7 @@ impl Peer {
                 return Some(message.queue_offset);
             }
             // A broker that waits for a repair answers with an error.
-            let next = answer.header::<PullMessageReply>().ok()?.next_begin_offset;
+            let next = answer.header::<PullMessageResponseHeader>().ok()?.next_begin_offset;
             if next <= offset {
                 return None;
             }
@@ -66,7 +66,7 @@ impl Peer {
             queue_id: QueueId(queue),
         };
         let answer = self.ask(&Request::with_header(RequestCode::QueryConsumerOffset, &header));
-        let reply: OffsetReply = answer.header().unwrap();
+        let reply: OffsetResponseHeader = answer.header().unwrap();
         reply.offset.map_or(-1, |offset| offset.0)
     }
 

@@ -12,10 +12,11 @@ use rmq_protocol::bodies::route::{BrokerData, ClusterInfo, TopicRouteData};
 use rmq_protocol::bodies::topic_config::TopicConfig;
 use rmq_protocol::frame::{Frame, HeaderForm, Request};
 use rmq_protocol::headers::kv::{
-    GetKvConfigReply, KvConfigKeyHeader, KvNamespaceHeader, PutKvConfigHeader,
+    GetKvConfigResponseHeader, KvConfigKeyHeader, KvNamespaceHeader, PutKvConfigHeader,
 };
 use rmq_protocol::headers::register::{
-    AddWritePermReply, RegisterBrokerHeader, RegisterBrokerReply, WipeWritePermReply,
+    AddWritePermResponseHeader, RegisterBrokerHeader, RegisterBrokerResponseHeader,
+    WipeWritePermResponseHeader,
 };
 use rmq_protocol::headers::route::GetRouteInfoHeader;
 use rmq_protocol::request::codes::RequestCode;
@@ -119,15 +120,15 @@ async fn arrange(broker: &mut AsyncPeer, request: &Frame, theirs: &Frame) {
             broker.register(&the_broker, &table(1, topics)).await;
         }
         RequestCode::WipeWritePermOfBroker | RequestCode::AddWritePermOfBroker => {
-            let wiped: WipeWritePermReply = theirs.header().unwrap();
-            let added: AddWritePermReply = theirs.header().unwrap();
+            let wiped: WipeWritePermResponseHeader = theirs.header().unwrap();
+            let added: AddWritePermResponseHeader = theirs.header().unwrap();
             let count = wiped.wipe_topic_count.max(added.add_topic_count);
             let topics = (0..count).map(|i| topic(&format!("t{i}"), 4));
             broker.register(&the_broker, &table(1, topics)).await;
         }
         RequestCode::GetKvConfig if success => {
             let header: KvConfigKeyHeader = request.header().unwrap();
-            let reply: GetKvConfigReply = theirs.header().unwrap();
+            let reply: GetKvConfigResponseHeader = theirs.header().unwrap();
             put(broker, &header.namespace, &header.key, &reply.value.unwrap()).await;
         }
         RequestCode::GetKvListByNamespace if success => {
@@ -137,7 +138,7 @@ async fn arrange(broker: &mut AsyncPeer, request: &Frame, theirs: &Frame) {
             }
         }
         RequestCode::RegisterBroker => {
-            let reply: RegisterBrokerReply = theirs.header().unwrap();
+            let reply: RegisterBrokerResponseHeader = theirs.header().unwrap();
             if let Some(address) = reply.master_addr {
                 let who = RegisterBrokerHeader {
                     ha_server_addr: reply.ha_server_addr.unwrap(),

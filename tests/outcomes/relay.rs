@@ -7,7 +7,7 @@ use std::{fmt, io};
 
 use bytes::BytesMut;
 use parking_lot::Mutex;
-use rmq_protocol::frame::{Frame, Reply, Request};
+use rmq_protocol::frame::{Frame, Request, Response};
 use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -97,7 +97,7 @@ pub type Script = Box<dyn FnMut(Call, &Frame) -> Handling + Send>;
 pub enum Handling {
     Forward,
     /// The server does not get the request.
-    Answer(Reply),
+    Answer(Response),
     /// The server gets this request instead.
     Replace(Request),
     /// The server gets the request after this time.
@@ -228,11 +228,14 @@ impl Connection {
                 Fault::Refused => {
                     return reply(
                         &request,
-                        Reply::refuse(ResponseCode::SystemError, "the relay refuses"),
+                        Response::refuse(ResponseCode::SystemError, "the relay refuses"),
                     );
                 }
                 Fault::Pretended => {
-                    return reply(&request, plan.exchange.answer.map_or_else(Reply::success, copy));
+                    return reply(
+                        &request,
+                        plan.exchange.answer.map_or_else(Response::success, copy),
+                    );
                 }
                 Fault::Lost => return Step::Disconnect,
                 Fault::Killed => traffic.is_kill_due = request.is_oneway(),
@@ -296,12 +299,13 @@ fn encode(frame: Frame) -> Vec<u8> {
     [&(bytes.len() as u32).to_be_bytes()[..], &bytes].concat()
 }
 
-fn copy(answer: Frame) -> Reply {
-    let reply = Reply { code: answer.response_code(), ..Reply::with_body(answer.body_bytes()) };
+fn copy(answer: Frame) -> Response {
+    let reply =
+        Response { code: answer.response_code(), ..Response::with_body(answer.body_bytes()) };
     reply.and_fields(answer.fields().to_list().unwrap())
 }
 
-fn reply(request: &Frame, reply: Reply) -> Step {
+fn reply(request: &Frame, reply: Response) -> Step {
     let mut bytes = Vec::new();
     reply.encode(request, &mut bytes);
     Step::ToClient(bytes)

@@ -16,7 +16,7 @@ use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::route::{ClusterInfo, MASTER_ID};
 use rmq_protocol::frame::Request;
 use rmq_protocol::headers::members::TransferLeaderHeader;
-use rmq_protocol::headers::messages::send::{SendMessageHeader, SendMessageReply};
+use rmq_protocol::headers::messages::send::{SendMessageHeader, SendMessageResponseHeader};
 use rmq_protocol::names::{QueueId, QueueOffset};
 use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
@@ -159,7 +159,7 @@ fn bodies(address: &str, queue: i32) -> Vec<String> {
 pub async fn send(client: &Client, address: &str, queue: i32, body: &str) -> Option<i64> {
     let request = message(queue, body);
     let answer = client.call(address, &request, Duration::from_secs(1)).await.ok()?;
-    let reply: SendMessageReply =
+    let reply: SendMessageResponseHeader =
         answer.header().ok().filter(|_| answer.response_code() == ResponseCode::Success)?;
     Some(reply.queue_offset.0)
 }

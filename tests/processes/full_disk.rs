@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, Command, Stdio};
 
 use rmq_protocol::frame::Request;
-use rmq_protocol::headers::messages::send::{SendMessageHeader, SendMessageReply};
+use rmq_protocol::headers::messages::send::{SendMessageHeader, SendMessageResponseHeader};
 use rmq_protocol::names::{QueueId, QueueOffset};
 use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
@@ -132,7 +132,7 @@ fn send(peer: &mut Peer, id: &str, queue: i32) -> Result<(i32, QueueOffset), (i3
     if answer.response_code() != ResponseCode::Success {
         return Err((answer.code, answer.remark.unwrap_or_default()));
     }
-    let reply: SendMessageReply = answer.header().unwrap();
+    let reply: SendMessageResponseHeader = answer.header().unwrap();
     Ok((reply.queue_id.0, reply.queue_offset))
 }
 

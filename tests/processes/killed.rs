@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use rmq_protocol::frame::Request;
-use rmq_protocol::headers::messages::send::{SendMessageHeader, SendMessageReply};
+use rmq_protocol::headers::messages::send::{SendMessageHeader, SendMessageResponseHeader};
 use rmq_protocol::headers::topics::UpdateTopicHeader;
 use rmq_protocol::message::batch::BatchMessage;
 use rmq_protocol::message::record::parse_offset_message_id;
@@ -145,7 +145,7 @@ fn produce(
                 continue;
             }
             assert_eq!((answer.response_code(), &answer.remark), (ResponseCode::Success, &None));
-            let reply: SendMessageReply = answer.header().unwrap();
+            let reply: SendMessageResponseHeader = answer.header().unwrap();
             assert_eq!(reply.msg_id.split(',').count(), ids.len());
             let offsets = reply.queue_offset.0..;
             for ((id, message_id), offset) in ids.iter().zip(reply.msg_id.split(',')).zip(offsets) {

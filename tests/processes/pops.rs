@@ -8,9 +8,11 @@ use std::process::Stdio;
 use std::sync::Arc;
 
 use rmq_protocol::frame::Request;
-use rmq_protocol::headers::messages::pop::{AckMessageHeader, PopMessageHeader, PopMessageReply};
+use rmq_protocol::headers::messages::pop::{
+    AckMessageHeader, PopMessageHeader, PopMessageResponseHeader,
+};
 use rmq_protocol::headers::messages::send::SendMessageHeader;
-use rmq_protocol::headers::offsets::{OffsetReply, TopicQueueHeader};
+use rmq_protocol::headers::offsets::{OffsetResponseHeader, TopicQueueHeader};
 use rmq_protocol::message::receipt_handle::ReceiptHandle;
 use rmq_protocol::message::received::decode_records;
 use rmq_protocol::names::QueueId;
@@ -76,7 +78,7 @@ pub fn receive(
     invisible_time: i64,
 ) -> Vec<(String, Request)> {
     let answer = peer.ask(&pop(topic, max, invisible_time));
-    let reply: PopMessageReply = answer.header().unwrap();
+    let reply: PopMessageResponseHeader = answer.header().unwrap();
     let (messages, error) = decode_records(answer.body_bytes());
     assert!(error.is_none());
     let received = messages.into_iter().map(|message| {
@@ -137,7 +139,7 @@ fn until_saved(peer: &mut Peer) {
         let header =
             TopicQueueHeader { topic: "rmq_sys_pop_progress".into(), queue_id: QueueId(0) };
         let answer = peer.ask(&Request::with_header(RequestCode::GetMaxOffset, &header));
-        let end = answer.header::<OffsetReply>().unwrap().offset.unwrap().0;
+        let end = answer.header::<OffsetResponseHeader>().unwrap().offset.unwrap().0;
         // Another group changes its progress, so that there is always something to save.
         send(peer, "Tick", "tick");
         receive(peer, "Tick", 1, HOUR);

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::mpsc::{Sender, channel};
 
-use rmq_protocol::frame::Reply;
+use rmq_protocol::frame::Response;
 use rmq_protocol::request::codes::RequestCode;
 
 use crate::support::connection::{Peer, read_frame};
@@ -23,7 +23,7 @@ fn withhold_route(mut stream: TcpStream, asked: &Sender<()>) -> std::io::Result<
             continue;
         }
         let mut answer = Vec::new();
-        Reply::success().encode(&request, &mut answer);
+        Response::success().encode(&request, &mut answer);
         std::io::Write::write_all(&mut stream, &answer)?;
     }
 }

@@ -12,7 +12,7 @@ use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::groups::heartbeat::{
     ConsumeType, ConsumerData, HeartbeatData, MessageModel, SubscriptionData,
 };
-use rmq_protocol::bodies::groups::lock_batch::{LockBatchBody, LockBatchReply};
+use rmq_protocol::bodies::groups::lock_batch::{LockBatchBody, LockBatchResponse};
 use rmq_protocol::bodies::lists::ConsumerList;
 use rmq_protocol::frame::{Frame, Request};
 use rmq_protocol::headers::acl::UpdateAclConfigHeader;
@@ -20,7 +20,7 @@ use rmq_protocol::headers::clients::ConsumerGroupHeader;
 use rmq_protocol::headers::members::{ChangeMembersHeader, TransferLeaderHeader};
 use rmq_protocol::headers::messages::pull::PullMessageHeader;
 use rmq_protocol::headers::offsets::{
-    OffsetReply, QueryConsumerOffsetHeader, TopicQueueHeader, UpdateConsumerOffsetHeader,
+    OffsetResponseHeader, QueryConsumerOffsetHeader, TopicQueueHeader, UpdateConsumerOffsetHeader,
 };
 use rmq_protocol::message::received::decode_records;
 use rmq_protocol::message::sys_flag;
@@ -108,7 +108,7 @@ fn lock(client: &str) -> Request {
 }
 
 fn offset_in(answer: &Frame) -> i64 {
-    answer.header::<OffsetReply>().unwrap().offset.unwrap().0
+    answer.header::<OffsetResponseHeader>().unwrap().offset.unwrap().0
 }
 
 #[test]
@@ -117,7 +117,10 @@ fn locks_and_moved_offsets_survive_the_death_of_the_leader() {
     let caller = Caller::of(&group, None);
     (0..5).for_each(|_| drop(caller.confirmed(&message(0, "x"))));
     let locked = |client| {
-        LockBatchReply::decode(caller.confirmed(&lock(client)).body()).unwrap().lock_ok_mq_set.len()
+        LockBatchResponse::decode(caller.confirmed(&lock(client)).body())
+            .unwrap()
+            .lock_ok_mq_set
+            .len()
     };
     assert_eq!(locked("first"), 1);
     let consumer_group = "G".into();

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use rmq_protocol::frame::{Frame, Reply, Request};
+use rmq_protocol::frame::{Frame, Request, Response};
 use rmq_protocol::request::codes::RequestCode;
 use rmq_remoting::connection::{Connection, Router};
 use rmq_remoting::server::Server;
@@ -47,15 +47,15 @@ impl Router for EchoRouter {
             match request.request_code() {
                 HELD => drop(tokio::spawn(async move {
                     state.release.notified().await;
-                    connection.reply(&request, &Reply::with_body(request.body_bytes()));
+                    connection.reply(&request, &Response::with_body(request.body_bytes()));
                 })),
                 ASK_BACK => drop(tokio::spawn(async move {
                     let question = Request::of(ECHO).with_body(request.body_bytes());
                     let answer = connection.call(&question, PATIENCE).await.unwrap();
-                    connection.reply(&request, &Reply::with_body(answer.body_bytes()));
+                    connection.reply(&request, &Response::with_body(answer.body_bytes()));
                 })),
                 PANIC => panic!("a handler failed, as the test asked for"),
-                _ => connection.reply(&request, &Reply::with_body(request.body_bytes())),
+                _ => connection.reply(&request, &Response::with_body(request.body_bytes())),
             }
         }
     }

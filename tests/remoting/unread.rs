@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use rmq_protocol::frame::{Frame, Reply, Request};
+use rmq_protocol::frame::{Frame, Request, Response};
 use rmq_remoting::client::Client;
 use rmq_remoting::connection::{Connection, Router};
 use rmq_remoting::server::Server;
@@ -29,7 +29,7 @@ impl Router for Generous {
             |_| true,
             |request| {
                 self.0.fetch_add(1, Ordering::SeqCst);
-                connection.reply(&request, &Reply::with_body(vec![b'x'; ANSWER]));
+                connection.reply(&request, &Response::with_body(vec![b'x'; ANSWER]));
             },
         );
     }

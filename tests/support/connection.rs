@@ -5,7 +5,7 @@ use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
 
 use rmq_protocol::frame::{Frame, Request};
-use rmq_protocol::headers::messages::pull::{PullMessageHeader, PullMessageReply};
+use rmq_protocol::headers::messages::pull::{PullMessageHeader, PullMessageResponseHeader};
 use rmq_protocol::message::received::{ReceivedMessage, decode_records};
 use rmq_protocol::message::record::Record;
 use rmq_protocol::names::{QueueId, QueueOffset};
@@ -112,7 +112,7 @@ impl Peer {
                 "{topic} {queue} at {at}: {:?}",
                 answer.remark
             );
-            let reply: PullMessageReply = answer.header().unwrap();
+            let reply: PullMessageResponseHeader = answer.header().unwrap();
             let (messages, error) = decode_records(answer.body_bytes());
             assert!(error.is_none(), "{error:?}");
             let mut rest = answer.body();

@@ -6,14 +6,14 @@ use rmq_protocol::bodies::acl::AclConfig;
 use rmq_protocol::bodies::consume_queue::ConsumeQueueBody;
 use rmq_protocol::bodies::data_version::DataVersion;
 use rmq_protocol::bodies::groups::assignment::{
-    AssignmentReply, QueryAssignmentBody, ReceiveModeBody, ReceiveModes,
+    AssignmentResponse, QueryAssignmentBody, ReceiveModeBody, ReceiveModes,
 };
 use rmq_protocol::bodies::groups::batch_ack::BatchAckBody;
 use rmq_protocol::bodies::groups::connections::{
     ConsumerConnection, ProducerConnection, ProducerTable,
 };
 use rmq_protocol::bodies::groups::heartbeat::{CheckClientBody, HeartbeatData};
-use rmq_protocol::bodies::groups::lock_batch::{LockBatchBody, LockBatchReply};
+use rmq_protocol::bodies::groups::lock_batch::{LockBatchBody, LockBatchResponse};
 use rmq_protocol::bodies::groups::offsets::{
     ConsumerOffsetTable, ConsumerStatusBody, CorrectionOffsetBody, DelayOffsetTable,
     ResetOffsetBody,
@@ -153,20 +153,20 @@ macro_rules! retell {
 }
 
 retell! {
-    SendMessage Long SendMessageHeader<'_> [Opaque] => SendMessageReply [Nothing];
-    PullMessage Long PullMessageHeader<'_> [Nothing] => PullMessageReply [Records];
-    QueryMessage Long QueryMessageHeader [Nothing] => QueryMessageReply [Records];
-    QueryConsumerOffset Long QueryConsumerOffsetHeader [Nothing] => OffsetReply [Nothing];
+    SendMessage Long SendMessageHeader<'_> [Opaque] => SendMessageResponseHeader [Nothing];
+    PullMessage Long PullMessageHeader<'_> [Nothing] => PullMessageResponseHeader [Records];
+    QueryMessage Long QueryMessageHeader [Nothing] => QueryMessageResponseHeader [Records];
+    QueryConsumerOffset Long QueryConsumerOffsetHeader [Nothing] => OffsetResponseHeader [Nothing];
     UpdateConsumerOffset Long UpdateConsumerOffsetHeader [Nothing] => NoFields [Nothing];
     UpdateAndCreateTopic Long UpdateTopicHeader [Nothing] => NoFields [Nothing];
     GetAllTopicConfig Long NoFields [Nothing] => NoFields [TopicConfigTable];
     UpdateBrokerConfig Long NoFields [Opaque] => NoFields [Nothing];
-    GetBrokerConfig Long NoFields [Nothing] => GetBrokerConfigReply [Opaque];
+    GetBrokerConfig Long NoFields [Nothing] => GetBrokerConfigResponseHeader [Opaque];
     GetBrokerRuntimeInfo Long NoFields [Nothing] => NoFields [KvTable];
-    SearchOffsetByTimestamp Long SearchOffsetHeader [Nothing] => OffsetReply [Nothing];
-    GetMaxOffset Long TopicQueueHeader [Nothing] => OffsetReply [Nothing];
-    GetMinOffset Long TopicQueueHeader [Nothing] => OffsetReply [Nothing];
-    GetEarliestMsgStoreTime Long TopicQueueHeader [Nothing] => EarliestStoreTimeReply [Nothing];
+    SearchOffsetByTimestamp Long SearchOffsetHeader [Nothing] => OffsetResponseHeader [Nothing];
+    GetMaxOffset Long TopicQueueHeader [Nothing] => OffsetResponseHeader [Nothing];
+    GetMinOffset Long TopicQueueHeader [Nothing] => OffsetResponseHeader [Nothing];
+    GetEarliestMsgStoreTime Long TopicQueueHeader [Nothing] => EarliestStoreTimeResponseHeader [Nothing];
     ViewMessageById Long ViewMessageHeader [Nothing] => NoFields [Records];
     HeartBeat Long NoFields [HeartbeatData] => NoFields [Nothing];
     UnregisterClient Long UnregisterClientHeader [Nothing] => NoFields [Nothing];
@@ -175,20 +175,20 @@ retell! {
     GetConsumerListByGroup Long ConsumerGroupHeader [Nothing] => NoFields [ConsumerList];
     CheckTransactionState Long CheckTransactionStateHeader [Records] => NoFields [Nothing];
     NotifyConsumerIdsChanged Long ConsumerGroupHeader [Nothing] => NoFields [Nothing];
-    LockBatchMq Long NoFields [LockBatchBody] => NoFields [LockBatchReply];
+    LockBatchMq Long NoFields [LockBatchBody] => NoFields [LockBatchResponse];
     UnlockBatchMq Long NoFields [LockBatchBody] => NoFields [Nothing];
     GetAllConsumerOffset Long NoFields [Nothing] => NoFields [ConsumerOffsetTable];
     GetAllDelayOffset Long NoFields [Nothing] => NoFields [DelayOffsetTable];
     CheckClientConfig Long NoFields [CheckClientBody] => NoFields [Nothing];
     UpdateAndCreateAclConfig Long UpdateAclConfigHeader [Nothing] => NoFields [Nothing];
     DeleteAclConfig Long DeleteAclConfigHeader [Nothing] => NoFields [Nothing];
-    GetBrokerClusterAclInfo Long NoFields [Nothing] => AclInfoReply [Nothing];
+    GetBrokerClusterAclInfo Long NoFields [Nothing] => AclInfoResponseHeader [Nothing];
     UpdateGlobalWhiteAddrsConfig Long UpdateGlobalWhiteAddrsHeader [Nothing] => NoFields [Nothing];
     GetBrokerClusterAclConfig Long NoFields [Nothing] => NoFields [AclConfig];
     PutKvConfig Long PutKvConfigHeader [Nothing] => NoFields [Nothing];
-    GetKvConfig Long KvConfigKeyHeader [Nothing] => GetKvConfigReply [Nothing];
+    GetKvConfig Long KvConfigKeyHeader [Nothing] => GetKvConfigResponseHeader [Nothing];
     DeleteKvConfig Long KvConfigKeyHeader [Nothing] => NoFields [Nothing];
-    RegisterBroker Long RegisterBrokerHeader [RegisterBrokerBody] => RegisterBrokerReply [KvTable];
+    RegisterBroker Long RegisterBrokerHeader [RegisterBrokerBody] => RegisterBrokerResponseHeader [KvTable];
     UnregisterBroker Long BrokerIdentityHeader [Nothing] => NoFields [Nothing];
     GetRouteInfoByTopic Long GetRouteInfoHeader [Nothing] => NoFields [TopicRouteData];
     GetBrokerClusterInfo Long NoFields [Nothing] => NoFields [ClusterInfo];
@@ -197,7 +197,7 @@ retell! {
     GetTopicStatsInfo Long TopicHeader [Nothing] => NoFields [TopicStatsTable];
     GetConsumerConnectionList Long ConsumerGroupHeader [Nothing] => NoFields [ConsumerConnection];
     GetProducerConnectionList Long ProducerGroupHeader [Nothing] => NoFields [ProducerConnection];
-    WipeWritePermOfBroker Long BrokerNameHeader [Nothing] => WipeWritePermReply [Nothing];
+    WipeWritePermOfBroker Long BrokerNameHeader [Nothing] => WipeWritePermResponseHeader [Nothing];
     GetAllTopicListFromNameserver Long NoFields [Nothing] => NoFields [TopicList];
     DeleteSubscriptionGroup Long DeleteSubscriptionGroupHeader [Nothing] => NoFields [Nothing];
     GetConsumeStats Long GetConsumeStatsHeader [Nothing] => NoFields [ConsumeStats];
@@ -217,7 +217,7 @@ retell! {
     GetConsumerRunningInfo Long ConsumerRunningInfoHeader [Nothing] => NoFields [ConsumerRunningInfo];
     QueryCorrectionOffset Long QueryCorrectionOffsetHeader [Nothing] => NoFields [CorrectionOffsetBody];
     ConsumeMessageDirectly Long ConsumeMessageDirectlyHeader [Records] => NoFields [DirectConsumeResult];
-    SendMessageV2 Short SendMessageHeader<'_> [Opaque] => SendMessageReply [Nothing];
+    SendMessageV2 Short SendMessageHeader<'_> [Opaque] => SendMessageResponseHeader [Nothing];
     GetUnitTopicList Long NoFields [Nothing] => NoFields [TopicList];
     GetHasUnitSubTopicList Long NoFields [Nothing] => NoFields [TopicList];
     GetHasUnitSubUnUnitTopicList Long NoFields [Nothing] => NoFields [TopicList];
@@ -227,30 +227,30 @@ retell! {
     GetBrokerConsumeStats Long GetBrokerConsumeStatsHeader [Nothing] => NoFields [ConsumeStatsList];
     UpdateNamesrvConfig Long NoFields [Opaque] => NoFields [Nothing];
     GetNamesrvConfig Long NoFields [Nothing] => NoFields [Opaque];
-    SendBatchMessage Short SendMessageHeader<'_> [Opaque] => SendMessageReply [Nothing];
+    SendBatchMessage Short SendMessageHeader<'_> [Opaque] => SendMessageResponseHeader [Nothing];
     QueryConsumeQueue Long QueryConsumeQueueHeader [Nothing] => NoFields [ConsumeQueueBody];
-    QueryDataVersion Long BrokerIdentityHeader [DataVersion] => QueryDataVersionReply [DataVersion];
+    QueryDataVersion Long BrokerIdentityHeader [DataVersion] => QueryDataVersionResponseHeader [DataVersion];
     ResumeCheckHalfMessage Long ResumeCheckHalfMessageHeader [Nothing] => NoFields [Nothing];
-    SendReplyMessage Long SendMessageHeader<'_> [Opaque] => SendMessageReply [Nothing];
-    SendReplyMessageV2 Short SendMessageHeader<'_> [Opaque] => SendMessageReply [Nothing];
+    SendReplyMessage Long SendMessageHeader<'_> [Opaque] => SendMessageResponseHeader [Nothing];
+    SendReplyMessageV2 Short SendMessageHeader<'_> [Opaque] => SendMessageResponseHeader [Nothing];
     PushReplyMessageToClient Long ReplyMessageHeader [Opaque] => NoFields [Nothing];
-    AddWritePermOfBroker Long BrokerNameHeader [Nothing] => AddWritePermReply [Nothing];
+    AddWritePermOfBroker Long BrokerNameHeader [Nothing] => AddWritePermResponseHeader [Nothing];
     GetAllProducerInfo Long NoFields [Nothing] => NoFields [ProducerTable];
     DeleteExpiredCommitLog Long NoFields [Nothing] => NoFields [Nothing];
     GetTopicConfig Long TopicHeader [Nothing] => NoFields [TopicConfig];
     GetGroupConfig Long GroupHeader [Nothing] => NoFields [SubscriptionGroupConfig];
-    RecallMessage Long RecallMessageHeader<'_> [Nothing] => RecallMessageReply [Nothing];
-    QueryAssignment Long NoFields [QueryAssignmentBody] => NoFields [AssignmentReply];
+    RecallMessage Long RecallMessageHeader<'_> [Nothing] => RecallMessageResponseHeader [Nothing];
+    QueryAssignment Long NoFields [QueryAssignmentBody] => NoFields [AssignmentResponse];
     SetReceiveMode Long NoFields [ReceiveModeBody] => NoFields [Nothing];
     GetAllReceiveModes Long NoFields [Nothing] => NoFields [ReceiveModes];
-    PopMessage Long PopMessageHeader<'_> [Nothing] => PopMessageReply [Records];
+    PopMessage Long PopMessageHeader<'_> [Nothing] => PopMessageResponseHeader [Records];
     AckMessage Long AckMessageHeader [Nothing] => NoFields [Nothing];
-    ChangeInvisibleTime Long ChangeInvisibleTimeHeader [Nothing] => ChangeInvisibleTimeReply [Nothing];
-    PeekMessage Long PeekMessageHeader<'_> [Nothing] => PopMessageReply [Records];
-    Notification Long NotificationHeader<'_> [Nothing] => NotificationReply [Nothing];
-    PollingInfo Long PollingInfoHeader [Nothing] => PollingInfoReply [Nothing];
+    ChangeInvisibleTime Long ChangeInvisibleTimeHeader [Nothing] => ChangeInvisibleTimeResponseHeader [Nothing];
+    PeekMessage Long PeekMessageHeader<'_> [Nothing] => PopMessageResponseHeader [Records];
+    Notification Long NotificationHeader<'_> [Nothing] => NotificationResponseHeader [Nothing];
+    PollingInfo Long PollingInfoHeader [Nothing] => PollingInfoResponseHeader [Nothing];
     BatchAckMessage Long NoFields [BatchAckBody] => NoFields [Nothing];
-    LitePullMessage Long PullMessageHeader<'_> [Nothing] => PullMessageReply [Records];
+    LitePullMessage Long PullMessageHeader<'_> [Nothing] => PullMessageResponseHeader [Records];
     // The tests of the broker check the JSON of the opaque bodies from here on.
     UpdateAndCreateTopicList Long NoFields [Opaque] => NoFields [Nothing];
     UpdateAndCreateGroupList Long NoFields [Opaque] => NoFields [Nothing];
@@ -306,6 +306,6 @@ retell! {
     GetLiteClientInfo Long LiteHeader [Nothing] => NoFields [Opaque];
     GetLiteGroupInfo Long LiteHeader [Nothing] => NoFields [Opaque];
     TriggerLiteDispatch Long LiteHeader [Nothing] => NoFields [Nothing];
-    TransferLeader Long TransferLeaderHeader [Nothing] => TransferLeaderReply [Nothing];
-    ChangeGroupMembers Long ChangeMembersHeader [Nothing] => ChangeMembersReply [Nothing];
+    TransferLeader Long TransferLeaderHeader [Nothing] => TransferLeaderResponseHeader [Nothing];
+    ChangeGroupMembers Long ChangeMembersHeader [Nothing] => ChangeMembersResponseHeader [Nothing];
 }

@@ -10,7 +10,7 @@ use rmq_admin::servers::Target;
 use rmq_admin::servers::outcome::Failure;
 use rmq_admin::toolkit::apply::ClusterFile;
 use rmq_admin::toolkit::apply::files::Wanted;
-use rmq_admin::toolkit::apply::plan::{Action, Change, Difference, Plan};
+use rmq_admin::toolkit::apply::plan::{Action, Correction, Difference, Plan};
 use rmq_admin::toolkit::masters;
 use rmq_admin::{ResultSummary, impl_result_row};
 use rmq_cli::command::{Command, JsonForm};
@@ -350,7 +350,7 @@ pub(crate) struct ApplyRow {
 impl_result_row! { ApplyRow: difference.name, failure; }
 
 impl ApplyRow {
-    fn planned(change: &Change) -> Self {
+    fn planned(change: &Correction) -> Self {
         Self { difference: change.difference.clone(), result: WOULD_CHANGE, failure: None }
     }
 }

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use super::access::User;
 use super::data::cache::CommandOutput;
 use super::data::command;
-use super::data::page::{Change, Page};
+use super::data::page::{ChangeCommand, Page};
 use super::data::template::{Values, filled, gaps, typed};
 use super::journal::ConsoleChange;
 use super::scene;
@@ -54,7 +54,7 @@ impl ConsoleState {
     /// subject exists, and returns only an error.
     async fn effect(
         &self,
-        change: &Change,
+        change: &ChangeCommand,
         words: &[String],
         values: &Values,
         viewer: &Viewer,
@@ -78,7 +78,7 @@ impl ConsoleState {
     /// Fetches the object to which `change` applies.
     async fn subject(
         &self,
-        change: &Change,
+        change: &ChangeCommand,
         values: &Values,
         viewer: &Viewer,
     ) -> Option<CommandOutput> {
@@ -155,7 +155,7 @@ impl ConsoleState {
     async fn show(
         &self,
         page: &'static Page,
-        change: &'static Change,
+        change: &'static ChangeCommand,
         values: &Values,
         viewer: &Viewer,
         stage: &Stage,
@@ -184,7 +184,7 @@ fn run(table: &Table, words: &[String], user: &User, meter: Arc<Meter>) -> Comma
 /// Returns the reason why a confirmed change must be rejected, if there is one.
 fn rejection_reason(
     page: &Page,
-    change: &Change,
+    change: &ChangeCommand,
     values: &Values,
     viewer: &Viewer,
 ) -> Option<&'static str> {
@@ -217,6 +217,6 @@ fn proposals(subject: Option<CommandOutput>) -> BTreeMap<String, String> {
 }
 
 /// The change that a form has chosen.
-fn chosen_change(page: &'static Page, values: &Values) -> Option<&'static Change> {
+fn chosen_change(page: &'static Page, values: &Values) -> Option<&'static ChangeCommand> {
     page.changes.get(values.get("change").parse::<usize>().ok()?)
 }

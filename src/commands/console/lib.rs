@@ -43,7 +43,7 @@ use tower::ServiceExt;
 use self::access::{Access, Passwords, has_account, password_file};
 use self::data::clusters::Clusters;
 use self::data::history::{PERIOD_S, Sample};
-use self::state::{ConsoleState, MOST_LIVE_PAGES};
+use self::state::{ConsoleState, MAX_LIVE_PAGES};
 use rmq_cli::common_args::GlobalArgs;
 use rmq_cli::error::{CommandError, CommandResult, Kind};
 use rmq_cli::invocation::Cli;
@@ -52,7 +52,7 @@ use rmq_cli::stopping::Stopping;
 use rmq_node::host::allocator;
 use rmq_node::{CONSOLE_PORT, state_dir};
 use rmq_remoting::http::{
-    Answering, Arrival, HttpService, boxed, is_grpc, misdirected_grpc, serve_port,
+    Arrival, HttpService, PendingResponse, boxed, is_grpc, misdirected_grpc, serve_port,
 };
 use rmq_util::addresses::Ends;
 use rmq_util::addresses::listening::{bindable, listen};
@@ -193,7 +193,7 @@ fn new_state(
         context_cookie: format!("rmq-context-{port}"),
         hosts: Vec::new(),
         is_monitored: true,
-        live_pages: Arc::new(Semaphore::new(MOST_LIVE_PAGES)),
+        live_pages: Arc::new(Semaphore::new(MAX_LIVE_PAGES)),
     }
 }
 
@@ -250,7 +250,7 @@ struct Pages {
 }
 
 impl HttpService for Pages {
-    fn answer(&self, request: Request<Incoming>, connection: Ends) -> Answering {
+    fn answer(&self, request: Request<Incoming>, connection: Ends) -> PendingResponse {
         if is_grpc(&request) {
             return misdirected_grpc("the web console");
         }

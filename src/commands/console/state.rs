@@ -24,7 +24,7 @@ use rmq_util::monitor::{Labels, Metrics, Monitored};
 use rmq_util::tasks::spawn_blocking;
 
 /// Limit for the pages in browsers that receive new results at the same time.
-pub const MOST_LIVE_PAGES: usize = 100;
+pub const MAX_LIVE_PAGES: usize = 100;
 
 /// The state of one console server.
 pub struct ConsoleState {

@@ -9,12 +9,12 @@ use rmq_client::produce::producer::{Producer, ProducerConfig};
 use rmq_protocol::message::properties::property;
 
 /// Sends a reply for each message that requests one.
-pub struct Answering {
+pub struct Replier {
     producer: Producer,
     text: MessageFormat,
 }
 
-impl Answering {
+impl Replier {
     /// Starts a producer for the replies, with the client settings and the group of `config`.
     /// `text` is the format of the reply.
     pub(crate) fn start(config: &PushConfig, text: MessageFormat) -> Self {

@@ -9,7 +9,8 @@ use super::Admin;
 use rmq_client::error::{ClientError, Result, unreadable};
 use rmq_protocol::frame::Request;
 use rmq_protocol::headers::members::{
-    ChangeMembersHeader, ChangeMembersReply, TransferLeaderHeader, TransferLeaderReply,
+    ChangeMembersHeader, ChangeMembersResponseHeader, TransferLeaderHeader,
+    TransferLeaderResponseHeader,
 };
 use rmq_protocol::names::BrokerName;
 use rmq_protocol::request::codes::RequestCode;
@@ -27,7 +28,7 @@ impl Admin {
     pub async fn transfer_leader(&self, group: &BrokerName, to: Option<&str>) -> Result<String> {
         let header = TransferLeaderHeader { transferee_id: to.map(str::to_owned) };
         let code = RequestCode::TransferLeader;
-        let response: TransferLeaderReply = self.ask_leader(group, code, &header).await?;
+        let response: TransferLeaderResponseHeader = self.ask_leader(group, code, &header).await?;
         Ok(response.leader)
     }
 
@@ -38,7 +39,7 @@ impl Admin {
         &self,
         group: &BrokerName,
         change: &ChangeMembersHeader,
-    ) -> Result<ChangeMembersReply> {
+    ) -> Result<ChangeMembersResponseHeader> {
         self.ask_leader(group, RequestCode::ChangeGroupMembers, change).await
     }
 

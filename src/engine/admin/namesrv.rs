@@ -15,10 +15,10 @@ use rmq_protocol::bodies::lists::KvTable;
 use rmq_protocol::bodies::topic_config::{PERM_READ, PERM_WRITE};
 use rmq_protocol::frame::{Frame, Request};
 use rmq_protocol::headers::kv::{
-    GetKvConfigReply, KvConfigKeyHeader, KvNamespaceHeader, PutKvConfigHeader,
+    GetKvConfigResponseHeader, KvConfigKeyHeader, KvNamespaceHeader, PutKvConfigHeader,
 };
 use rmq_protocol::headers::register::{
-    AddWritePermReply, BrokerNameHeader, ONLY_WIPED, WipeWritePermReply,
+    AddWritePermResponseHeader, BrokerNameHeader, ONLY_WIPED, WipeWritePermResponseHeader,
 };
 use rmq_protocol::names::{BrokerName, TopicName};
 use rmq_protocol::request::codes::RequestCode;
@@ -56,7 +56,7 @@ impl Admin {
 
         let mut values = BTreeMap::new();
         for NamesrvResponse { address, frame } in responses.successes() {
-            let reply: GetKvConfigReply =
+            let reply: GetKvConfigResponseHeader =
                 frame.header().map_err(unreadable(request.code, address))?;
             values.insert(address, reply.value);
         }
@@ -85,7 +85,10 @@ impl Admin {
         else {
             return Ok(None);
         };
-        Ok(response.header::<GetKvConfigReply>().map_err(unreadable(request.code, address))?.value)
+        Ok(response
+            .header::<GetKvConfigResponseHeader>()
+            .map_err(unreadable(request.code, address))?
+            .value)
     }
 
     /// Returns all keys and values in `namespace` (request code 219).
@@ -275,9 +278,11 @@ impl PermissionChange {
     fn of(kind: RequestCode, response: &Frame, address: &str) -> Result<Self> {
         let topics = match kind {
             RequestCode::AddWritePermOfBroker => {
-                response.header::<AddWritePermReply>().map(|reply| reply.add_topic_count)
+                response.header::<AddWritePermResponseHeader>().map(|reply| reply.add_topic_count)
             }
-            _ => response.header::<WipeWritePermReply>().map(|reply| reply.wipe_topic_count),
+            _ => {
+                response.header::<WipeWritePermResponseHeader>().map(|reply| reply.wipe_topic_count)
+            }
         };
         Ok(Self {
             topics: topics.map_err(unreadable(kind, address))?,

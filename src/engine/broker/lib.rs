@@ -61,7 +61,7 @@ use self::state::timers::levels::Delay;
 use self::state::transactions::Transactions;
 use self::state::waiting::long_poll::LongPolls;
 use self::state::waiting::oneway::OnewayBacklogs;
-use self::state::waiting::workers::BlockingLanes;
+use self::state::waiting::workers::BlockingWorkers;
 use self::stats::Stats;
 use crate::config::keys::BrokerConfig;
 use crate::state::audit::Audit;
@@ -71,7 +71,7 @@ use rmq_consensus::member::Member;
 use rmq_protocol::message::record::OffsetMessageIds;
 use rmq_protocol::names::QueueId;
 use rmq_remoting::http::HttpService;
-use rmq_remoting::limits::memory::Room;
+use rmq_remoting::limits::memory::MemoryBudget;
 use rmq_remoting::tls::ServerTls;
 use rmq_replication::acknowledged::Acknowledged;
 use rmq_store::Store;
@@ -140,13 +140,13 @@ pub struct Broker {
     long_polls: Arc<LongPolls>,
     keeping_up: state::waiting::gathering::KeepingUp,
     /// Memory for requests that wait for the response of another client.
-    relayed: Room,
+    relayed: MemoryBudget,
     /// Memory for responses that wait for a rate limit.
-    held_responses: Room,
+    held_responses: MemoryBudget,
     /// One-way sends that wait for a rate limit.
     oneway_backlogs: OnewayBacklogs,
     /// Requests that wait for a thread that may access files.
-    blocking: BlockingLanes,
+    blocking: BlockingWorkers,
     /// Creates ids for the messages stored here. The ids contain the address of the broker.
     message_ids: OffsetMessageIds,
     phase: watch::Sender<Phase>,

@@ -107,7 +107,8 @@ impl MemberTables {
     /// Copies the offsets as a follower does every second.
     pub fn copy_offsets(&self, leader: &Self) {
         let copying = self.offsets().copying().expect("slaves copy the offsets");
-        let copy = (copying.decode)(&[leader.offsets().to_answer().into()]).expect("a valid table");
+        let copy =
+            (copying.decode)(&[leader.offsets().to_response_body().into()]).expect("a valid table");
         let moves = Some(*self.changes.adopted_moves.lock());
         let copied = CopiedProgress { adoptions: Vec::from_iter(copy.at_once), moves };
         self.tables().adopt_progress(copied, Some(&self.changes)).expect("offsets are adopted");

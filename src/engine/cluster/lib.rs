@@ -61,7 +61,7 @@ pub struct Clusters {
     /// The `rmq` binary to start nodes with. `None` is the running binary.
     pub binary: Option<PathBuf>,
     /// How long to wait until a node is ready or has ended.
-    pub patience: Duration,
+    pub timeout: Duration,
 }
 
 impl Clusters {
@@ -71,7 +71,7 @@ impl Clusters {
             home: state_dir::state_dir().join("clusters"),
             run_dir: RunDir::at(state_dir::run_dir()),
             binary: None,
-            patience: Duration::from_secs(30),
+            timeout: Duration::from_secs(30),
         }
     }
 }

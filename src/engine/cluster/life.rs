@@ -177,14 +177,14 @@ impl Clusters {
         send(process, signal)?;
         // Waits until the signal has taken effect, so that the node serves no later request.
         if signal == Signal::SIGSTOP {
-            process.frozen(self.patience).await;
+            process.frozen(self.timeout).await;
         }
         let terminates = matches!(signal, Signal::SIGKILL | Signal::SIGTERM | Signal::SIGINT);
-        if terminates && !process.ended(self.patience).await {
+        if terminates && !process.ended(self.timeout).await {
             return Err(ClusterError::StillRunning {
                 node: node.to_owned(),
                 pid: process.pid,
-                after: self.patience,
+                after: self.timeout,
             });
         }
 
@@ -322,12 +322,12 @@ impl Clusters {
         }
 
         for (node, process) in stopping {
-            if !process.ended(self.patience).await {
+            if !process.ended(self.timeout).await {
                 send(process, Signal::SIGKILL)?;
                 if !process.ended(KILL_TIMEOUT).await {
                     let node = node.node.clone();
                     let pid = process.pid;
-                    return Err(ClusterError::StillRunning { node, pid, after: self.patience });
+                    return Err(ClusterError::StillRunning { node, pid, after: self.timeout });
                 }
                 done.killed.push(node.node.clone());
             }

@@ -77,7 +77,7 @@ impl Clusters {
     }
 
     async fn lock_file(&self, path: &Path) -> Result<FileLock, ClusterError> {
-        let deadline = Instant::now() + self.patience;
+        let deadline = Instant::now() + self.timeout;
         loop {
             if let Some(lock) = try_lock(path).map_err(|error| system_error("lock", path, error))? {
                 return Ok(lock);
@@ -85,7 +85,7 @@ impl Clusters {
             if Instant::now() >= deadline {
                 let holder = holder::lock_on(path).and_then(|locked| locked.holder);
                 let path = path.to_owned();
-                let after = self.patience;
+                let after = self.timeout;
                 return Err(ClusterError::Locked { path, after, holder });
             }
             tokio::time::sleep(RETRY_PAUSE).await;

@@ -12,7 +12,7 @@ use super::pairs::{CONTROLLER_MODE, is_on, sync_gap};
 use super::plan::{Plan, PlannedNode};
 use super::{ClusterError, Clusters, NodeState, NodeView};
 use rmq_node::NodeKind;
-use rmq_node::health::{self, Seat};
+use rmq_node::health::{self, ExpectedBroker};
 use rmq_protocol::bodies::topic_config::PERM_WRITE;
 use rmq_remoting::client::Client;
 use rmq_remoting::connection::NoRequests;
@@ -49,9 +49,9 @@ impl Clusters {
                 return Err(ClusterError::Ended { node, status, log, tail });
             }
 
-            if began.elapsed() >= self.patience {
+            if began.elapsed() >= self.timeout {
                 let node = node.node.clone();
-                let after = self.patience;
+                let after = self.timeout;
                 return Err(ClusterError::NotReady { node, after, missing });
             }
             tokio::time::sleep((began.elapsed() / 10).clamp(SHORTEST_PAUSE, LONGEST_PAUSE)).await;
@@ -75,13 +75,18 @@ impl Clusters {
             }
 
             // Only the registration is awaited, so the broker need not be writable.
-            let slot = Seat { broker, id: node.broker_id, address: &node.address, writable: false };
+            let slot = ExpectedBroker {
+                broker,
+                id: node.broker_id,
+                address: &node.address,
+                writable: false,
+            };
             while let Some(missing) =
                 health::registration_gap(&client, &namesrv.address, &slot, PROBE_TIMEOUT).await
             {
-                if began.elapsed() >= self.patience {
+                if began.elapsed() >= self.timeout {
                     let node = namesrv.node.clone();
-                    return Err(ClusterError::NotReady { node, after: self.patience, missing });
+                    return Err(ClusterError::NotReady { node, after: self.timeout, missing });
                 }
                 tokio::time::sleep(LONGEST_PAUSE).await;
             }
@@ -107,7 +112,7 @@ impl Clusters {
             let is_down = |other| self.process_of(plan, other, &running).is_none();
             let lacks_members =
                 node.broker_id.is_none() && plan.of_kind(NodeKind::Broker).any(is_down);
-            let slot = Seat {
+            let slot = ExpectedBroker {
                 broker,
                 id: node.broker_id,
                 address: &node.address,

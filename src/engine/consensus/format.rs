@@ -1,8 +1,8 @@
 //! Defines how the values of the Raft library are stored in the Raft log and sent between members.
 //!
 //! A field with such a value has `#[serde(with = "format")]`, and is then encoded as its *form*, a
-//! type of this file. An update of the library therefore cannot change any bytes. The forms are
-//! frozen: postcard encodes the order of their fields and variants, and JSON their names.
+//! type of this file. An update of the library therefore cannot change any bytes. A form must not
+//! change: postcard encodes the order of their fields and variants, and JSON their names.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,10 +15,10 @@ use openraft::{BasicNode, EntryPayload};
 use serde::de::{DeserializeOwned, Error};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::types::{Change, Entry, LogId, MemberId, StoredMembership, Types, Vote};
+use super::types::{Entry, EntryContent, LogId, MemberId, StoredMembership, Types, Vote};
 
 type Membership = openraft::Membership<MemberId, BasicNode>;
-type Payload = EntryPayload<Change, Membership>;
+type Payload = EntryPayload<EntryContent, Membership>;
 type SnapshotMeta = openraft::type_config::alias::SnapshotMetaOf<Types>;
 
 /// A value of the library with a form.
@@ -157,7 +157,7 @@ impl HasForm for StoredMembership {
 #[derive(Serialize, Deserialize)]
 pub enum PayloadForm {
     Blank,
-    Change(Change),
+    Change(EntryContent),
     Membership(MembershipForm),
 }
 

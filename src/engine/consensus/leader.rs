@@ -18,7 +18,7 @@ use tokio::time::Instant;
 
 use super::local::{Confirmation, Scope, Work};
 use super::member::Member;
-use super::types::{Change, MemberId, Piece, Types};
+use super::types::{EntryContent, MemberId, Piece, Types};
 
 /// Number of proposals that wait for a majority at a time. Pieces that are written meanwhile become
 /// one proposal. [`propose_all`] keeps the order of at most two.
@@ -107,7 +107,7 @@ async fn lead_when_elected(
 
 /// A proposal that waits for a majority.
 struct Proposal {
-    change: Change,
+    change: EntryContent,
     result: openraft::type_config::alias::OneshotReceiverOf<Types, ClientWriteResult<Types>>,
     confirm: Option<Confirmation>,
 }
@@ -208,7 +208,7 @@ async fn propose_orphans(member: &Member, term: u64) -> io::Result<()> {
             continue;
         };
         start = piece.end();
-        let result = member.propose(term, Change::Piece(piece)).await?;
+        let result = member.propose(term, EntryContent::Piece(piece)).await?;
         result.await.map_err(io::Error::other)?.map_err(io::Error::other)?;
     }
     member.has_orphans.store(false, Ordering::Relaxed);
@@ -404,14 +404,16 @@ async fn propose(
             if piece.end() < range.end {
                 waiting.push_front(Work::Written(piece.end()..range.end));
             }
-            Change::Piece(piece)
+            EntryContent::Piece(piece)
         }
-        Work::Settings(scope) => Change::Settings(member.storage.settings.encode(scope).await),
+        Work::Settings(scope) => {
+            EntryContent::Settings(member.storage.settings.encode(scope).await)
+        }
         Work::Confirm(report) => {
             // An empty entry is committed only after all earlier entries, which is what `report`
             // waits for.
             confirm = Some(report);
-            Change::Nothing
+            EntryContent::Nothing
         }
     };
     let result = member.propose(term, change.clone()).await?;

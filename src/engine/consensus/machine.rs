@@ -20,7 +20,7 @@ use openraft::{EntryPayload, OptionalSend};
 use serde::{Deserialize, Serialize};
 
 use super::storage::Storage;
-use super::types::{Change, LogId, StoredMembership, Types};
+use super::types::{EntryContent, LogId, StoredMembership, Types};
 use rmq_protocol::names::PhysicalOffset;
 
 /// Content of a snapshot: the offset where the first piece of the group begins.
@@ -142,18 +142,18 @@ impl RaftStateMachine<Types> for Machine {
             let id = entry.log_id();
             assert!(Some(id) > self.applied, "entries are applied once, and in order");
             match entry.payload {
-                EntryPayload::Normal(Change::Piece(piece)) => end = Some(piece.end()),
+                EntryPayload::Normal(EntryContent::Piece(piece)) => end = Some(piece.end()),
                 EntryPayload::Membership(membership) => {
                     self.membership = StoredMembership::new(Some(id), membership);
                 }
-                EntryPayload::Normal(Change::Settings(content)) => {
+                EntryPayload::Normal(EntryContent::Settings(content)) => {
                     // Settings can delete the messages before them.
                     if let Some(end) = end.take() {
                         self.storage.log.commit(end);
                     }
                     self.adopt(id, content).await;
                 }
-                EntryPayload::Blank | EntryPayload::Normal(Change::Nothing) => {}
+                EntryPayload::Blank | EntryPayload::Normal(EntryContent::Nothing) => {}
             }
             self.applied = Some(id);
             self.storage.applied.store(id.index, Ordering::Relaxed);

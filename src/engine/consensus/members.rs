@@ -16,7 +16,7 @@ use super::local::Scope;
 use super::member::Member;
 use super::pair::is_witness;
 use super::peers::{Peer, Request, Response};
-use super::types::{Change, MemberId};
+use super::types::{EntryContent, MemberId};
 
 /// Maximum number of entries that a follower may lack to become the leader in a planned change.
 const MAX_LAG: u64 = 1000;
@@ -133,7 +133,8 @@ impl Member {
         self.record_transfer(self.progress().term);
 
         let handing_over = async {
-            let settings = Change::Settings(self.storage.settings.encode(Scope::Progress).await);
+            let settings =
+                EntryContent::Settings(self.storage.settings.encode(Scope::Progress).await);
             // New sends are held back now. Messages that are already written are committed before the
             // settings.
             let written = self.storage.log.end();

@@ -14,8 +14,8 @@ use openraft::EntryPayload;
 use super::member::Member;
 use super::network::dead_leader::until_refused;
 use super::peers::{Dial, Peer, Request, Response};
-use super::types::{Change, MemberId, Piece};
-use rmq_protocol::frame::{self, Frame, Reply};
+use super::types::{EntryContent, MemberId, Piece};
+use rmq_protocol::frame::{self, Frame, Response as FrameResponse};
 use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::ext::FieldList;
 use rmq_protocol::request::responses::ResponseCode;
@@ -100,10 +100,10 @@ pub async fn call(
 }
 
 /// The frame that answers a request with `answer`.
-pub(crate) fn reply_with(response: &Response) -> Reply {
+pub(crate) fn reply_with(response: &Response) -> FrameResponse {
     match postcard::to_allocvec(response) {
-        Ok(body) => Reply::with_body(body),
-        Err(error) => Reply::refuse(ResponseCode::SystemError, error.to_string()),
+        Ok(body) => FrameResponse::with_body(body),
+        Err(error) => FrameResponse::refuse(ResponseCode::SystemError, error.to_string()),
     }
 }
 
@@ -121,7 +121,7 @@ fn for_each_piece(request: &mut Request, mut each: impl FnMut(&mut Piece)) {
     match request {
         Request::Append(append) => {
             for entry in &mut append.entries {
-                if let EntryPayload::Normal(Change::Piece(piece)) = &mut entry.payload {
+                if let EntryPayload::Normal(EntryContent::Piece(piece)) = &mut entry.payload {
                     each(piece);
                 }
             }
@@ -184,7 +184,7 @@ impl MemberRouter {
                 self.clients.handle(&client, &mut vec![request]);
             }
             Err(error) => {
-                let reply = Reply::refuse(ResponseCode::SystemError, error.to_string());
+                let reply = FrameResponse::refuse(ResponseCode::SystemError, error.to_string());
                 connection.reply(outer, &reply);
             }
         }
@@ -195,12 +195,13 @@ impl Router for MemberRouter {
     fn handle(&self, connection: &Arc<Connection>, frames: &mut Vec<Frame>) {
         for frame in frames.drain(..) {
             if !matches!(frame.code, GROUP_REQUEST | CLIENT_REQUEST) {
-                connection.reply(&frame, &Reply::not_supported(frame.code));
+                connection.reply(&frame, &FrameResponse::not_supported(frame.code));
                 continue;
             }
             if let Err(reason) = (self.admission)(&frame, connection.peer().ip()) {
                 tracing::warn!(peer = %connection.peer(), reason, "a request to the group is refused");
-                connection.reply(&frame, &Reply::refuse(ResponseCode::NoPermission, reason));
+                connection
+                    .reply(&frame, &FrameResponse::refuse(ResponseCode::NoPermission, reason));
                 continue;
             }
             if frame.code == CLIENT_REQUEST {

@@ -66,12 +66,12 @@ pub struct NameServer {
     /// `host:port` as given.
     pub address: String,
     /// What the name server knows, or why it did not respond.
-    pub known: Result<Known, Failure>,
+    pub known: Result<NamesrvReport, Failure>,
 }
 
 /// What a name server knows.
 #[derive(Clone, Debug, Default)]
-pub struct Known {
+pub struct NamesrvReport {
     /// Whether the address of the name server is a loopback address.
     pub is_here: bool,
     /// Brokers.
@@ -88,14 +88,14 @@ pub struct Broker {
     /// Cluster, name, id and address.
     pub at: BrokerAt,
     /// What the broker returned, or why it did not respond.
-    pub told: Result<Told, Failure>,
+    pub told: Result<BrokerReport, Failure>,
 }
 
 /// The report of a broker: what it returned. Data that it refused to return is empty.
 #[derive(Clone, Debug, Default)]
-pub struct Told {
+pub struct BrokerReport {
     /// Runtime information (request code 28).
-    pub figures: Figures,
+    pub figures: RuntimeInfo,
     /// Time of the request for `figures` and time of its response, on the local clock.
     pub asked: (TimestampMs, TimestampMs),
     /// Configuration (request code 26).
@@ -118,7 +118,7 @@ pub struct Told {
 
 /// Runtime information with Apache's names as keys.
 #[derive(Clone, Debug, Default)]
-pub struct Figures(pub BTreeMap<String, String>);
+pub struct RuntimeInfo(pub BTreeMap<String, String>);
 
 /// Ends of the commit logs of a master and its slave, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -142,7 +142,7 @@ pub struct Group {
     pub queues: BTreeMap<MessageQueue, QueueProgress>,
 }
 
-impl Figures {
+impl RuntimeInfo {
     /// Returns the value of `key` as a number.
     pub fn number(&self, key: &str) -> Option<i64> {
         self.0.get(key)?.trim().parse().ok()
@@ -185,7 +185,7 @@ impl Figures {
     }
 }
 
-impl Told {
+impl BrokerReport {
     /// Returns the setting `key` as a number, or `default` if the broker did not return it.
     pub fn setting(&self, key: &str, default: i64) -> i64 {
         self.config.get(key).and_then(|text| text.trim().parse().ok()).unwrap_or(default)
@@ -215,12 +215,12 @@ impl Broker {
 
 impl ClusterFacts {
     /// The brokers that responded, with what they returned.
-    pub fn reports(&self) -> impl Iterator<Item = (&Broker, &Told)> {
+    pub fn reports(&self) -> impl Iterator<Item = (&Broker, &BrokerReport)> {
         self.brokers.iter().filter_map(|broker| Some((broker, broker.told.as_ref().ok()?)))
     }
 
     /// The masters that responded, with what they returned.
-    pub fn masters(&self) -> impl Iterator<Item = (&Broker, &Told)> {
+    pub fn masters(&self) -> impl Iterator<Item = (&Broker, &BrokerReport)> {
         self.reports().filter(|(broker, _)| broker.is_master())
     }
 
@@ -240,7 +240,7 @@ impl ClusterFacts {
     }
 
     /// The name servers that responded.
-    pub fn known(&self) -> impl Iterator<Item = (&str, &Known)> {
+    pub fn known(&self) -> impl Iterator<Item = (&str, &NamesrvReport)> {
         let servers = self.name_servers.iter();
         servers.filter_map(|server| Some((server.address.as_str(), server.known.as_ref().ok()?)))
     }

@@ -9,7 +9,9 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 
 use super::checks;
-use super::facts::{Broker, ClusterFacts, Figures, Known, NameServer, Replica, Told};
+use super::facts::{
+    Broker, BrokerReport, ClusterFacts, NameServer, NamesrvReport, Replica, RuntimeInfo,
+};
 use super::gather_groups::{self, Examiner};
 use rmq_admin::cluster::{group_place, log_end};
 use rmq_admin::servers::BrokerAt;
@@ -241,7 +243,7 @@ pub(super) fn name_servers(admin: &Admin) -> BoxFuture<'_, Result<Vec<NameServer
         }
 
         let servers = responses.into_iter().map(|(address, known)| {
-            let known = known.map(|(is_here, brokers, topics)| Known {
+            let known = known.map(|(is_here, brokers, topics)| NamesrvReport {
                 is_here,
                 brokers: brokers.into_iter().collect(),
                 topics: topics.into_iter().collect(),
@@ -302,16 +304,16 @@ async fn permissions(admin: &Admin, servers: &mut [NameServer], masters: &[Broke
 }
 
 /// Collects the facts of the broker at `at`. Stops if its runtime information does not arrive.
-async fn broker(admin: &Admin, at: &BrokerAt) -> Result<Told> {
+async fn broker(admin: &Admin, at: &BrokerAt) -> Result<BrokerReport> {
     let address = at.address.as_str();
     let runtime = async {
         let requested = TimestampMs::now();
         let statistics = admin.broker_runtime(address, None).await?;
-        Ok((Figures(statistics), (requested, TimestampMs::now())))
+        Ok((RuntimeInfo(statistics), (requested, TimestampMs::now())))
     };
     let rest = async { Ok::<_, ClientError>(tables(admin, at).await) };
     let ((figures, asked), report) = tokio::try_join!(runtime, rest)?;
-    let report = Told { figures, asked, ..report };
+    let report = BrokerReport { figures, asked, ..report };
 
     if !at.is_master() {
         return Ok(report);
@@ -322,11 +324,11 @@ async fn broker(admin: &Admin, at: &BrokerAt) -> Result<Told> {
         admin.delays(address, &report.figures.0),
         stranded(admin, address, stranded_topics(&report)),
     );
-    Ok(Told { half, delays, stranded, ..report })
+    Ok(BrokerReport { half, delays, stranded, ..report })
 }
 
 /// Returns the configuration, and for a master also the topics. A failed request is recorded as a gap.
-async fn tables(admin: &Admin, at: &BrokerAt) -> Told {
+async fn tables(admin: &Admin, at: &BrokerAt) -> BrokerReport {
     let topics = async {
         if at.is_master() { admin.or_gap(admin.user_topics(&at.address, true).await) } else { None }
     };
@@ -337,11 +339,15 @@ async fn tables(admin: &Admin, at: &BrokerAt) -> Told {
         .flatten()
         .map(|setting| (setting.key, setting.value))
         .collect();
-    Told { config, topics: topics.unwrap_or_default().topic_config_table, ..Told::default() }
+    BrokerReport {
+        config,
+        topics: topics.unwrap_or_default().topic_config_table,
+        ..BrokerReport::default()
+    }
 }
 
 /// Topics of a broker that should contain no messages.
-fn stranded_topics(report: &Told) -> Vec<TopicName> {
+fn stranded_topics(report: &BrokerReport) -> Vec<TopicName> {
     let dead = report.topics.keys().filter(|topic| topic.starts_with(DEAD_LETTER_TOPIC_PREFIX));
     dead.cloned().chain([TopicName::from(CHECK_MAX_TIME_TOPIC)]).collect()
 }

@@ -20,10 +20,11 @@ use rmq_protocol::bodies::route::{BrokerData, TopicRouteData};
 use rmq_protocol::bodies::snapshots::NamesrvSurvey;
 use rmq_protocol::bodies::topic_config::TopicConfigTable;
 use rmq_protocol::bodies::{Body, BodyError};
-use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::frame::{Frame, Response};
 use rmq_protocol::headers::register::{
-    AddWritePermReply, BrokerIdentityHeader, BrokerNameHeader, IS_GROUP_ADDRESS, ONLY_WIPED,
-    QueryDataVersionReply, RegisterBrokerHeader, RegisterBrokerReply, WipeWritePermReply,
+    AddWritePermResponseHeader, BrokerIdentityHeader, BrokerNameHeader, IS_GROUP_ADDRESS,
+    ONLY_WIPED, QueryDataVersionResponseHeader, RegisterBrokerHeader, RegisterBrokerResponseHeader,
+    WipeWritePermResponseHeader,
 };
 use rmq_protocol::headers::rmq_only::{IS_DRAINED, IS_RETIRED};
 use rmq_protocol::headers::route::{
@@ -55,25 +56,25 @@ pub fn register_broker(
     server: &NameServer,
     connection: &Arc<Connection>,
     request: &Frame,
-) -> Result<Reply, Reply> {
+) -> Result<Response, Response> {
     let header: RegisterBrokerHeader = request.header()?;
     if header.broker_name.is_empty() || header.broker_addr.is_empty() {
         let remark = "brokerName or brokerAddr is missing";
-        return Err(Reply::refuse(ResponseCode::SystemError, remark));
+        return Err(Response::refuse(ResponseCode::SystemError, remark));
     }
     check_len(&header.broker_addr)?;
     check_len(&header.ha_server_addr)?;
     // A checksum of 0 is not verified.
     if header.body_crc32 != 0 && header.body_crc32 != body_crc(request.body()) {
         tracing::warn!(peer = %connection.peer(), "registration whose crc32 does not match");
-        return Err(Reply::refuse(ResponseCode::SystemError, "crc32 not match"));
+        return Err(Response::refuse(ResponseCode::SystemError, "crc32 not match"));
     }
 
     let advertised = match header.advertise {
         None => None,
         Some(rules) => Some(Advertised::parse(&rules).ok_or_else(|| {
             let remark = format!("advertise must be {}", Advertised::EXPECTED);
-            Reply::refuse(ResponseCode::SystemError, remark)
+            Response::refuse(ResponseCode::SystemError, remark)
         })?),
     };
     check_group(server, &header.broker_name, request)?;
@@ -108,13 +109,13 @@ pub fn register_broker(
     }
 
     let response = match master {
-        Some(master) => RegisterBrokerReply {
+        Some(master) => RegisterBrokerResponseHeader {
             ha_server_addr: Some(master.ha_address),
             master_addr: Some(master.address),
         },
-        None => RegisterBrokerReply::default(),
+        None => RegisterBrokerResponseHeader::default(),
     };
-    let mut reply = Reply::with_header(&response);
+    let mut reply = Response::with_header(&response);
     if let Some(order) = server.kv.list(ORDER_NAMESPACE) {
         reply.body = order.encode().into();
     }
@@ -122,15 +123,15 @@ pub fn register_broker(
 }
 
 /// Refuses a broker in controller mode whose failover group was recovered without it.
-fn check_group(server: &NameServer, name: &BrokerName, request: &Frame) -> Result<(), Reply> {
+fn check_group(server: &NameServer, name: &BrokerName, request: &Frame) -> Result<(), Response> {
     let Some(text) = request.fields().get(REGISTERED_GROUP_FIELD)? else { return Ok(()) };
     let Ok(number) = text.parse() else {
         let remark = format!("{REGISTERED_GROUP_FIELD} is no number");
-        return Err(Reply::refuse(ResponseCode::SystemError, remark));
+        return Err(Response::refuse(ResponseCode::SystemError, remark));
     };
     server.pairs.admit(name, number, Instant::now()).map_err(|recovered| {
         let remark = format!("{name} was recovered without this broker");
-        let refusal = Reply::refuse(ResponseCode::SystemError, remark);
+        let refusal = Response::refuse(ResponseCode::SystemError, remark);
         refusal.and_fields(pair::recovered_fields(recovered))
     })
 }
@@ -140,14 +141,14 @@ pub(super) fn record_waiting(
     server: &NameServer,
     _: &Arc<Connection>,
     request: &Frame,
-) -> Result<Reply, Reply> {
+) -> Result<Response, Response> {
     if request.body().len() > MAX_REPORT_LEN {
         let remark = format!("the report is longer than {MAX_REPORT_LEN} bytes");
-        return Err(Reply::refuse(ResponseCode::SystemError, remark));
+        return Err(Response::refuse(ResponseCode::SystemError, remark));
     }
     let broker: WaitingBroker = pair::decode(request.body())?;
     server.pairs.record_waiting(broker, Instant::now());
-    Ok(Reply::success())
+    Ok(Response::success())
 }
 
 /// Registers a broker. Brokers register every 30 s, so their topics are only decoded if they have
@@ -217,20 +218,20 @@ pub fn unregister_broker(
     server: &NameServer,
     _: &Arc<Connection>,
     request: &Frame,
-) -> Result<Reply, Reply> {
+) -> Result<Response, Response> {
     let header: BrokerIdentityHeader = request.header()?;
     server.remove(Leaving::Stopped, |routes| routes.unregister(&header.broker_addr));
     server.absences.unregistered(&header.broker_addr);
-    Ok(Reply::success())
+    Ok(Response::success())
 }
 
 /// SURVEY_NAMESRV (51126).
-pub(super) fn survey(server: &NameServer, _: &Arc<Connection>, _: &Frame) -> Reply {
+pub(super) fn survey(server: &NameServer, _: &Arc<Connection>, _: &Frame) -> Response {
     let shared_names = server.routes.read().shared_names();
     let (vanished, stopped) = server.absences.vanished_and_restarting(TimestampMs::now());
     let absent = server.absences.absent_masters(&server.routes.read(), None);
     let certificate_expires = server.certificate.0.get().and_then(|tls| tls.expires());
-    Reply::with_body(
+    Response::with_body(
         NamesrvSurvey {
             vanished,
             stopped,
@@ -251,7 +252,7 @@ pub(super) fn forget_broker(
     server: &NameServer,
     _: &Arc<Connection>,
     request: &Frame,
-) -> Result<Reply, Reply> {
+) -> Result<Response, Response> {
     let BrokerNameHeader { broker_name } = request.header()?;
     if request.fields().get(IS_DRAINED)?.is_some() {
         server.absences.set_drained(&broker_name, true);
@@ -263,9 +264,9 @@ pub(super) fn forget_broker(
         server.absences.set_retired(&broker_name, true);
     }
     server.absences.save().map_err(|error| {
-        Reply::refuse(ResponseCode::SystemError, format!("the change is not saved: {error}"))
+        Response::refuse(ResponseCode::SystemError, format!("the change is not saved: {error}"))
     })?;
-    Ok(Reply::success())
+    Ok(Response::success())
 }
 
 /// REGISTER_TOPIC_IN_NAMESRV: a broker of RocketMQ 5 registers one topic.
@@ -273,15 +274,15 @@ pub(super) fn register_topic(
     server: &NameServer,
     _: &Arc<Connection>,
     request: &Frame,
-) -> Result<Reply, Reply> {
+) -> Result<Response, Response> {
     let TopicHeader { topic } = request.header()?;
     check_len(&topic)?;
     let queues = TopicRouteData::decode(request.body())?.queue_datas;
     if !server.routes.write().add_topic(&topic, &queues) {
         let remark = "the topic has queues on a broker that is not registered";
-        return Err(Reply::refuse(ResponseCode::SystemError, remark));
+        return Err(Response::refuse(ResponseCode::SystemError, remark));
     }
-    Ok(Reply::success())
+    Ok(Response::success())
 }
 
 /// BROKER_HEARTBEAT: a registered broker of RocketMQ 5 is alive.
@@ -289,10 +290,10 @@ pub(super) fn heartbeat(
     server: &NameServer,
     _: &Arc<Connection>,
     request: &Frame,
-) -> Result<Reply, Reply> {
+) -> Result<Response, Response> {
     let header: BrokerIdentityHeader = request.header()?;
     server.routes.write().heard_of(&header.broker_addr, Instant::now());
-    Ok(Reply::success())
+    Ok(Response::success())
 }
 
 /// Body of the response to GET_BROKER_MEMBER_GROUP.
@@ -309,12 +310,12 @@ pub(super) fn members(
     server: &NameServer,
     _: &Arc<Connection>,
     request: &Frame,
-) -> Result<Reply, Reply> {
+) -> Result<Response, Response> {
     let BrokerIdentityHeader { broker_name, cluster_name, .. } = request.header()?;
     let broker_addrs = server.routes.read().members_of(&broker_name);
     let broker_member_group =
         BrokerData { broker_addrs, broker_name, cluster: cluster_name, ..BrokerData::default() };
-    Ok(Reply::with_body(Members { broker_member_group }.encode()))
+    Ok(Response::with_body(Members { broker_member_group }.encode()))
 }
 
 /// QUERY_DATA_VERSION: returns whether a broker must register again. If it need not, the request
@@ -323,7 +324,7 @@ pub fn query_data_version(
     server: &NameServer,
     _: &Arc<Connection>,
     request: &Frame,
-) -> Result<Reply, Reply> {
+) -> Result<Response, Response> {
     let header: BrokerIdentityHeader = request.header()?;
     let requested = DataVersion::decode(request.body())?;
     let mut routes = server.routes.write();
@@ -332,7 +333,7 @@ pub fn query_data_version(
     if !changed {
         routes.heard_of(&header.broker_addr, Instant::now());
     }
-    let mut reply = Reply::with_header(&QueryDataVersionReply { changed });
+    let mut reply = Response::with_header(&QueryDataVersionResponseHeader { changed });
     if let Some(known) = known {
         reply.body = known.encode().into();
     }
@@ -344,12 +345,12 @@ pub fn route(
     server: &NameServer,
     connection: &Arc<Connection>,
     request: &Frame,
-) -> Result<Reply, Reply> {
+) -> Result<Response, Response> {
     let header: GetRouteInfoHeader = request.header()?;
     if server.waits_for_brokers() {
         // After an error, a client keeps its route. After TOPIC_NOT_EXIST, Apache's proxy drops it.
         let remark = "name server not ready: it waits for its brokers (needWaitForService)";
-        return Err(Reply::refuse(ResponseCode::SystemError, remark));
+        return Err(Response::refuse(ResponseCode::SystemError, remark));
     }
 
     let strict =
@@ -366,17 +367,17 @@ pub fn route(
     let reply = with_absent_masters(server, request, Some(&header.topic), || {
         // The version selects the order of the brokers: clients of RocketMQ 5 get Apache's order.
         let route = server.encoded_route(&header.topic, form, &caller, request.version);
-        route.map_or_else(|| no_route(&header.topic), Reply::with_body)
+        route.map_or_else(|| no_route(&header.topic), Response::with_body)
     });
     if reply.code == ResponseCode::Success { Ok(reply) } else { Err(reply) }
 }
 
-fn no_route(topic: &str) -> Reply {
+fn no_route(topic: &str) -> Response {
     let remark = format!(
         "No topic route info in name server for the topic: {topic}\n\
          See http://rocketmq.apache.org/docs/faq/ for further details."
     );
-    Reply::refuse(ResponseCode::TopicNotExist, remark)
+    Response::refuse(ResponseCode::TopicNotExist, remark)
 }
 
 /// Calls `respond`. If `request` asks for the absent masters, adds them to the response.
@@ -384,8 +385,8 @@ fn with_absent_masters(
     server: &NameServer,
     request: &Frame,
     topic: Option<&str>,
-    respond: impl FnOnce() -> Reply,
-) -> Reply {
+    respond: impl FnOnce() -> Response,
+) -> Response {
     if !matches!(request.fields().get(ABSENT_MASTERS), Ok(Some(_))) {
         return respond();
     }
@@ -404,13 +405,17 @@ fn with_absent_masters(
 }
 
 /// GET_BROKER_CLUSTER_INFO.
-pub fn cluster_info(server: &NameServer, connection: &Arc<Connection>, request: &Frame) -> Reply {
+pub fn cluster_info(
+    server: &NameServer,
+    connection: &Arc<Connection>,
+    request: &Frame,
+) -> Response {
     with_absent_masters(server, request, None, || {
         let routes = server.routes.read();
         let mut info = routes.cluster_info();
         routes.adapt_all(info.broker_addr_table.values_mut(), &connection.ends());
         drop(routes);
-        Reply::with_body(info.encode())
+        Response::with_body(info.encode())
     })
 }
 
@@ -419,12 +424,12 @@ pub fn wipe_write_perm(
     server: &NameServer,
     connection: &Arc<Connection>,
     request: &Frame,
-) -> Result<Reply, Reply> {
+) -> Result<Response, Response> {
     let header: BrokerNameHeader = request.header()?;
     let broker = &header.broker_name;
     let topics = server.routes.write().set_write_permission(broker, WritePermission::Wipe);
     tracing::info!(%broker, topics, peer = %connection.peer(), "write permission wiped");
-    Ok(Reply::with_header(&WipeWritePermReply { wipe_topic_count: topics }))
+    Ok(Response::with_header(&WipeWritePermResponseHeader { wipe_topic_count: topics }))
 }
 
 /// ADD_WRITE_PERM_OF_BROKER.
@@ -432,7 +437,7 @@ pub fn add_write_perm(
     server: &NameServer,
     connection: &Arc<Connection>,
     request: &Frame,
-) -> Result<Reply, Reply> {
+) -> Result<Response, Response> {
     let header: BrokerNameHeader = request.header()?;
     let broker = &header.broker_name;
     let only_wiped = request.fields().get(ONLY_WIPED)?.is_some();
@@ -443,18 +448,18 @@ pub fn add_write_perm(
     };
     tracing::info!(%broker, topics, peer = %connection.peer(), "write permission added");
 
-    let mut fields = AddWritePermReply { add_topic_count: topics }.to_list();
+    let mut fields = AddWritePermResponseHeader { add_topic_count: topics }.to_list();
     if only_wiped {
         fields.set(ONLY_WIPED, true.to_string());
     }
-    Ok(Reply::success().and_fields(fields))
+    Ok(Response::success().and_fields(fields))
 }
 
 /// GET_ALL_TOPIC_LIST_FROM_NAMESERVER.
-pub fn all_topics(server: &NameServer, _: &Arc<Connection>, request: &Frame) -> Reply {
+pub fn all_topics(server: &NameServer, _: &Arc<Connection>, request: &Frame) -> Response {
     with_absent_masters(server, request, None, || {
         let topics = server.routes.read().topics();
-        Reply::with_body(topics.encode())
+        Response::with_body(topics.encode())
     })
 }
 
@@ -463,13 +468,13 @@ pub fn delete_topic(
     server: &NameServer,
     connection: &Arc<Connection>,
     request: &Frame,
-) -> Result<Reply, Reply> {
+) -> Result<Response, Response> {
     let header: DeleteTopicInNamesrvHeader = request.header()?;
     let cluster = header.cluster_name.as_ref().map(|name| name.as_str());
     let cluster = cluster.filter(|name| !name.is_empty());
     server.routes.write().delete_topic(&header.topic, cluster);
     tracing::info!(topic = %header.topic, cluster, peer = %connection.peer(), "topic deleted");
-    Ok(Reply::success())
+    Ok(Response::success())
 }
 
 /// GET_TOPICS_BY_CLUSTER.
@@ -477,39 +482,39 @@ pub fn topics_by_cluster(
     server: &NameServer,
     _: &Arc<Connection>,
     request: &Frame,
-) -> Result<Reply, Reply> {
+) -> Result<Response, Response> {
     let header: GetTopicsByClusterHeader = request.header()?;
     let topics = server.routes.read().topics_of_cluster(&header.cluster);
-    Ok(Reply::with_body(topics.encode()))
+    Ok(Response::with_body(topics.encode()))
 }
 
 /// GET_SYSTEM_TOPIC_LIST_FROM_NS.
-pub fn system_topics(server: &NameServer, connection: &Arc<Connection>, _: &Frame) -> Reply {
+pub fn system_topics(server: &NameServer, connection: &Arc<Connection>, _: &Frame) -> Response {
     let routes = server.routes.read();
     let mut topics = routes.system_topics();
     if let Some(address) = &mut topics.broker_addr {
         routes.adapt(address, &connection.ends());
     }
     drop(routes);
-    Reply::with_body(topics.encode())
+    Response::with_body(topics.encode())
 }
 
 /// GET_UNIT_TOPIC_LIST.
-pub fn unit_topics(server: &NameServer, _: &Arc<Connection>, _: &Frame) -> Reply {
+pub fn unit_topics(server: &NameServer, _: &Arc<Connection>, _: &Frame) -> Response {
     unit_list(server, UnitTopics::Unit)
 }
 
 /// GET_HAS_UNIT_SUB_TOPIC_LIST.
-pub fn unit_sub_topics(server: &NameServer, _: &Arc<Connection>, _: &Frame) -> Reply {
+pub fn unit_sub_topics(server: &NameServer, _: &Arc<Connection>, _: &Frame) -> Response {
     unit_list(server, UnitTopics::Subscribed)
 }
 
 /// GET_HAS_UNIT_SUB_UNUNIT_TOPIC_LIST.
-pub fn unit_sub_ununit_topics(server: &NameServer, _: &Arc<Connection>, _: &Frame) -> Reply {
+pub fn unit_sub_ununit_topics(server: &NameServer, _: &Arc<Connection>, _: &Frame) -> Response {
     unit_list(server, UnitTopics::SubscribedOfNoUnit)
 }
 
-fn unit_list(server: &NameServer, which: UnitTopics) -> Reply {
+fn unit_list(server: &NameServer, which: UnitTopics) -> Response {
     let topics = server.routes.read().unit_topics(which);
-    Reply::with_body(topics.encode())
+    Response::with_body(topics.encode())
 }

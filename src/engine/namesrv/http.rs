@@ -8,7 +8,7 @@ use hyper::body::Incoming;
 use hyper::{Request, Response, StatusCode};
 
 use super::NameServer;
-use rmq_remoting::http::{Answering, HttpService, boxed, is_grpc, misdirected_grpc};
+use rmq_remoting::http::{HttpService, PendingResponse, boxed, is_grpc, misdirected_grpc};
 use rmq_util::addresses::Ends;
 use rmq_util::monitor::{Labels, Metrics, Monitor, Monitored};
 
@@ -23,7 +23,7 @@ impl NamesrvHttp {
 }
 
 impl HttpService for NamesrvHttp {
-    fn answer(&self, request: Request<Incoming>, _: Ends) -> Answering {
+    fn answer(&self, request: Request<Incoming>, _: Ends) -> PendingResponse {
         if is_grpc(&request) {
             return misdirected_grpc("a name server");
         }

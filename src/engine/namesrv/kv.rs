@@ -16,9 +16,9 @@ use rmq_protocol::bodies::json::fastjson;
 use rmq_protocol::bodies::json::fastjson::Form;
 use rmq_protocol::bodies::lists::{KvConfigFile, KvTable};
 use rmq_protocol::bodies::{Body, DecodedFile};
-use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::frame::{Frame, Response};
 use rmq_protocol::headers::kv::{
-    GetKvConfigReply, KvConfigKeyHeader, KvNamespaceHeader, PutKvConfigHeader,
+    GetKvConfigResponseHeader, KvConfigKeyHeader, KvNamespaceHeader, PutKvConfigHeader,
 };
 use rmq_protocol::request::ext::FieldList;
 use rmq_protocol::request::responses::ResponseCode;
@@ -98,10 +98,14 @@ impl KvConfig {
 }
 
 /// PUT_KV_CONFIG. A request without a value removes the key.
-pub fn put(server: &NameServer, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
+pub fn put(
+    server: &NameServer,
+    _: &Arc<Connection>,
+    request: &Frame,
+) -> Result<Response, Response> {
     let header: PutKvConfigHeader = request.header()?;
     let (Some(namespace), Some(key)) = (header.namespace, header.key) else {
-        return Err(Reply::refuse(ResponseCode::SystemError, "namespace or key is null"));
+        return Err(Response::refuse(ResponseCode::SystemError, "namespace or key is null"));
     };
     let changed = server.kv.change(|file| {
         let table = file.config_table.entry(namespace).or_default();
@@ -114,7 +118,11 @@ pub fn put(server: &NameServer, _: &Arc<Connection>, request: &Frame) -> Result<
 }
 
 /// DELETE_KV_CONFIG. Succeeds even if the key does not exist.
-pub fn delete(server: &NameServer, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
+pub fn delete(
+    server: &NameServer,
+    _: &Arc<Connection>,
+    request: &Frame,
+) -> Result<Response, Response> {
     let header: KvConfigKeyHeader = request.header()?;
     let changed = server.kv.change(|file| {
         if let Some(table) = file.config_table.get_mut(&header.namespace) {
@@ -124,33 +132,41 @@ pub fn delete(server: &NameServer, _: &Arc<Connection>, request: &Frame) -> Resu
     reply_to_change(server, changed)
 }
 
-fn reply_to_change(server: &NameServer, changed: io::Result<()>) -> Result<Reply, Reply> {
+fn reply_to_change(server: &NameServer, changed: io::Result<()>) -> Result<Response, Response> {
     changed.map_err(|error| {
         let path = server.kv.path.display();
-        Reply::refuse(ResponseCode::SystemError, format!("cannot write {path}: {error}"))
+        Response::refuse(ResponseCode::SystemError, format!("cannot write {path}: {error}"))
     })?;
     // Cached routes may be outdated, because they contain the order configuration.
     server.routes.write().touch();
-    Ok(Reply::success())
+    Ok(Response::success())
 }
 
 /// GET_KV_CONFIG.
-pub fn get(server: &NameServer, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
+pub fn get(
+    server: &NameServer,
+    _: &Arc<Connection>,
+    request: &Frame,
+) -> Result<Response, Response> {
     let header: KvConfigKeyHeader = request.header()?;
     let value = server.kv.get(&header.namespace, &header.key).ok_or_else(|| {
         let KvConfigKeyHeader { namespace, key } = &header;
         let remark = format!("No config item, Namespace: {namespace} Key: {key}");
-        Reply::refuse(ResponseCode::QueryNotFound, remark).and_fields(FieldList::default())
+        Response::refuse(ResponseCode::QueryNotFound, remark).and_fields(FieldList::default())
     })?;
-    Ok(Reply::with_header(&GetKvConfigReply { value: Some(value) }))
+    Ok(Response::with_header(&GetKvConfigResponseHeader { value: Some(value) }))
 }
 
 /// GET_KVLIST_BY_NAMESPACE.
-pub fn list(server: &NameServer, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
+pub fn list(
+    server: &NameServer,
+    _: &Arc<Connection>,
+    request: &Frame,
+) -> Result<Response, Response> {
     let header: KvNamespaceHeader = request.header()?;
     let table = server.kv.list(&header.namespace).ok_or_else(|| {
         let remark = format!("No config item, Namespace: {}", header.namespace);
-        Reply::refuse(ResponseCode::QueryNotFound, remark)
+        Response::refuse(ResponseCode::QueryNotFound, remark)
     })?;
-    Ok(Reply::with_body(table.encode()))
+    Ok(Response::with_body(table.encode()))
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::routes::ConnectionId;
 use super::{NameServer, config, handlers, kv};
-use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::frame::{Frame, Response};
 use rmq_protocol::request::codes::{Execution, RequestCode, for_each_request};
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_remoting::connection::{Connection, Router};
@@ -20,14 +20,14 @@ macro_rules! dispatch {
         namesrv [$($n:tt)*] broker [$($b:tt)*] client [$($c:tt)*];)*) => {
         match $request.request_code() {
             $( RequestCode::$name => dispatch!(@call [$($n)*] $server $connection $request), )*
-            RequestCode::Other(code) => Reply::not_supported(code),
+            RequestCode::Other(code) => Response::not_supported(code),
         }
     };
     (@call [-] $server:ident $connection:ident $request:ident) => {
-        Reply::not_supported($request.code)
+        Response::not_supported($request.code)
     };
     (@call [$handler:path] $server:ident $connection:ident $request:ident) => {
-        Reply::from($handler($server, $connection, $request))
+        Response::from($handler($server, $connection, $request))
     };
 }
 
@@ -53,14 +53,14 @@ fn is_write(code: RequestCode) -> bool {
 }
 
 /// Checks `writeAllowList`, and runs the handler of `request`.
-fn respond(server: &NameServer, connection: &Arc<Connection>, request: &Frame) -> Reply {
+fn respond(server: &NameServer, connection: &Arc<Connection>, request: &Frame) -> Response {
     let peer = connection.peer().ip().to_canonical();
     let may_write =
         || server.config.current().write_allow_list.as_ref().is_none_or(|list| list.contains(peer));
     if is_write(request.request_code()) && !may_write() {
         tracing::warn!(code = request.code, %peer, "request rejected: not in writeAllowList");
         let remark = format!("{peer} is not in writeAllowList of this name server");
-        return Reply::refuse(ResponseCode::NoPermission, remark);
+        return Response::refuse(ResponseCode::NoPermission, remark);
     }
     for_each_request!(dispatch server connection request)
 }
@@ -97,11 +97,13 @@ impl NamesrvRouter {
     fn handle_blocking(&self, connection: &Arc<Connection>, request: Frame) {
         if request.wire_len() > MAX_ADMIN_LEN {
             let remark = format!("the request is longer than {MAX_ADMIN_LEN} bytes");
-            return connection.reply(&request, &Reply::refuse(ResponseCode::SystemError, remark));
+            return connection
+                .reply(&request, &Response::refuse(ResponseCode::SystemError, remark));
         }
 
         let Ok(permit) = self.server.admin.clone().try_acquire_owned() else {
-            let busy = Reply::refuse(ResponseCode::SystemBusy, "too many admin requests at once");
+            let busy =
+                Response::refuse(ResponseCode::SystemBusy, "too many admin requests at once");
             connection.reply(&request, &busy.in_json());
             return;
         };

@@ -21,7 +21,7 @@ const TOPIC_OF_EVERY_BROKER: &str = "SELF_TEST_TOPIC";
 
 /// The expected registration of a broker at a name server.
 #[derive(Clone, Copy, Debug)]
-pub struct Seat<'a> {
+pub struct ExpectedBroker<'a> {
     /// `brokerName`.
     pub broker: &'a str,
     /// `brokerId`; `None` for a member of a group.
@@ -59,7 +59,7 @@ pub async fn problem(address: SocketAddr, max_wait: Duration) -> Option<String> 
 pub async fn registration_gap(
     client: &Client,
     namesrv: &str,
-    who: &Seat<'_>,
+    who: &ExpectedBroker<'_>,
     max_wait: Duration,
 ) -> Option<String> {
     let request = Request::of(RequestCode::GetBrokerClusterInfo);

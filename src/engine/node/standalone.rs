@@ -28,7 +28,7 @@ use rmq_namesrv::NameServer;
 use rmq_namesrv::config::keys::NamesrvConfig;
 use rmq_protocol::frame::Frame;
 use rmq_remoting::connection::{Connection, Router};
-use rmq_remoting::http::{Answering, HttpService, is_grpc};
+use rmq_remoting::http::{HttpService, PendingResponse, is_grpc};
 use rmq_remoting::tls::Mode;
 use rmq_store::OsDisk;
 use rmq_util::addresses::Ends;
@@ -313,7 +313,7 @@ struct SharedHttp {
 }
 
 impl HttpService for SharedHttp {
-    fn answer(&self, request: Request<Incoming>, connection: Ends) -> Answering {
+    fn answer(&self, request: Request<Incoming>, connection: Ends) -> PendingResponse {
         match &self.console {
             Some(console) if !is_grpc(&request) && !monitor::is_asked_by(&request) => {
                 console.answer(request, connection)

@@ -231,7 +231,7 @@ impl Frame {
 
     fn copied(&self, len: usize) -> Self {
         let bytes = Bytes::copy_from_slice(&self.bytes[..len]);
-        Self { bytes, fields: self.fields.clone(), body_at: self.body_at, ..self.for_answer() }
+        Self { bytes, fields: self.fields.clone(), body_at: self.body_at, ..self.for_response() }
     }
 
     /// The frame as it was received, without its length field. [`Frame::decode`] reads it again.
@@ -240,7 +240,7 @@ impl Frame {
     }
 
     /// Copies only what is needed for a response. For requests that get their response later.
-    pub fn for_answer(&self) -> Self {
+    pub fn for_response(&self) -> Self {
         Self {
             bytes: Bytes::new(),
             fields: 0..0,
@@ -571,7 +571,7 @@ impl Request {
 
 /// Response to a request, as returned by a handler.
 #[derive(Clone, Debug)]
-pub struct Reply {
+pub struct Response {
     /// Response code.
     pub code: ResponseCode,
     /// Remark.
@@ -585,7 +585,7 @@ pub struct Reply {
     pub always_json: bool,
 }
 
-impl Reply {
+impl Response {
     /// Code 0 without fields or body.
     pub fn success() -> Self {
         Self::with_code(ResponseCode::Success)
@@ -653,26 +653,26 @@ impl Reply {
     }
 }
 
-impl From<FieldError> for Reply {
+impl From<FieldError> for Response {
     fn from(error: FieldError) -> Self {
         Self::refuse(ResponseCode::SystemError, error.to_string())
     }
 }
 
-impl From<BodyError> for Reply {
+impl From<BodyError> for Response {
     fn from(error: BodyError) -> Self {
         Self::refuse(ResponseCode::SystemError, error.to_string())
     }
 }
 
-impl From<NameTooLong> for Reply {
+impl From<NameTooLong> for Response {
     fn from(error: NameTooLong) -> Self {
         Self::refuse(ResponseCode::SystemError, error.to_string())
     }
 }
 
 /// For handlers that end early with `?`: the error is a response too.
-impl From<Result<Self, Self>> for Reply {
+impl From<Result<Self, Self>> for Response {
     fn from(result: Result<Self, Self>) -> Self {
         result.unwrap_or_else(|refusal| refusal)
     }

@@ -9,7 +9,7 @@ use http_body_util::Full;
 use hyper::body::Incoming;
 use hyper::{Request, Response, StatusCode};
 
-use super::http::{Answering, HttpService, boxed};
+use super::http::{HttpService, PendingResponse, boxed};
 use super::server::{Admission, Ending, OnlyHttp, Server};
 use super::tls::ServerTls;
 use rmq_util::addresses::Ends;
@@ -32,7 +32,7 @@ named_value! {
 struct Pages<S>(Arc<Monitor<S>>);
 
 impl<S: Monitored> HttpService for Pages<S> {
-    fn answer(&self, request: Request<Incoming>, _: Ends) -> Answering {
+    fn answer(&self, request: Request<Incoming>, _: Ends) -> PendingResponse {
         let monitor = self.0.clone();
         Box::pin(async move {
             boxed(monitor.answer(&request).await.unwrap_or_else(|| {

@@ -316,7 +316,7 @@ impl Acceptor {
             }
             // Boxed, so that the many connections without TLS need no memory for it.
             Accepted::Tls(stream) => {
-                let mut stream = BufReader::with_capacity(http::LOOK, *stream);
+                let mut stream = BufReader::with_capacity(http::PEEK_LEN, *stream);
                 if let Some(http) = router.http() {
                     match self.silent.during(http::is_spoken_in(&mut stream, limit)).await {
                         Some(true) => return serve_http(http, Box::new(stream)).await,

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 /// Step in which the data of a connection is counted, in bytes.
 pub const STEP: usize = 64 * 1024;
 /// Highest limit for the unread data of one connection, in bytes.
-pub const MOST_OF_ONE: usize = 8 * 1024 * 1024;
+pub const MAX_PER_CONNECTION: usize = 8 * 1024 * 1024;
 /// Limit for the unread data of all connections, in bytes. Above it, each connection may still have
 /// [`STEP`] bytes.
 const MAX_TOTAL: usize = 64 * 1024 * 1024;
@@ -36,7 +36,7 @@ impl Unread {
     /// stops reading from the connection.
     pub fn share(&self) -> usize {
         let free = MAX_TOTAL.saturating_sub(self.bytes());
-        (free / SHARE_DIVISOR).clamp(STEP, MOST_OF_ONE)
+        (free / SHARE_DIVISOR).clamp(STEP, MAX_PER_CONNECTION)
     }
 }
 
@@ -91,12 +91,12 @@ mod tests {
             assert!(one.bytes >= STEP);
             all.push(one);
         }
-        assert_eq!(all[0].bytes, MOST_OF_ONE);
+        assert_eq!(all[0].bytes, MAX_PER_CONNECTION);
         assert_eq!(unread.bytes(), all.iter().map(|one| one.bytes).sum::<usize>());
         assert!(unread.bytes() <= MAX_TOTAL + all.len() * STEP);
         all.truncate(1);
         all[0].set(STEP - 1);
-        assert_eq!((unread.bytes(), unread.share()), (0, MOST_OF_ONE));
+        assert_eq!((unread.bytes(), unread.share()), (0, MAX_PER_CONNECTION));
         all[0].set(2 * STEP + 1);
         assert_eq!(unread.bytes(), 2 * STEP);
         drop(all);

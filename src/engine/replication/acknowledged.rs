@@ -19,7 +19,7 @@ use rmq_protocol::names::PhysicalOffset;
 const EXPIRY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Called once, with true if a slave has the data, and with false otherwise.
-pub type Told = Box<dyn FnOnce(bool) + Send>;
+pub type OnCopied = Box<dyn FnOnce(bool) + Send>;
 
 /// The progress that slaves have reported to a master.
 #[derive(Default)]
@@ -48,7 +48,7 @@ struct Waiting {
 
 struct Waiter {
     deadline: Instant,
-    notify: Told,
+    notify: OnCopied,
 }
 
 impl Acknowledged {
@@ -71,7 +71,7 @@ impl Acknowledged {
 
     /// Calls `notify` with true as soon as a slave has the log up to `end`, or with false after
     /// `timeout`. May call it before returning.
-    pub fn wait(&self, end: PhysicalOffset, timeout: Duration, notify: Told) {
+    pub fn wait(&self, end: PhysicalOffset, timeout: Duration, notify: OnCopied) {
         {
             let mut waiting = self.waiting.lock();
             // Checked under the lock, so that no report is missed: `reported` first raises

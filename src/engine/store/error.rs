@@ -4,7 +4,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use rmq_protocol::frame::Reply;
+use rmq_protocol::frame::Response;
 use rmq_protocol::names::PhysicalOffset;
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_util::platform;
@@ -205,7 +205,7 @@ impl<T> IoContext<T> for io::Result<T> {
     }
 }
 
-impl From<StoreError> for Reply {
+impl From<StoreError> for Response {
     fn from(error: StoreError) -> Self {
         Self::refuse(ResponseCode::SystemError, error.without_paths())
     }

@@ -21,7 +21,7 @@ use rmq_protocol::names::{PhysicalOffset, QueueId, QueueOffset};
 use rmq_util::clock::TimestampMs;
 
 /// Maximum number of obstacles that one read removes. The next read continues.
-const MOST_OBSTACLES: usize = 16;
+const MAX_OBSTACLES: usize = 16;
 
 impl Store {
     /// Reads and checks messages of a queue, starting at `offset`. May block on disk I/O.
@@ -100,7 +100,7 @@ impl Store {
         queue: &Arc<Queue>,
         read: impl Fn(QueueReader<'_>) -> Result<T, Obstacle>,
     ) -> Result<T, StoreError> {
-        for _ in 0..MOST_OBSTACLES {
+        for _ in 0..MAX_OBSTACLES {
             match read(self.reader(queue)) {
                 Ok(result) => return Ok(result),
                 Err(Obstacle::Cold) => {}

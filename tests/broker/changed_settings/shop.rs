@@ -6,7 +6,7 @@ use std::sync::Arc;
 use rmq_broker::config::start_error::StartError;
 use rmq_namesrv::Running;
 use rmq_protocol::frame::{Frame, Request};
-use rmq_protocol::headers::messages::pop::PopMessageReply;
+use rmq_protocol::headers::messages::pop::PopMessageResponseHeader;
 use rmq_protocol::message::received::{ReceivedMessage, decode_records};
 use rmq_protocol::names::QueueId;
 use rmq_protocol::request::codes::RequestCode;
@@ -194,7 +194,7 @@ impl Shop {
         self.ok(commit("pulling", ORDERS, 1)).await;
 
         let answer = self.ok(pop()).await;
-        let reply: PopMessageReply = answer.header().unwrap();
+        let reply: PopMessageResponseHeader = answer.header().unwrap();
         let [finished, _] = decode_records(answer.body_bytes()).0.try_into().unwrap();
         let mut ack = request(
             RequestCode::AckMessage,

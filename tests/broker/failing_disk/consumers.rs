@@ -2,7 +2,7 @@
 
 use rmq_protocol::grpc::calls::{ForwardMessageToDeadLetterQueueRequest, StatusResponse};
 use rmq_protocol::grpc::shared::Code;
-use rmq_protocol::headers::messages::pop::PopMessageReply;
+use rmq_protocol::headers::messages::pop::PopMessageResponseHeader;
 use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
 
@@ -77,7 +77,7 @@ async fn a_popped_message_stays_open_until_its_dead_letter_is_stored() {
 async fn a_message_of_a_grpc_consumer_stays_open_if_its_dead_letter_is_not_stored() {
     let shop = GatedShop::open("").await;
     shop.store_all(&[ORDER]);
-    let reply: PopMessageReply = shop.pop(1).await.header().unwrap();
+    let reply: PopMessageResponseHeader = shop.pop(1).await.header().unwrap();
     let handle = reply.handle_of(&shop.running.stored("T", 0)[0], "broker-a");
     let bury = ForwardMessageToDeadLetterQueueRequest {
         topic: resource("T"),

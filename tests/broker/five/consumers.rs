@@ -1,7 +1,7 @@
 //! Checks what remoting clients get, with the values that Apache 5.5.1 gives.
 
 use rmq_protocol::frame::Request;
-use rmq_protocol::headers::messages::pop::PopMessageReply;
+use rmq_protocol::headers::messages::pop::PopMessageResponseHeader;
 use rmq_protocol::message::received::decode_records;
 use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
@@ -40,7 +40,7 @@ async fn pop_in_order(peer: &TestClient, attempt: &str) -> (Vec<(i64, i32)>, Vec
             ack.fields.set(
                 "extraInfo",
                 answer
-                    .header::<PopMessageReply>()
+                    .header::<PopMessageResponseHeader>()
                     .unwrap()
                     .handle_of(message, "broker-a")
                     .to_string(),

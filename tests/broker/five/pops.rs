@@ -1,7 +1,7 @@
 //! Delivers the messages that POP consumers of Apache 5 have not acknowledged, and messages with
 //! priorities.
 
-use rmq_protocol::headers::messages::pop::PopMessageReply;
+use rmq_protocol::headers::messages::pop::PopMessageResponseHeader;
 use rmq_protocol::message::received::decode_records;
 use rmq_protocol::names::{QueueId, QueueOffset};
 use rmq_protocol::request::codes::RequestCode;
@@ -32,7 +32,7 @@ pub(super) async fn pop_all(
             return (bodies, acks);
         }
         assert_eq!(answer.response_code(), ResponseCode::Success, "{:?}", answer.remark);
-        let reply: PopMessageReply = answer.header().unwrap();
+        let reply: PopMessageResponseHeader = answer.header().unwrap();
         for message in decode_records(answer.body_bytes()).0 {
             let topic = &message.topic;
             let queue = message.queue_id;

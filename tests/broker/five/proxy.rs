@@ -7,7 +7,7 @@ use futures_util::{StreamExt, stream};
 use rmq_node::ThrowawayBroker;
 use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::route::{ClusterInfo, TopicRouteData};
-use rmq_protocol::frame::{Frame, Reply, Request};
+use rmq_protocol::frame::{Frame, Request, Response};
 use rmq_protocol::grpc::calls::{
     AckMessageEntry, AckMessageRequest, AckMessageResponse, Command, QueryAssignmentRequest,
     QueryAssignmentResponse, ReceiveMessageRequest, ReceiveMessageResponse, Received,
@@ -227,8 +227,8 @@ async fn a_client_reaches_a_broker_that_only_the_route_names() {
     let broker = ThrowawayBroker::with_settings(&[]).await.unwrap();
     let route = fake::route(&[("broker-a", broker.address().to_string())], 1);
     let names = Fake::start(move |request| match request.request_code() {
-        RequestCode::GetRouteInfoByTopic => Some(Reply::with_body(route.encode())),
-        _ => Some(Reply::with_body(ClusterInfo::default().encode())),
+        RequestCode::GetRouteInfoByTopic => Some(Response::with_body(route.encode())),
+        _ => Some(Response::with_body(ClusterInfo::default().encode())),
     })
     .await;
     let topic = "topic=T readQueueNums=1 writeQueueNums=1 perm=6 topicFilterType=SINGLE_TAG";
@@ -353,7 +353,7 @@ async fn a_broker_is_reached_as_soon_as_it_has_registered() {
     let client = TestClient::new(&cluster.proxy);
     assert_ne!(client.call(send("broker-c")).await.response_code(), ResponseCode::Success);
 
-    let third = Fake::start(|_| Some(Reply::success())).await;
+    let third = Fake::start(|_| Some(Response::success())).await;
     let fields = format!(
         "brokerName=broker-c brokerAddr={} clusterName=DefaultCluster haServerAddr=- brokerId=0",
         third.address()

@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use rand::SeedableRng;
 use rand::rngs::StdRng;
-use rmq_protocol::frame::{Reply, Request};
+use rmq_protocol::frame::{Request, Response};
 use rmq_protocol::headers::members::TransferLeaderHeader;
-use rmq_protocol::headers::messages::send::SendMessageReply;
+use rmq_protocol::headers::messages::send::SendMessageResponseHeader;
 use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
 use serde_json::Value;
@@ -152,7 +152,7 @@ async fn serve_old_progress(listener: TcpListener, copies: Arc<AtomicU64>) {
                     r#"{"offsetTable":{}}"#.to_owned()
                 };
                 let mut answer = Vec::new();
-                Reply::with_body(body).encode(&asked, &mut answer);
+                Response::with_body(body).encode(&asked, &mut answer);
                 follower.write(&answer).await;
             }
         });
@@ -296,7 +296,7 @@ async fn sends_that_a_follower_passes_on_keep_their_order() {
             let answer = raw.frame().await;
             if answer.response_code() == ResponseCode::Success {
                 stored.push((
-                    answer.header::<SendMessageReply>().unwrap().queue_offset,
+                    answer.header::<SendMessageResponseHeader>().unwrap().queue_offset,
                     answer.opaque,
                 ));
             }

@@ -9,7 +9,7 @@ use crate::support::connection::Peer;
 use crate::support::requests::{commit, pull, request, send};
 use crate::support::waiting::until;
 use crate::world::{World, assert_ends};
-use rmq_protocol::frame::{Reply, Request};
+use rmq_protocol::frame::{Request, Response};
 use rmq_protocol::request::codes::RequestCode;
 use rmq_util::clock::TimestampMs;
 
@@ -106,7 +106,7 @@ fn a_resend_fails_if_apache_5_makes_a_dead_letter_of_the_copy() {
     let letter = broker.ask(&pull("TOOLS_CONSUMER", LETTERS, 0)).body_bytes();
     let apache = Disguise::start(&world, "5.5.0", move |request| {
         (request.request_code() == RequestCode::ViewMessageById)
-            .then(|| Reply::with_body(letter.clone()))
+            .then(|| Response::with_body(letter.clone()))
     });
     assert_ends(
         &world.run(&apache.line("dlq resend billing --all --yes")),

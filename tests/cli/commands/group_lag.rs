@@ -5,7 +5,7 @@ use std::io::Write;
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
-use rmq_protocol::frame::{Reply, Request};
+use rmq_protocol::frame::{Request, Response};
 use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
 
@@ -165,8 +165,8 @@ fn unacknowledged_messages_count_except_in_mqadmin() {
 #[test]
 fn deleted_messages_do_not_count() {
     let address = start_pop_server(|code| match code {
-        RequestCode::GetBrokerConfig => Some(Reply::with_body("brokerClusterName=C\n")),
-        RequestCode::GetTopicStatsInfo => Some(Reply::with_body(format!(
+        RequestCode::GetBrokerConfig => Some(Response::with_body("brokerClusterName=C\n")),
+        RequestCode::GetTopicStatsInfo => Some(Response::with_body(format!(
             r#"{{"offsetTable":{{{QUEUE}:{{"minOffset":9,"maxOffset":10}}}}}}"#
         ))),
         _ => None,
@@ -178,11 +178,11 @@ fn deleted_messages_do_not_count() {
 fn deliveries_that_cannot_be_read_cause_a_warning() {
     let refusing = start_pop_server(|code| {
         (code == RequestCode::PullMessage)
-            .then(|| Reply::refuse(ResponseCode::NoPermission, "no right"))
+            .then(|| Response::refuse(ResponseCode::NoPermission, "no right"))
     });
     let hiding = start_pop_server(|code| {
         (code == RequestCode::GetBrokerConfig).then(|| {
-            Reply::with_body(
+            Response::with_body(
                 "popConsumerKVServiceEnable=true\nbrokerClusterName=C\nreviveQueueNum=1\nsyncBrokerMetadataPeriod=5000\n",
             )
         })

@@ -7,7 +7,7 @@ use std::net::{TcpListener, TcpStream};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::frame::{Frame, Response};
 use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::ext::FieldList;
 
@@ -18,11 +18,11 @@ use crate::world::World;
 const SERVER: &str = "SERVER";
 
 /// A request code, and the header fields (`key=value`, separated by blanks) or the body of its response.
-type Response = (i32, &'static str);
+type Canned = (i32, &'static str);
 
-const LEADER: Response = (1005, "group=g controllerLeaderId=n0 controllerLeaderAddress=SERVER");
+const LEADER: Canned = (1005, "group=g controllerLeaderId=n0 controllerLeaderAddress=SERVER");
 
-const ROUTE: Response = (
+const ROUTE: Canned = (
     105,
     r#"{"brokerDatas":[{"brokerAddrs":{0:"SERVER"},"brokerName":"a","cluster":"C"}],"queueDatas":[]}"#,
 );
@@ -37,7 +37,7 @@ struct Exchange {
 }
 
 /// Runs `mqadmin line` against a server that gives `responses`, and refuses all other requests.
-fn exchange(line: &str, responses: &[Response]) -> Exchange {
+fn exchange(line: &str, responses: &[Canned]) -> Exchange {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let requests = Mutex::new(Vec::new());
@@ -83,19 +83,19 @@ fn described(request: &Frame) -> String {
     format!("{} {}{body}", request.code, words.join(" ")).trim_end().to_owned()
 }
 
-fn reply(request: &Frame, responses: &[Response], address: &str) -> Reply {
+fn reply(request: &Frame, responses: &[Canned], address: &str) -> Response {
     let Some((_, response)) = responses.iter().find(|(code, _)| *code == request.code) else {
-        return Reply::not_supported(request.code);
+        return Response::not_supported(request.code);
     };
     let response = response.replace(SERVER, address);
     if response.starts_with('{') {
-        return Reply::with_body(response);
+        return Response::with_body(response);
     }
     let mut fields = FieldList::default();
     for (key, value) in response.split(' ').filter_map(|field| field.split_once('=')) {
         fields.set(key.to_owned(), value.to_owned());
     }
-    Reply::success().and_fields(fields)
+    Response::success().and_fields(fields)
 }
 
 #[test]

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::frame::{Frame, Response};
 use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
 
@@ -20,47 +20,49 @@ pub struct ApacheBroker {
 }
 
 impl ApacheBroker {
-    fn respond(&mut self, request: &Frame, address: &str) -> Reply {
+    fn respond(&mut self, request: &Frame, address: &str) -> Response {
         let broker =
             format!(r#"{{"brokerAddrs":{{0:"{address}"}},"brokerName":"a","cluster":"C"}}"#);
         let queues = r#"{"brokerName":"a","perm":6,"readQueueNums":2,"writeQueueNums":2}"#;
-        let offset = |offset| with_numbers(Reply::success(), &[("offset", offset)]);
+        let offset = |offset| with_numbers(Response::success(), &[("offset", offset)]);
         let queue = field(request, "queueId").map(|id| id as usize);
         match request.request_code() {
             RequestCode::QueryConsumerOffset => offset(self.held[queue.unwrap()]),
             RequestCode::UpdateConsumerOffset
             | RequestCode::UpdateAndCreateTopic
-            | RequestCode::UpdateBrokerConfig => Reply::success(),
-            RequestCode::GetBrokerConfig | RequestCode::GetNamesrvConfig => Reply::with_body(
+            | RequestCode::UpdateBrokerConfig => Response::success(),
+            RequestCode::GetBrokerConfig | RequestCode::GetNamesrvConfig => Response::with_body(
                 "syncBrokerMetadataPeriod=5000\nuseServerSideResetOffset=true\nfileReservedTime=72\n",
             ),
             RequestCode::SearchOffsetByTimestamp => offset(50),
             RequestCode::GetMaxOffset => offset(100),
             RequestCode::GetMinOffset => offset(0),
-            RequestCode::GetRouteInfoByTopic => {
-                Reply::with_body(format!(r#"{{"brokerDatas":[{broker}],"queueDatas":[{queues}]}}"#))
-            }
-            RequestCode::GetBrokerClusterInfo => Reply::with_body(format!(
+            RequestCode::GetRouteInfoByTopic => Response::with_body(format!(
+                r#"{{"brokerDatas":[{broker}],"queueDatas":[{queues}]}}"#
+            )),
+            RequestCode::GetBrokerClusterInfo => Response::with_body(format!(
                 r#"{{"brokerAddrTable":{{"a":{broker}}},"clusterAddrTable":{{"C":["a"]}}}}"#
             )),
             RequestCode::GetConsumerConnectionList if self.has_member => {
-                Reply::with_body(r#"{"connectionSet":[{"clientId":"app"}]}"#)
+                Response::with_body(r#"{"connectionSet":[{"clientId":"app"}]}"#)
             }
             RequestCode::GetConsumerConnectionList => {
-                Reply::refuse(ResponseCode::ConsumerNotOnline, "")
+                Response::refuse(ResponseCode::ConsumerNotOnline, "")
             }
             RequestCode::InvokeBrokerToResetOffset => {
                 match queue {
                     Some(queue) => self.held[queue] = field(request, "offset").unwrap(),
                     None => self.held = [50, 50],
                 }
-                Reply::with_body(
+                Response::with_body(
                     r#"{"offsetTable":{{"brokerName":"a","queueId":0,"topic":"Orders"}:0}}"#,
                 )
             }
-            RequestCode::GetKvListByNamespace => Reply::refuse(ResponseCode::QueryNotFound, ""),
-            RequestCode::QueryTopicConsumeByWho => Reply::with_body(r#"{"groupList":["billing"]}"#),
-            _ => Reply::refuse(ResponseCode::NoPermission, "not for this account"),
+            RequestCode::GetKvListByNamespace => Response::refuse(ResponseCode::QueryNotFound, ""),
+            RequestCode::QueryTopicConsumeByWho => {
+                Response::with_body(r#"{"groupList":["billing"]}"#)
+            }
+            _ => Response::refuse(ResponseCode::NoPermission, "not for this account"),
         }
     }
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::thread;
 
 use parking_lot::Mutex;
-use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::frame::{Frame, Response};
 use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_protocol::version::version_number;
@@ -18,7 +18,7 @@ use crate::support::connection::read_frame;
 use crate::world::World;
 
 /// Returns the response to a request that the real server does not get.
-type Rule = dyn Fn(&Frame) -> Option<Reply> + Send + Sync;
+type Rule = dyn Fn(&Frame) -> Option<Response> + Send + Sync;
 
 pub struct Disguise {
     pub address: String,
@@ -39,15 +39,15 @@ pub fn header_field(request: &Frame, field: &str) -> String {
     request.fields().get(field).unwrap().unwrap_or_default().into_owned()
 }
 
-pub fn denied() -> Option<Reply> {
-    Some(Reply::refuse(ResponseCode::NoPermission, "not for this account"))
+pub fn denied() -> Option<Response> {
+    Some(Response::refuse(ResponseCode::NoPermission, "not for this account"))
 }
 
 impl Disguise {
     pub fn start(
         world: &World,
         release: &str,
-        rule: impl Fn(&Frame) -> Option<Reply> + Send + Sync + 'static,
+        rule: impl Fn(&Frame) -> Option<Response> + Send + Sync + 'static,
     ) -> Arc<Self> {
         let rows: Vec<Value> = serde_json::from_str(&world.ok("cluster list -o json")).unwrap();
         let brokers = rows.iter().map(|row| Broker {
@@ -102,7 +102,7 @@ impl Disguise {
     }
 
     /// Returns `None` if the cluster has stopped.
-    fn forward(&self, request: &Frame) -> Option<Reply> {
+    fn forward(&self, request: &Frame) -> Option<Response> {
         let name = header_field(request, "bname") + &header_field(request, "n");
         let broker =
             self.brokers.iter().find(|broker| broker.name == name).unwrap_or(&self.brokers[0]);
@@ -124,14 +124,14 @@ impl Disguise {
         }
         let mut fields = response.fields().to_list().unwrap();
         fields.0.retain(|(name, _)| name != "rmqAbilities" && name != "absentMasters");
-        Some(Reply {
+        Some(Response {
             code: response.response_code(),
             remark: response.remark.map(Into::into),
-            ..Reply::with_body(body).and_fields(fields)
+            ..Response::with_body(body).and_fields(fields)
         })
     }
 
-    fn encode(&self, request: &Frame, reply: Reply) -> Vec<u8> {
+    fn encode(&self, request: &Frame, reply: Response) -> Vec<u8> {
         const KEY: &[u8] = b"\"version\":407";
         let mut bytes = Vec::new();
         reply.in_json().encode(request, &mut bytes);

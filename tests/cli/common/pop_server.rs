@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::frame::{Frame, Response};
 use rmq_protocol::message::record::{Record, body_crc};
 use rmq_protocol::names::{PhysicalOffset, QueueId, QueueOffset};
 use rmq_protocol::request::codes::RequestCode;
@@ -70,7 +70,7 @@ fn record(topic: &str, offset: i64) -> Vec<u8> {
     bytes
 }
 
-fn respond(request: &Frame, address: &str) -> Reply {
+fn respond(request: &Frame, address: &str) -> Response {
     let topic = request.fields().get("topic").unwrap().unwrap_or_default().to_string();
     let end = match topic.as_str() {
         TIMER_TOPIC => 5,
@@ -90,51 +90,51 @@ fn respond(request: &Frame, address: &str) -> Reply {
                 ("maxOffset", end),
                 ("suggestWhichBrokerId", 0),
             ];
-            with_numbers(Reply::with_body(record(&topic, offset)), &numbers)
+            with_numbers(Response::with_body(record(&topic, offset)), &numbers)
         }
-        RequestCode::QueryConsumerOffset => with_numbers(Reply::success(), &[("offset", 8)]),
-        RequestCode::GetMaxOffset => with_numbers(Reply::success(), &[("offset", end)]),
-        RequestCode::GetMinOffset => with_numbers(Reply::success(), &[("offset", 0)]),
-        RequestCode::GetBrokerConfig | RequestCode::GetNamesrvConfig => Reply::with_body(
+        RequestCode::QueryConsumerOffset => with_numbers(Response::success(), &[("offset", 8)]),
+        RequestCode::GetMaxOffset => with_numbers(Response::success(), &[("offset", end)]),
+        RequestCode::GetMinOffset => with_numbers(Response::success(), &[("offset", 0)]),
+        RequestCode::GetBrokerConfig | RequestCode::GetNamesrvConfig => Response::with_body(
             "brokerClusterName=C\nreviveQueueNum=1\nsyncBrokerMetadataPeriod=5000\n",
         ),
 
-        RequestCode::GetAllConsumerOffset => Reply::with_body(format!(
+        RequestCode::GetAllConsumerOffset => Response::with_body(format!(
             r#"{{"offsetTable":{{"{REVIVE_TOPIC}@CID_RMQ_SYS_REVIVE_GROUP":{{0:0}},"Orders@billing":{{0:8}}}}}}"#
         )),
-        RequestCode::GetAllDelayOffset => Reply::with_body(r#"{"offsetTable":{}}"#),
+        RequestCode::GetAllDelayOffset => Response::with_body(r#"{"offsetTable":{}}"#),
         RequestCode::GetTimerCheckpoint => {
-            Reply::with_body([TIMER_TIME, 0, 5].map(i64::to_be_bytes).concat())
+            Response::with_body([TIMER_TIME, 0, 5].map(i64::to_be_bytes).concat())
         }
         RequestCode::GetRouteInfoByTopic => {
-            Reply::with_body(format!(r#"{{"brokerDatas":[{broker}],"queueDatas":[{queues}]}}"#))
+            Response::with_body(format!(r#"{{"brokerDatas":[{broker}],"queueDatas":[{queues}]}}"#))
         }
-        RequestCode::GetBrokerClusterInfo => Reply::with_body(format!(
+        RequestCode::GetBrokerClusterInfo => Response::with_body(format!(
             r#"{{"brokerAddrTable":{{"a":{broker}}},"clusterAddrTable":{{"C":["a"]}}}}"#
         )),
         RequestCode::GetTopicStatsInfo => {
-            Reply::with_body(format!(r#"{{"offsetTable":{{{QUEUE}:{{"maxOffset":10}}}}}}"#))
+            Response::with_body(format!(r#"{{"offsetTable":{{{QUEUE}:{{"maxOffset":10}}}}}}"#))
         }
         RequestCode::GetConsumerConnectionList => {
-            Reply::refuse(ResponseCode::ConsumerNotOnline, "not online")
+            Response::refuse(ResponseCode::ConsumerNotOnline, "not online")
         }
         RequestCode::GetAllTopicListFromNameserver => {
-            Reply::with_body(r#"{"topicList":["Orders","%RETRY%billing"]}"#)
+            Response::with_body(r#"{"topicList":["Orders","%RETRY%billing"]}"#)
         }
-        RequestCode::GetConsumeStats => Reply::with_body(stats),
-        RequestCode::QueryTopicConsumeByWho => Reply::with_body(r#"{"groupList":["billing"]}"#),
+        RequestCode::GetConsumeStats => Response::with_body(stats),
+        RequestCode::QueryTopicConsumeByWho => Response::with_body(r#"{"groupList":["billing"]}"#),
         RequestCode::QueryConsumeTimeSpan | RequestCode::ViewBrokerStatsData => {
-            Reply::with_body("{}")
+            Response::with_body("{}")
         }
         RequestCode::GetBrokerConsumeStats => {
-            Reply::with_body(format!(r#"{{"consumeStatsList":[{{"billing":[{stats}]}}]}}"#))
+            Response::with_body(format!(r#"{{"consumeStatsList":[{{"billing":[{stats}]}}]}}"#))
         }
-        _ => Reply::not_supported(request.code),
+        _ => Response::not_supported(request.code),
     }
 }
 
 /// Starts the server, which is name server and broker, and returns its address. `exception` replaces responses.
-pub fn start_pop_server(exception: fn(RequestCode) -> Option<Reply>) -> String {
+pub fn start_pop_server(exception: fn(RequestCode) -> Option<Response>) -> String {
     serve(move |request, address| {
         exception(request.request_code()).unwrap_or_else(|| respond(request, address))
     })

@@ -4,13 +4,13 @@ use std::io::Write;
 use std::net::TcpListener;
 use std::thread;
 
-use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::frame::{Frame, Response};
 use rmq_protocol::request::ext::FieldList;
 
 use crate::support::connection::read_frame;
 
 /// Starts a server, and returns its address. `respond` gets each request with that address.
-pub fn serve(respond: impl Fn(&Frame, &str) -> Reply + Clone + Send + 'static) -> String {
+pub fn serve(respond: impl Fn(&Frame, &str) -> Response + Clone + Send + 'static) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
     thread::spawn(move || {
@@ -28,7 +28,7 @@ pub fn serve(respond: impl Fn(&Frame, &str) -> Reply + Clone + Send + 'static) -
     address.to_string()
 }
 
-pub fn with_numbers(reply: Reply, numbers: &[(&str, i64)]) -> Reply {
+pub fn with_numbers(reply: Response, numbers: &[(&str, i64)]) -> Response {
     let mut fields = FieldList::default();
     for (name, number) in numbers {
         fields.set((*name).to_owned(), number.to_string());

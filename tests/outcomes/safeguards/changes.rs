@@ -57,7 +57,7 @@ fn a_change_that_selects_nothing_fails_and_changes_nothing() {
 #[test]
 fn apply_fails_if_a_broker_has_not_kept_a_topic() {
     let ending = shop().run_scripted("apply -f cluster.yaml -c Test", |call, _| {
-        if call.is_change() { Handling::Answer(Reply::success()) } else { Handling::Forward }
+        if call.is_change() { Handling::Answer(Response::success()) } else { Handling::Forward }
     });
     assert_fails(&ending, "has not kept");
 }

@@ -20,7 +20,7 @@ fn a_join_fails_if_the_master_has_not_kept_a_topic() {
 fn on_apache_a_new_topic_takes_messages_only_after_its_groups_have_offsets() {
     let mut cluster = with_empty_master();
     let ending = cluster.run_scripted("broker join broker-c", |call, _| match call.code {
-        AddTopics => Handling::Answer(Reply::not_supported(call.code.code())),
+        AddTopics => Handling::Answer(Response::not_supported(call.code.code())),
         UpdateConsumerOffset => refusal(),
         _ => Handling::Forward,
     });

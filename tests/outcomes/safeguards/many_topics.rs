@@ -80,7 +80,7 @@ fn a_refused_list_is_sent_topic_by_topic() {
 #[test]
 fn a_list_that_the_broker_only_claims_to_apply_is_no_success() {
     let ending = with_many_topics().run_scripted("topic update Many* --perm r", |call, _| {
-        if call.is_change() { Handling::Answer(Reply::success()) } else { Handling::Forward }
+        if call.is_change() { Handling::Answer(Response::success()) } else { Handling::Forward }
     });
     assert_fails(&ending, "has not kept perm");
 }

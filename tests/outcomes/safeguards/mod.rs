@@ -8,7 +8,7 @@ mod order;
 mod reading;
 mod retiring;
 
-use rmq_protocol::frame::{Frame, Reply, Request};
+use rmq_protocol::frame::{Frame, Request, Response};
 use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::codes::RequestCode::*;
 use rmq_protocol::request::responses::ResponseCode;
@@ -32,12 +32,12 @@ fn with_empty_master() -> RelayedCluster {
 }
 
 fn refusal() -> Handling {
-    Handling::Answer(Reply::refuse(ResponseCode::SystemError, "the relay refuses"))
+    Handling::Answer(Response::refuse(ResponseCode::SystemError, "the relay refuses"))
 }
 
 fn answer(code: ResponseCode, fields: &str) -> Handling {
     Handling::Answer(
-        Reply { code, ..Reply::success() }.and_fields(request(Other(0), fields).fields),
+        Response { code, ..Response::success() }.and_fields(request(Other(0), fields).fields),
     )
 }
 
@@ -77,14 +77,14 @@ fn editing(
             return Handling::Forward;
         }
         let real = peer.ask(&copy_of(request));
-        let changed = Reply::with_body(edit(str::from_utf8(real.body()).unwrap()));
+        let changed = Response::with_body(edit(str::from_utf8(real.body()).unwrap()));
         Handling::Answer(changed.and_fields(real.fields().to_list().unwrap()))
     }
 }
 
 fn pretending(code: RequestCode) -> impl FnMut(Call, &Frame) -> Handling {
     move |call, _| {
-        if call.code == code { Handling::Answer(Reply::success()) } else { Handling::Forward }
+        if call.code == code { Handling::Answer(Response::success()) } else { Handling::Forward }
     }
 }
 

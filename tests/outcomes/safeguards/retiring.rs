@@ -159,7 +159,7 @@ fn the_messages_of_a_batch_that_is_too_large_move_one_by_one() {
     );
     let ending = cluster.run_scripted(RETIRE, |call, request| {
         if call.is_send() && request.body().len() > 1500 {
-            return Handling::Answer(Reply::refuse(ResponseCode::MessageIllegal, "too large"));
+            return Handling::Answer(Response::refuse(ResponseCode::MessageIllegal, "too large"));
         }
         Handling::Forward
     });
@@ -244,7 +244,7 @@ fn a_broker_with_unread_light_queues_is_not_called_empty() {
     report["plainQueues"] = json!({ "count": 1, "readersBehind": 1 });
     let ending =
         cluster.run_scripted("broker drain broker-c", move |call, request| match call.code {
-            GetBrokerLiteInfo => Handling::Answer(Reply::with_body(report.to_string())),
+            GetBrokerLiteInfo => Handling::Answer(Response::with_body(report.to_string())),
             _ => enabled(call, request),
         });
     assert_fails(&ending, "unread messages in light queues");

@@ -31,7 +31,7 @@ impl Bench {
             home: path.join("clusters"),
             run_dir: RunDir::at(path.join("run")),
             binary: Some(stand_in::binary(&path)),
-            patience: Duration::from_secs(20),
+            timeout: Duration::from_secs(20),
         };
         let (base_port, namesrv_port) = cluster_ports();
         let options = UpOptions {
@@ -180,7 +180,7 @@ async fn a_node_that_fails_is_reported_with_its_log() {
 #[tokio::test]
 async fn a_broker_that_does_not_register_is_not_ready() {
     let mut bench = Bench::new();
-    bench.clusters.patience = Duration::from_millis(700);
+    bench.clusters.timeout = Duration::from_millis(700);
     let error = bench.clusters.up(&bench.with(BEHAVIOUR, "silent")).await.unwrap_err();
     let ClusterError::NotReady { node, missing, .. } = &error else { panic!("{error}") };
     assert_eq!(node, "broker-a");
@@ -192,7 +192,7 @@ async fn a_broker_that_does_not_register_is_not_ready() {
 async fn a_node_that_ignores_sigterm_is_killed() {
     let mut bench = Bench::new();
     bench.clusters.up(&bench.with(BEHAVIOUR, "stubborn")).await.unwrap();
-    bench.clusters.patience = Duration::from_millis(300);
+    bench.clusters.timeout = Duration::from_millis(300);
     let down = bench.clusters.down(&here(), true).await.unwrap();
     // On a busy machine, the name server can also need longer.
     assert!(down.killed.iter().any(|node| node == "broker-a"), "{:?}", down.killed);
@@ -225,7 +225,7 @@ async fn a_taken_port_is_named_with_its_holder() {
 #[tokio::test]
 async fn a_command_that_does_not_finish_is_named() {
     let mut bench = Bench::new();
-    let patience = std::mem::replace(&mut bench.clusters.patience, Duration::from_millis(50));
+    let timeout = std::mem::replace(&mut bench.clusters.timeout, Duration::from_millis(50));
     let dir = bench.clusters.home.join("default");
     std::fs::create_dir_all(&dir).unwrap();
     let lock = FileLock::lock(&dir.join("cluster.lock")).unwrap();
@@ -233,7 +233,7 @@ async fn a_command_that_does_not_finish_is_named() {
     assert!(matches!(error, ClusterError::Locked { .. }), "{error}");
     assert!(error.to_string().contains(&format!("pid {}", std::process::id())), "{error}");
     drop(lock);
-    bench.clusters.patience = patience;
+    bench.clusters.timeout = timeout;
     bench.clusters.up(&bench.options).await.unwrap();
     bench.clusters.down(&here(), true).await.unwrap();
 }

@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 use std::process::{Command, Stdio};
 
 use rmq_protocol::frame::{Frame, Request};
-use rmq_protocol::headers::messages::pop::{AckMessageHeader, PopMessageHeader, PopMessageReply};
+use rmq_protocol::headers::messages::pop::{
+    AckMessageHeader, PopMessageHeader, PopMessageResponseHeader,
+};
 use rmq_protocol::message::received::{ReceivedMessage, decode_records};
 use rmq_protocol::names::QueueId;
 use rmq_protocol::request::codes::RequestCode;
@@ -302,7 +304,7 @@ impl GrowingCluster {
             "{broker}: {:?}",
             answer.remark
         );
-        let reply: PopMessageReply = answer.header().unwrap();
+        let reply: PopMessageResponseHeader = answer.header().unwrap();
         let messages = decode_records(answer.body_bytes()).0;
         let mut labels = Vec::new();
         for message in &messages {

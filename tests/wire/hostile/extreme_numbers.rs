@@ -19,7 +19,7 @@ use rmq_protocol::bodies::groups::subscription_group::{
 };
 use rmq_protocol::bodies::route::{BrokerData, QueueData, TopicRouteData};
 use rmq_protocol::bodies::topic_config::{MAX_QUEUES, TopicConfig, TopicConfigTable};
-use rmq_protocol::frame::{Frame, HeaderForm, Reply};
+use rmq_protocol::frame::{Frame, HeaderForm, Response};
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_store::OsDisk;
 use rmq_util::clock::TimestampMs;
@@ -132,7 +132,7 @@ fn a_client_lists_a_bounded_number_of_queues() {
 
 #[test]
 fn a_remark_that_repeats_a_long_name_is_cut_off() {
-    let reply = Reply::refuse(ResponseCode::SystemError, "\u{e9}".repeat(10 << 20));
+    let reply = Response::refuse(ResponseCode::SystemError, "\u{e9}".repeat(10 << 20));
     for form in [HeaderForm::Json, HeaderForm::Binary] {
         let mut bytes = Vec::new();
         reply.encode_for(form, 1, &mut bytes);

@@ -14,7 +14,7 @@ use rmq_cli::invocation::Cli;
 use rmq_cli::seen_brokers::cluster_file;
 
 /// Most contexts with a history, besides the console's own cluster.
-const MOST_RECORDED: usize = 8;
+const MAX_RECORDED: usize = 8;
 
 /// A cluster that the console shows.
 pub struct Cluster {
@@ -65,7 +65,7 @@ impl Clusters {
     }
 
     /// Returns the cluster of the context `name`. Can read a file.
-    /// The cluster is reused while the settings of the context stay the same. If [`MOST_RECORDED`]
+    /// The cluster is reused while the settings of the context stay the same. If [`MAX_RECORDED`]
     /// contexts are open, a new one evicts the first by name.
     pub fn open(&self, name: &str, context: &Context) -> Arc<Cluster> {
         let mut others = self.others.lock();
@@ -90,7 +90,7 @@ impl Clusters {
             history,
         });
 
-        if others.len() >= MOST_RECORDED && !others.contains_key(name) {
+        if others.len() >= MAX_RECORDED && !others.contains_key(name) {
             others.pop_first();
         }
         others.insert(name.to_owned(), (context.clone(), cluster.clone()));

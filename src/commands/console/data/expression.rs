@@ -9,7 +9,7 @@ use rmq_cli::error::{CommandError, CommandResult};
 /// Most characters of an expression.
 const LONGEST: usize = 400;
 /// Limits for the tokens and the brackets of an expression. Each can take a level of the stack.
-const MOST_TOKENS: usize = 48;
+const MAX_TOKENS: usize = 48;
 const DEEPEST: usize = 10;
 /// Accepted keywords and functions.
 const WORDS: &str = "and or not true false null length type select any all has contains startswith \
@@ -40,7 +40,7 @@ fn rejected_part(code: &str) -> Option<&str> {
     while !rest.is_empty() {
         let token = token(rest);
         tokens += 1;
-        if tokens > MOST_TOKENS {
+        if tokens > MAX_TOKENS {
             return Some(rest);
         }
         rest = rest[token.len()..].trim_start();

@@ -23,7 +23,7 @@ use rmq_remoting::budget::RequestBudget;
 use rmq_util::monitor::{Labels, Metrics};
 
 /// Most series for one rule.
-const MOST_PLACES: usize = 100;
+const MAX_PLACES: usize = 100;
 
 #[derive(Default)]
 pub struct ClusterMonitor {
@@ -106,7 +106,7 @@ impl ClusterMonitor {
             ]
             .map(|(name, text)| (name, text.to_owned()));
             let places = by_rule.entry(code).or_default();
-            if places.len() < MOST_PLACES {
+            if places.len() < MAX_PLACES {
                 *places.entry(labels.into()).or_default() += 1.0;
             }
         }

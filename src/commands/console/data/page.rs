@@ -11,11 +11,11 @@ pub struct Page {
     pub title: &'static str,
 
     /// The changes that the page offers.
-    pub changes: &'static [Change],
+    pub changes: &'static [ChangeCommand],
 }
 
 /// A command that changes something.
-pub struct Change {
+pub struct ChangeCommand {
     pub heading: &'static str,
     /// The command, without `rmq`.
     pub command: &'static str,
@@ -30,12 +30,23 @@ pub struct Change {
     pub filled_by: Option<AnySource>,
 }
 
-pub const fn page(path: &'static str, title: &'static str, changes: &'static [Change]) -> Page {
+pub const fn page(
+    path: &'static str,
+    title: &'static str,
+    changes: &'static [ChangeCommand],
+) -> Page {
     Page { path, title, changes }
 }
 
-pub const fn change(heading: &'static str, command: &'static str) -> Change {
-    Change { heading, command, has_preview: true, is_final: false, parent: None, filled_by: None }
+pub const fn change(heading: &'static str, command: &'static str) -> ChangeCommand {
+    ChangeCommand {
+        heading,
+        command,
+        has_preview: true,
+        is_final: false,
+        parent: None,
+        filled_by: None,
+    }
 }
 
 /// Path of the page to which the search field of all pages leads.
@@ -52,12 +63,12 @@ impl Page {
     }
 
     /// The text that confirms a final change: the subject, or else the verb of the command.
-    pub fn confirmation<'v>(&self, change: &Change, values: &'v Values) -> &'v str {
+    pub fn confirmation<'v>(&self, change: &ChangeCommand, values: &'v Values) -> &'v str {
         self.subject(values).or(change.command.split(' ').nth(1)).unwrap_or_default()
     }
 }
 
-impl Change {
+impl ChangeCommand {
     /// For a change without `--dry-run`.
     pub const fn at_once(self) -> Self {
         Self { has_preview: false, ..self }

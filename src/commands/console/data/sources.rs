@@ -23,7 +23,7 @@ use rmq_doctor::finding::Finding;
 use rmq_messages::content::FilterArgs;
 use rmq_messages::content::protobuf::ProtoArgs;
 use rmq_messages::dlq;
-use rmq_messages::message::browse::{self, MOST_COUNT, MessageBrowse, MessagePage, USUAL_COUNT};
+use rmq_messages::message::browse::{self, MAX_COUNT, MessageBrowse, MessagePage, USUAL_COUNT};
 use rmq_messages::message::find::Named;
 use rmq_messages::message::{get, timeline, trace, waiting};
 use rmq_messages::message_view::MessageView;
@@ -160,8 +160,8 @@ fn filters(cli: &Cli, given: &Given) -> CommandResult<MessageBrowse> {
     given.optional("where").map(expression::check).transpose()?;
 
     let count = given.parsed("count")?.unwrap_or(USUAL_COUNT);
-    if !(1..=MOST_COUNT).contains(&count) {
-        return Err(given.invalid("count", &format!("a page has 1 to {MOST_COUNT} messages")));
+    if !(1..=MAX_COUNT).contains(&count) {
+        return Err(given.invalid("count", &format!("a page has 1 to {MAX_COUNT} messages")));
     }
 
     let proto = ProtoArgs { proto: given.parsed("proto")?, type_name: given.parsed("type")? };

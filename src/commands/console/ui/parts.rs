@@ -12,7 +12,7 @@ use rmq_cli::output::html::{encoded, note};
 use rmq_util::text::escaping::one_line;
 
 /// Most lines of the cause of an error. It can have a line for each topic.
-const MOST_CAUSES: usize = 5;
+const MAX_CAUSES: usize = 5;
 
 /// Older results are shown with their age.
 const NOTABLE_AGE: Duration = Duration::from_secs(15);
@@ -134,8 +134,7 @@ pub fn problem(s: &Scene, error: &CommandError) -> Markup {
         Kind::Refused => (Tone::Bad, "Not permitted"),
         _ => (Tone::Bad, "Failed"),
     };
-    let causes: Vec<&str> =
-        cause.iter().flat_map(|cause| cause.lines()).take(MOST_CAUSES).collect();
+    let causes: Vec<&str> = cause.iter().flat_map(|cause| cause.lines()).take(MAX_CAUSES).collect();
     let text = causes.first().copied().unwrap_or(headline);
     html! {
         div class={ "notice " (tone.class()) } {

@@ -19,7 +19,7 @@ use rmq_util::text::escaping::one_line;
 /// The settings that switch access control on.
 const SWITCHES: [&str; 3] = ["aclEnable", "authenticationEnabled", "authorizationEnabled"];
 /// Most rows of the small tables, which have a row for each broker.
-const MOST_ROWS: usize = 200;
+const MAX_ROWS: usize = 200;
 
 pub fn page(s: &Scene) -> Markup {
     let (links, tab) = tabs(
@@ -74,11 +74,11 @@ fn files(s: &Scene) -> Markup {
     let files = s.load(ACCOUNT_FILES);
     html! {
         (results(s, s.say("Addresses that need no account"), &lists, || {
-            Table::new(s, lists.rows()).text("Broker", "brokerName", |row| &row.broker_name).text("Addresses", "unsignedFrom", |row| &row.unsigned_from).top(MOST_ROWS)
+            Table::new(s, lists.rows()).text("Broker", "brokerName", |row| &row.broker_name).text("Addresses", "unsignedFrom", |row| &row.unsigned_from).top(MAX_ROWS)
         }))
         (results(s, s.say("Account files"), &files, || {
             let table = Table::new(s, files.rows()).text("Broker", "brokerName", |row| &row.broker_name).text("File", "file", |row| &row.file);
-            table.count("Version", "version", |row| row.version).time("Changed", "changed", |row| Some(row.changed)).top(MOST_ROWS)
+            table.count("Version", "version", |row| row.version).time("Changed", "changed", |row| Some(row.changed)).top(MAX_ROWS)
         }))
     }
 }

@@ -15,7 +15,7 @@ use rmq_admin::view::{BrokerLoad, BrokerRow};
 use rmq_util::text::size_text;
 
 /// Most brokers in the picture on the overview.
-const MOST_PICTURED: usize = 6;
+const MAX_PICTURED: usize = 6;
 
 /// With their default settings, brokers delete files early from 85 %, and reject messages from 90 %.
 pub fn disk_tone(share: Option<f64>) -> Tone {
@@ -55,7 +55,7 @@ pub fn picture(s: &Scene, rows: &[BrokerRow]) -> Markup {
         s.get("broker").is_empty() || broker.nodes.iter().any(|node| node.row.is_some())
     });
     all.sort_by_key(|broker| broker.down() == 0);
-    let most = if s.page.path == "/" { MOST_PICTURED } else { all.len() };
+    let most = if s.page.path == "/" { MAX_PICTURED } else { all.len() };
     html! {
         @if all.is_empty() { (empty(s.say("No broker is registered"), "")) }
         div.brokers { @for broker in all.iter().take(most) { (boxes(s, broker)) } }

@@ -11,7 +11,7 @@ use rmq_doctor::rule::Severity;
 use rmq_protocol::names::DEAD_LETTER_TOPIC_PREFIX;
 
 /// Most places that are shown for one kind.
-const MOST_PLACES: usize = 10;
+const MAX_PLACES: usize = 10;
 
 /// Groups findings by their rule. They keep their order, which is that of their severity.
 pub fn by_kind<'f>(findings: impl IntoIterator<Item = &'f Finding>) -> Vec<Vec<&'f Finding>> {
@@ -53,7 +53,7 @@ fn folded(s: &Scene, kind: &[&Finding]) -> Markup {
         Severity::Warning => (Tone::Warning, "Warning"),
         Severity::Note => (Tone::Plain, "Note"),
     };
-    let more = count(kind.len().saturating_sub(MOST_PLACES) as i64);
+    let more = count(kind.len().saturating_sub(MAX_PLACES) as i64);
     html! {
         div.finding id={ "finding-" (first.code) } {
             details {
@@ -64,13 +64,13 @@ fn folded(s: &Scene, kind: &[&Finding]) -> Markup {
                     span.dim { (first.place) " · " (s.translate(first.found.as_str())) }
                 }
                 p { strong { (s.say("Cause")) } " " (s.translate(first.cause)) }
-                @for finding in kind.iter().take(MOST_PLACES) {
+                @for finding in kind.iter().take(MAX_PLACES) {
                     @if kind.len() > 1 {
                         p.place { strong { (finding.place) } " " (s.translate(finding.found.as_str())) " " (remedy(s, finding)) }
                     }
                     p { strong { (s.say("Fix")) } " " (s.translate(finding.fix.as_str())) }
                 }
-                @if kind.len() > MOST_PLACES { p.dim { (s.fill("{0} more are in the download.", &[&more])) } }
+                @if kind.len() > MAX_PLACES { p.dim { (s.fill("{0} more are in the download.", &[&more])) } }
             }
             (remedy(s, first))
         }

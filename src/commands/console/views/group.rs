@@ -27,7 +27,7 @@ use rmq_protocol::names::RETRY_TOPIC_PREFIX;
 use rmq_util::text::escaping::{one_line, printable};
 
 /// Most rows with blocked queues, and with losses.
-const MOST_TROUBLES: usize = 100;
+const MAX_TROUBLES: usize = 100;
 
 pub fn page(s: &Scene) -> Markup {
     let name = s.get("group");
@@ -183,7 +183,7 @@ fn blockers(s: &Scene, brokers: &[GroupOnOne]) -> Markup {
         .column("Member", |row| one_line(row.client_id.as_deref().unwrap_or(DASH)).into_owned())
         .column("Cause", |row| s.translate(row.reason()))
         .column("Fix", button);
-    card(s.say("Queues that stand still"), "", table.top(MOST_TROUBLES))
+    card(s.say("Queues that stand still"), "", table.top(MAX_TROUBLES))
 }
 
 fn lite_topics(s: &Scene, brokers: &[GroupOnOne]) -> Markup {
@@ -199,7 +199,7 @@ fn lite_topics(s: &Scene, brokers: &[GroupOnOne]) -> Markup {
     card(
         s.say("Lite topics with the largest lag"),
         link("/topics", parent),
-        table.top(MOST_TROUBLES),
+        table.top(MAX_TROUBLES),
     )
 }
 
@@ -237,7 +237,7 @@ fn losses(s: &Scene, brokers: &[GroupOnOne]) -> Markup {
         .column("Cause", cause)
         .number("Messages", |row| count(row.messages))
         .number("Last counted", |row| relative(s, Some(row.last)));
-    card(s.say("Messages that the group has not got"), button, table.top(MOST_TROUBLES))
+    card(s.say("Messages that the group has not got"), button, table.top(MAX_TROUBLES))
 }
 
 fn queues(s: &Scene, progress: &Data<Vec<ProgressRow>>, brokers: &[GroupOnOne]) -> Markup {

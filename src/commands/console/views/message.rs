@@ -23,7 +23,7 @@ use rmq_util::text::size_text;
 const LONGEST_TEXT: usize = 100_000;
 const LONGEST_DUMP: usize = 4096;
 /// Most steps in the timeline.
-const MOST_STEPS: usize = 100;
+const MAX_STEPS: usize = 100;
 
 /// The bytes of the body of a message.
 pub fn body_of(message: &MessageView) -> Vec<u8> {
@@ -178,7 +178,7 @@ fn timeline(s: &Scene, steps: &[Step]) -> Markup {
 
     html! {
         ol.timeline {
-            @for step in steps.iter().take(MOST_STEPS) {
+            @for step in steps.iter().take(MAX_STEPS) {
                 @let (tone, text) = describe(step);
                 li class=(tone.class()) {
                     @if let Some(group) = &step.group { (link("/groups", group)) " · " }
@@ -187,7 +187,7 @@ fn timeline(s: &Scene, steps: &[Step]) -> Markup {
                 }
             }
         }
-        @if steps.len() > MOST_STEPS { p.dim { (s.fill("The command shows all {0} steps.", &[&steps.len()])) } }
+        @if steps.len() > MAX_STEPS { p.dim { (s.fill("The command shows all {0} steps.", &[&steps.len()])) } }
     }
 }
 
@@ -222,6 +222,6 @@ fn trace(s: &Scene, id: &str) -> Markup {
             .text("Client", "clientHost", |row| &row.step.client_host)
             .count("Duration (ms)", "costMs", |row| row.step.cost_ms)
             .column("Result", status)
-            .top(MOST_STEPS)
+            .top(MAX_STEPS)
     })
 }

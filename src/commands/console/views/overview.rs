@@ -18,7 +18,7 @@ use rmq_doctor::finding::Finding;
 use rmq_doctor::rule::Severity;
 
 /// Groups in the table of the largest lags.
-const MOST_GROUPS: usize = 5;
+const MAX_GROUPS: usize = 5;
 /// Groups that fall behind count as a warning from this delay on.
 const NOTABLE_DELAY_MS: i64 = 60_000;
 
@@ -35,7 +35,7 @@ pub fn page(s: &Scene) -> Markup {
             s.say("No consumer groups"),
             s.say("A group appears when its first consumer starts."),
         ),
-        rows => lists::lag_table(s, rows).top(MOST_GROUPS),
+        rows => lists::lag_table(s, rows).top(MAX_GROUPS),
     });
 
     let all_groups = html! { a href="/groups" { (s.say("All groups")) } };

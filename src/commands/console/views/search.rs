@@ -13,7 +13,7 @@ use rmq_diagnosis::explain::Explanation;
 use rmq_util::text::escaping::one_line;
 
 /// Most explanations that are shown in full.
-const MOST_EXPLAINED: usize = 10;
+const MAX_EXPLAINED: usize = 10;
 
 pub fn found(s: &Scene) -> Markup {
     let hint = s.say("The search finds parts of names, and complete message keys and ids. To search in bodies, open a topic.");
@@ -67,7 +67,7 @@ pub fn found(s: &Scene) -> Markup {
 pub fn explanations(s: &Scene) -> Markup {
     let found = s.load(EXPLANATIONS);
     let label = s.say("Response code or error message");
-    let is_list = found.rows().len() > MOST_EXPLAINED;
+    let is_list = found.rows().len() > MAX_EXPLAINED;
     let name = |row: &Explanation| html! { a href=(address(&s.path(), [("text", row.what)])) { code { (row.what) } } };
     let list = || {
         if !is_list {

@@ -17,7 +17,7 @@ use self::live_group::{GroupUse, Role, leave_resets};
 use self::printer::MessagePrinter;
 use self::probe::{Probe, check_enabled};
 use self::tail::Printed;
-use super::answering::Answering;
+use super::answering::Replier;
 use super::message_format::{FORMAT_HELP, MessageFormat};
 use super::message_view::MessageView;
 use super::reading::{Batch, Reading, selected_queues};
@@ -80,7 +80,7 @@ pub struct Consume {
     #[arg(long, value_name = "START", value_parser = start, allow_hyphen_values = true)]
     from: Option<Start>,
     /// Print the last N messages, the oldest first, and exit unless --follow is given
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=tail::MOST_MESSAGES))]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=tail::MAX_MESSAGES))]
     #[arg(conflicts_with_all = ["from", "group", "until", "sql", "within"])]
     tail: Option<u32>,
     /// Print only messages with this key
@@ -439,7 +439,7 @@ impl Consume {
         stopping: &mut Stopping,
     ) -> CommandResult<Ended> {
         let began = Instant::now();
-        let replier = self.reply.clone().map(|text| Answering::start(&config, text));
+        let replier = self.reply.clone().map(|text| Replier::start(&config, text));
         let mut consumer = PushConsumer::start(config).await?;
         // For each broker, a queue with a rejected message.
         let mut rejected_on = BTreeMap::new();

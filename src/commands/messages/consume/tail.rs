@@ -16,8 +16,8 @@ use rmq_protocol::names::{MessageQueue, QueueOffset};
 use rmq_util::clock::TimestampMs;
 
 /// The messages wait in memory until the oldest one is found.
-pub(super) const MOST_MESSAGES: i64 = 100_000;
-const MOST_BYTES: usize = 256 << 20;
+pub(super) const MAX_MESSAGES: i64 = 100_000;
+const MAX_BYTES: usize = 256 << 20;
 
 /// The offset of the last printed message in each queue.
 #[derive(Default)]
@@ -71,8 +71,8 @@ impl Consume {
             }
 
             bytes += message.body.len();
-            if bytes > MOST_BYTES {
-                return Err(CommandError::failed(format!("the last {count} messages have more than {} MiB", MOST_BYTES >> 20))
+            if bytes > MAX_BYTES {
+                return Err(CommandError::failed(format!("the last {count} messages have more than {} MiB", MAX_BYTES >> 20))
                     .hint("--from -N starts N messages before the end of each queue, and has no such limit"));
             }
             oldest_time = message.store_timestamp;

@@ -36,10 +36,10 @@ const LONGEST_SEARCH: Duration = Duration::from_secs(5);
 /// A page ends early when its bodies have this number of bytes.
 const LARGEST_PAGE: usize = 8 << 20;
 /// Most messages with a key from each broker.
-const MOST_WITH_KEY: i32 = 2000;
+const MAX_WITH_KEY: i32 = 2000;
 /// Usual and largest number of messages on a page.
 pub const USUAL_COUNT: u16 = 25;
-pub const MOST_COUNT: u16 = 1000;
+pub const MAX_COUNT: u16 = 1000;
 
 /// Like `list`, but page by page, as the console does
 ///
@@ -95,7 +95,7 @@ pub struct MessageBrowse {
     pub after: Option<Position>,
     /// Maximum number of messages, up to 1000
     #[arg(long, value_name = "N", default_value_t = USUAL_COUNT)]
-    #[arg(value_parser = clap::value_parser!(u16).range(1..=i64::from(MOST_COUNT)))]
+    #[arg(value_parser = clap::value_parser!(u16).range(1..=i64::from(MAX_COUNT)))]
     pub count: u16,
 }
 
@@ -311,7 +311,7 @@ impl<'o> Search<'o> {
             topic: topic.clone(),
             key: key.to_owned(),
             unique: false,
-            max: MOST_WITH_KEY,
+            max: MAX_WITH_KEY,
             limit: KeyLimit::Own,
             begin: self.lower.as_ref().map_or(TimestampMs(0), |at| at.time),
             end: self.upper.as_ref().map_or(TimestampMs(i64::MAX), |at| at.time),

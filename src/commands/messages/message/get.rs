@@ -47,7 +47,7 @@ impl Command for MessageGet {
     ];
     const EXITS: &'static [Kind] =
         &[Kind::Failed, Kind::NotFound, Kind::Partial, Kind::Unreachable, Kind::Refused];
-    const JSON: &'static [JsonForm] = &[JsonForm::one::<Told>("")];
+    const JSON: &'static [JsonForm] = &[JsonForm::one::<TrackedMessage>("")];
 
     fn run(self, cli: &Cli) -> CommandResult {
         let (mut message, queue, tracks) = fetch(cli, &self.message, !self.no_track)?;
@@ -61,7 +61,7 @@ impl Command for MessageGet {
         }
         if !cli.out.is_table() {
             let view = MessageView::new(&message, &queue);
-            return cli.out.item(&Told { message: view, tracks }, String::new);
+            return cli.out.item(&TrackedMessage { message: view, tracks }, String::new);
         }
 
         cli.out.text(description.trim_end())?;
@@ -101,14 +101,14 @@ pub fn fetch(
 
 /// A message and its state in each consumer group.
 #[derive(Serialize, schemars::JsonSchema)]
-struct Told {
+struct TrackedMessage {
     #[serde(flatten)]
     message: MessageView,
     /// State of the message in each consumer group.
     tracks: Vec<Verdict>,
 }
 
-impl View for Told {
+impl View for TrackedMessage {
     fn columns() -> Vec<Column<Self>> {
         vec![Column::text("ID", |row: &Self| row.message.name())]
     }

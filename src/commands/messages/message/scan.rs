@@ -18,7 +18,7 @@ use rmq_protocol::names::{MessageQueue, QueueId, TopicName};
 use rmq_util::clock::TimestampMs;
 
 /// Limit for a search in bodies, which can take long.
-const MOST_SEARCHED: usize = 1_000_000;
+const MAX_SEARCHED: usize = 1_000_000;
 
 /// Selects the messages to read.
 pub struct Scan {
@@ -84,7 +84,7 @@ impl Scan {
     }
 
     /// Calls `each` for every selected message that `is_wanted` accepts. A search in bodies ends
-    /// after [`MOST_SEARCHED`] messages, and records that the result is incomplete. With
+    /// after [`MAX_SEARCHED`] messages, and records that the result is incomplete. With
     /// `shows_progress`, `each` must print nothing.
     async fn search(
         &self,
@@ -117,9 +117,9 @@ impl Scan {
                 bar.set(reader.read_offsets());
             }
             searched += batch.messages.len();
-            if self.body.is_some() && searched > MOST_SEARCHED {
+            if self.body.is_some() && searched > MAX_SEARCHED {
                 drop(bar);
-                let text = format!("only the first {MOST_SEARCHED} messages were searched");
+                let text = format!("only the first {MAX_SEARCHED} messages were searched");
                 admin.record_unread(Unread::BeyondLimit(text));
                 break;
             }

@@ -16,7 +16,8 @@ use rmq_protocol::bodies::groups::heartbeat::HeartbeatData;
 use rmq_protocol::bodies::json::fastjson;
 use rmq_protocol::frame::Request;
 use rmq_protocol::headers::acl::{
-    AclInfoReply, DeleteAclConfigHeader, UpdateAclConfigHeader, UpdateGlobalWhiteAddrsHeader,
+    AclInfoResponseHeader, DeleteAclConfigHeader, UpdateAclConfigHeader,
+    UpdateGlobalWhiteAddrsHeader,
 };
 use rmq_protocol::names::BrokerName;
 use rmq_protocol::request::codes::RequestCode;
@@ -149,10 +150,10 @@ impl Admin {
     async fn acl_info(
         &self,
         address: &str,
-    ) -> Result<(AclInfoReply, BTreeMap<String, DataVersion>)> {
+    ) -> Result<(AclInfoResponseHeader, BTreeMap<String, DataVersion>)> {
         let code = RequestCode::GetBrokerClusterAclInfo;
         let response = self.session().ask(address, None, &Request::of(code)).await?;
-        let header: AclInfoReply = response.header().map_err(unreadable(code, address))?;
+        let header: AclInfoResponseHeader = response.header().map_err(unreadable(code, address))?;
 
         // Only Apache 4.9 from 4.9.3 on, and rmq, name their files.
         let text = header

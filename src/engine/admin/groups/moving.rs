@@ -9,7 +9,9 @@ use rmq_client::error::{ClientError, Result, none_on, unreadable};
 use rmq_client::session::queue_offsets::offset_update;
 use rmq_protocol::bodies::groups::offsets::ResetOffsetBody;
 use rmq_protocol::frame::Request;
-use rmq_protocol::headers::offsets::{OffsetReply, QueryConsumerOffsetHeader, ResetOffsetHeader};
+use rmq_protocol::headers::offsets::{
+    OffsetResponseHeader, QueryConsumerOffsetHeader, ResetOffsetHeader,
+};
 use rmq_protocol::headers::rmq_only::{SAVE_ALL, SAVE_LATER};
 use rmq_protocol::names::{BrokerName, GroupName, MessageQueue, QueueOffset};
 use rmq_protocol::request::codes::RequestCode;
@@ -53,7 +55,10 @@ impl Admin {
         let Some(response) = none_on(ResponseCode::QueryNotFound, response)? else {
             return Ok(None);
         };
-        Ok(response.header::<OffsetReply>().map_err(unreadable(request.code, address))?.offset)
+        Ok(response
+            .header::<OffsetResponseHeader>()
+            .map_err(unreadable(request.code, address))?
+            .offset)
     }
 
     /// Moves a group that has no members online. Returns the failure of each change, if any.

@@ -24,7 +24,7 @@ pub struct Reset {
     pub group: GroupName,
     /// The topic.
     pub topic: TopicName,
-    /// The store time to continue at, or [`super::offset::END_OF_QUEUES`].
+    /// The store time to continue at, or -1 for the end of the queues.
     pub time: TimestampMs,
     /// Whether offsets may also move forwards.
     pub force: bool,

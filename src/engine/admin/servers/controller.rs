@@ -7,7 +7,7 @@ use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::five::controller::{Epochs, SyncStates};
 use rmq_protocol::frame::Request;
 use rmq_protocol::headers::five::{
-    ControllersReply, ElectMasterHeader, ElectMasterReply, ForgetBrokersHeader,
+    ControllersResponseHeader, ElectMasterHeader, ElectMasterResponseHeader, ForgetBrokersHeader,
 };
 use rmq_protocol::names::BrokerName;
 use rmq_protocol::request::codes::RequestCode;
@@ -24,7 +24,7 @@ const FORGET_BROKERS: RequestCode = RequestCode::Other(controller::FORGET_BROKER
 #[doc(hidden)]
 impl Admin {
     /// Returns the members and the leader of the group of the controller at `address`.
-    pub async fn controllers(&self, address: &str) -> Result<ControllersReply> {
+    pub async fn controllers(&self, address: &str) -> Result<ControllersResponseHeader> {
         let response = self.session().ask(address, None, &Request::of(GET_CONTROLLERS)).await?;
         response.header().map_err(unreadable(GET_CONTROLLERS, address))
     }
@@ -51,7 +51,7 @@ impl Admin {
         &self,
         controller: &str,
         header: &ElectMasterHeader,
-    ) -> Result<ElectMasterReply> {
+    ) -> Result<ElectMasterResponseHeader> {
         let leader = self.leading_controller(controller).await?;
         let response =
             self.session().ask(&leader, None, &Request::with_header(ELECT_MASTER, header)).await?;

@@ -153,11 +153,11 @@ impl Filters {
         for subscription in wanted.iter().filter(|wanted| has_expression(wanted)) {
             let old = filters.get(&subscription.topic);
             match self.change(group, old.map(|old| &**old), subscription, now) {
-                Change::None => continue,
-                Change::Put(filter) => {
+                FilterChange::None => continue,
+                FilterChange::Put(filter) => {
                     filters.insert(subscription.topic.clone(), Arc::new(filter));
                 }
-                Change::Remove => {
+                FilterChange::Remove => {
                     filters.remove(&subscription.topic);
                 }
             }
@@ -213,7 +213,7 @@ impl Filters {
         old: Option<&GroupFilter>,
         subscription: &SubscriptionData,
         now: TimestampMs,
-    ) -> Change {
+    ) -> FilterChange {
         let bloom = self.bloom.of(group, &subscription.topic);
         if let Some(old) = old {
             // An older version of the subscription is ignored. The same version only makes an
@@ -221,7 +221,7 @@ impl Filters {
             let known = old.data.client_version;
             let version = subscription.sub_version;
             if version < known || (version == known && !old.is_dead()) {
-                return Change::None;
+                return FilterChange::None;
             }
             let is_same = old.data.expression == subscription.sub_string
                 && old.data.expression_type == subscription.expression_type
@@ -231,13 +231,13 @@ impl Filters {
                 filter.data.client_version = version;
                 // A time of 0 marks the filter as used.
                 filter.data.dead_time = TimestampMs(0);
-                return Change::Put(filter);
+                return FilterChange::Put(filter);
             }
         }
 
         let topic = &subscription.topic;
         match compile(&subscription.expression_type, &subscription.sub_string) {
-            Ok(expression) => Change::Put(GroupFilter {
+            Ok(expression) => FilterChange::Put(GroupFilter {
                 data: ConsumerFilterData {
                     bloom_filter_data: Some(bloom),
                     born_time: now,
@@ -254,7 +254,7 @@ impl Filters {
             // (FILTER_DATA_NOT_EXIST).
             Err(error) => {
                 tracing::warn!(%group, %topic, %error, "a filter does not compile");
-                if old.is_some() { Change::Remove } else { Change::None }
+                if old.is_some() { FilterChange::Remove } else { FilterChange::None }
             }
         }
     }
@@ -358,7 +358,7 @@ fn mark_unused(filter: &mut Arc<GroupFilter>, now: TimestampMs) -> bool {
     was_in_use
 }
 
-enum Change {
+enum FilterChange {
     None,
     Put(GroupFilter),
     Remove,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use crate::acl::{Acl, Actions, Checks, VerifiedClient};
 use crate::state::appends::hidden_messages::real_topic;
-use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::frame::{Frame, Response};
 use rmq_protocol::message::record::Record;
 use rmq_protocol::names::retry_topic;
 use rmq_protocol::request::responses::ResponseCode;
@@ -19,12 +19,12 @@ pub enum Refusal {
     /// Access control has rejected the caller, for this reason.
     Forbidden(String),
     /// Any other cause, with the code and remark that Apache's broker has for it.
-    Rejected(Reply),
+    Rejected(Response),
 }
 
 impl Refusal {
     pub fn new(code: ResponseCode, remark: impl Into<Cow<'static, str>>) -> Self {
-        Self::Rejected(Reply::refuse(code, remark))
+        Self::Rejected(Response::refuse(code, remark))
     }
 
     /// The refusal by `acl`. With ACL 2.0, it has another code.
@@ -39,17 +39,17 @@ impl Refusal {
 
 impl From<StoreError> for Refusal {
     fn from(error: StoreError) -> Self {
-        Reply::from(error).into()
+        Response::from(error).into()
     }
 }
 
-impl From<Reply> for Refusal {
-    fn from(reply: Reply) -> Self {
+impl From<Response> for Refusal {
+    fn from(reply: Response) -> Self {
         Self::Rejected(reply)
     }
 }
 
-impl From<Refusal> for Reply {
+impl From<Refusal> for Response {
     fn from(refusal: Refusal) -> Self {
         match refusal {
             Refusal::Rejected(reply) => reply,

@@ -19,7 +19,7 @@ use crate::state::pop::cursor::Cursor;
 use crate::state::timers::records::entry_of_record;
 use rmq_protocol::bodies::growing::{QueueEnd, Reader, StoredAt, UnreadQueue};
 use rmq_protocol::bodies::snapshots::MemberProfile;
-use rmq_protocol::frame::Reply;
+use rmq_protocol::frame::Response;
 use rmq_protocol::message::properties::{property, property_values};
 use rmq_protocol::message::record::Record;
 use rmq_protocol::name_rules::{SCHEDULE_TOPIC, TIMER_TOPIC};
@@ -82,7 +82,7 @@ pub fn unread(
     group: &GroupName,
     topic: &TopicName,
     ends: &[QueueEnd],
-) -> Result<(), Reply> {
+) -> Result<(), Response> {
     check_ends(broker, topic, ends)?;
     for &QueueEnd { id, end } in ends {
         let place = (&**group, &**topic, id);
@@ -105,7 +105,7 @@ pub fn unread(
 
 /// Lets consumers return to the messages that were handed over, because the retirement is cancelled.
 /// Slaves and followers copy the change from their master.
-pub fn cancel(broker: &Broker) -> Result<(), Reply> {
+pub fn cancel(broker: &Broker) -> Result<(), Response> {
     if broker.config().is_slave() {
         return Ok(());
     }
@@ -120,7 +120,7 @@ pub fn cancel(broker: &Broker) -> Result<(), Reply> {
 }
 
 /// Makes the delivery of delay levels continue at `ends`.
-pub fn levels(broker: &Broker, ends: &[QueueEnd]) -> Result<(), Reply> {
+pub fn levels(broker: &Broker, ends: &[QueueEnd]) -> Result<(), Response> {
     check_ends(broker, SCHEDULE_TOPIC, ends)?;
     // No round of deliveries is under way while this is locked.
     let deliveries = broker.timers.state.lock();
@@ -138,7 +138,7 @@ pub fn levels(broker: &Broker, ends: &[QueueEnd]) -> Result<(), Reply> {
 }
 
 /// Recalls the timer messages in these records. A record that does not exist is left out.
-pub fn timers(broker: &Broker, records: &[StoredAt]) -> Result<(), Reply> {
+pub fn timers(broker: &Broker, records: &[StoredAt]) -> Result<(), Response> {
     let mut puts = broker.appender.reserved();
     for StoredAt { offset, time } in records {
         let Some(bytes) = broker.store.record_at(*offset, None)? else { continue };
@@ -172,7 +172,7 @@ pub fn timers(broker: &Broker, records: &[StoredAt]) -> Result<(), Reply> {
 }
 
 /// Refuses an offset that would hand over messages which have not arrived yet.
-fn check_ends(broker: &Broker, topic: &str, ends: &[QueueEnd]) -> Result<(), Reply> {
+fn check_ends(broker: &Broker, topic: &str, ends: &[QueueEnd]) -> Result<(), Response> {
     let stored = broker.store.queue_ids(topic);
     let is_wrong = |QueueEnd { id, end }: &&QueueEnd| {
         !stored.contains(id) || end.0 < 0 || *end > broker.store.max_offset(topic, *id)
@@ -181,12 +181,12 @@ fn check_ends(broker: &Broker, topic: &str, ends: &[QueueEnd]) -> Result<(), Rep
         None => Ok(()),
         Some(QueueEnd { id, end }) => {
             let remark = format!("queue {id} of topic {topic} has no offset {end}");
-            Err(Reply::refuse(ResponseCode::SystemError, remark))
+            Err(Response::refuse(ResponseCode::SystemError, remark))
         }
     }
 }
 
-fn not_handed_over(error: NotPut) -> Reply {
+fn not_handed_over(error: NotPut) -> Response {
     let remark = format!("the timer messages may still be delivered here: {error}");
-    Reply::refuse(ResponseCode::ServiceNotAvailable, remark)
+    Response::refuse(ResponseCode::ServiceNotAvailable, remark)
 }

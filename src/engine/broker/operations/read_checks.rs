@@ -15,7 +15,7 @@ use crate::state::online::consumers::Consumers;
 use rmq_protocol::bodies::groups::heartbeat::EXPRESSION_TAG;
 use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
 use rmq_protocol::bodies::topic_config::{PERM_READ, TopicConfig};
-use rmq_protocol::frame::{MAX_FRAME_LEN, Reply};
+use rmq_protocol::frame::{MAX_FRAME_LEN, Response};
 use rmq_protocol::headers::messages::pull::PullMessageHeader;
 use rmq_protocol::light::is_light_queue;
 use rmq_protocol::message::sys_flag;
@@ -35,7 +35,7 @@ const MAX_RESPONSE_LEN: usize = MAX_FRAME_LEN - 64 * 1024;
 /// Why a pull is not served at once.
 pub enum NotServed {
     /// The pull is refused with this response.
-    Refused(Reply),
+    Refused(Response),
     /// The consumer group does not exist. Creating it writes a file, which needs a blocking thread.
     UnknownGroup,
     /// The queue units, or the records that the filter needs, may have to be loaded from disk,
@@ -43,7 +43,7 @@ pub enum NotServed {
     MayWait,
 }
 
-impl<R: Into<Reply>> From<R> for NotServed {
+impl<R: Into<Response>> From<R> for NotServed {
     fn from(refusal: R) -> Self {
         Self::Refused(refusal.into())
     }
@@ -67,7 +67,7 @@ pub fn check(
 ) -> Result<(Arc<TopicConfig>, Arc<SubscriptionGroupConfig>, MessageFilter), NotServed> {
     let group_name = &*header.consumer_group;
     let topic_name = &*header.topic;
-    let refuse = |code, remark: String| Err(Reply::refuse(code, remark).into());
+    let refuse = |code, remark: String| Err(Response::refuse(code, remark).into());
 
     if config.broker_permission & PERM_READ == 0 {
         let remark = format!("the broker[{}] pulling message is forbidden", config.broker_ip1);
@@ -123,10 +123,10 @@ pub fn check(
 
 /// Creates the consumer group of a pull, or returns the refusal if that is not allowed. Blocks on
 /// disk I/O.
-pub fn create_group(groups: &Groups, config: &BrokerConfig, group: &str) -> Result<(), Reply> {
+pub fn create_group(groups: &Groups, config: &BrokerConfig, group: &str) -> Result<(), Response> {
     groups.get_or_create(config, group).map(drop).ok_or_else(|| {
         let remark = format!("subscription group [{group}] does not exist, {FAQ}");
-        Reply::refuse(ResponseCode::SubscriptionGroupNotExist, remark)
+        Response::refuse(ResponseCode::SubscriptionGroupNotExist, remark)
     })
 }
 
@@ -138,7 +138,7 @@ fn filter(
     header: &PullMessageHeader<'_>,
     group: &SubscriptionGroupConfig,
     mode: ReadMode,
-) -> Result<MessageFilter, Reply> {
+) -> Result<MessageFilter, Response> {
     let filter = if header.sys_flag & sys_flag::PULL_SUBSCRIPTION != 0 {
         filter_of_header(config, header, mode)?
     } else {
@@ -151,13 +151,13 @@ fn filter_of_header(
     config: &BrokerConfig,
     header: &PullMessageHeader<'_>,
     mode: ReadMode,
-) -> Result<MessageFilter, Reply> {
+) -> Result<MessageFilter, Response> {
     let kind = header.expression_type.as_deref().unwrap_or(EXPRESSION_TAG);
     let text = header.subscription.as_deref();
     let subscription = Subscription::from_header(&header.topic, kind, text, header.sub_version);
     let subscription = subscription.map(Arc::new).ok_or_else(|| {
         let remark = "parse the consumer's subscription failed";
-        Reply::refuse(ResponseCode::SubscriptionParseFailed, remark)
+        Response::refuse(ResponseCode::SubscriptionParseFailed, remark)
     })?;
 
     if subscription.data.is_tag() {
@@ -168,19 +168,19 @@ fn filter_of_header(
     }
     let expression = compile(kind, &subscription.data.sub_string).map_err(|error| {
         let remark = format!("parse the consumer's subscription failed: {error}");
-        Reply::refuse(ResponseCode::SubscriptionParseFailed, remark)
+        Response::refuse(ResponseCode::SubscriptionParseFailed, remark)
     })?;
     Ok(MessageFilter::new(subscription, Some(expression)))
 }
 
 /// Refuses expressions if `enablePropertyFilter` is off.
-fn check_supported(config: &BrokerConfig, subscription: &Subscription) -> Result<(), Reply> {
+fn check_supported(config: &BrokerConfig, subscription: &Subscription) -> Result<(), Response> {
     if config.enable_property_filter {
         return Ok(());
     }
     let kind = &subscription.data.expression_type;
     let remark = format!("The broker does not support consumer to filter message by {kind}");
-    Err(Reply::refuse(ResponseCode::SystemError, remark))
+    Err(Response::refuse(ResponseCode::SystemError, remark))
 }
 
 /// The filter from the heartbeats of the group, for a pull that carries no subscription. Refuses
@@ -191,8 +191,8 @@ fn filter_of_group(
     config: &BrokerConfig,
     header: &PullMessageHeader<'_>,
     group: &SubscriptionGroupConfig,
-) -> Result<MessageFilter, Reply> {
-    let refuse = |code, remark: &str| Err(Reply::refuse(code, remark.to_owned()));
+) -> Result<MessageFilter, Response> {
+    let refuse = |code, remark: &str| Err(Response::refuse(code, remark.to_owned()));
     let group_name = &*header.consumer_group;
     let topic = &*header.topic;
 

@@ -47,7 +47,11 @@ pub fn may_use_reserve(store: &Store, topic: &str) -> bool {
 }
 
 /// Stores `record` in the dead-letter topic of `group`. Blocks.
-pub fn bury(broker: &Broker, group: &SubscriptionGroupConfig, record: &[u8]) -> Result<(), NotPut> {
+pub fn move_to_dead_letters(
+    broker: &Broker,
+    group: &SubscriptionGroupConfig,
+    record: &[u8],
+) -> Result<(), NotPut> {
     let topic = broker.announcer().dead_letters(&group.group_name).ok_or(NotPut::Unknown)?;
     // The bytes are mapped, and can be damaged after they were read. The next read counts that loss.
     let record = Record::decode(record).map_err(|_| NotPut::Unknown)?;
@@ -74,7 +78,7 @@ pub fn dead_letter_at(
     let record = broker.store.record_at(offset, None).ok().flatten();
     let record = record.ok_or_else(|| failed(format!("there is no message at offset {offset}")))?;
     caller.check_record(&record, Actions::SUB)?;
-    bury(broker, &settings, &record).map_err(|error| failed(error.to_string()))
+    move_to_dead_letters(broker, &settings, &record).map_err(|error| failed(error.to_string()))
 }
 
 /// The topic from which a consumer group has first received `record`. The property `RETRY_TOPIC`
@@ -116,7 +120,7 @@ pub fn put_again(
     // A record with the flag of a prepared or rolled-back transaction gets no place in a queue, so
     // it cannot wait in the queue of a delay level.
     let is_queued = Kind::of_sys_flag(record.sys_flag).is_queued();
-    let redirect = if is_queued { broker.delay.detour(level, place, &properties) } else { None };
+    let redirect = if is_queued { broker.delay.redirect(level, place, &properties) } else { None };
     let (topic, queue_id, properties) = match &redirect {
         Some(redirect) => (redirect.topic, redirect.queue_id, &*redirect.properties),
         None if properties.len() > MAX_PROPERTIES_LEN

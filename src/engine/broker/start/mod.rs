@@ -63,7 +63,7 @@ use crate::state::timers::Timers;
 use crate::state::transactions::Transactions;
 use crate::state::waiting::long_poll::{HeldPull, LongPolls, Wakeups};
 use crate::state::waiting::oneway::OnewayBacklogs;
-use crate::state::waiting::workers::BlockingLanes;
+use crate::state::waiting::workers::BlockingWorkers;
 use crate::stats::Stats;
 use crate::stats::paces::Paces;
 use crate::{Broker, Phase, acl};
@@ -72,7 +72,7 @@ use rmq_protocol::message::record::OffsetMessageIds;
 use rmq_remoting::connection::Router;
 use rmq_remoting::exporter;
 use rmq_remoting::limits;
-use rmq_remoting::limits::memory::Room;
+use rmq_remoting::limits::memory::MemoryBudget;
 use rmq_remoting::server::idle_limit;
 use rmq_remoting::server::{Admission, Ending, OnlyHttp, Server};
 use rmq_remoting::tls::{ClientTls, ServerTls};
@@ -260,10 +260,10 @@ impl Broker {
             live_config,
             long_polls,
             keeping_up: Default::default(),
-            relayed: Room::new(limits::RELAYED),
-            held_responses: Room::new(limits::HELD_RESPONSES),
+            relayed: MemoryBudget::new(limits::RELAYED),
+            held_responses: MemoryBudget::new(limits::HELD_RESPONSES),
             oneway_backlogs: OnewayBacklogs::new(limits::HELD_ONEWAY_SENDS),
-            blocking: BlockingLanes::new(),
+            blocking: BlockingWorkers::new(),
             message_ids: OffsetMessageIds::of(store_host),
             group: OnceLock::new(),
             phase: watch::Sender::new(Phase::Serving),

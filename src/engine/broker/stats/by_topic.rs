@@ -42,7 +42,7 @@ impl WithQueues {
 
     fn of_queue(&self, queue: &str, measure: Measure) -> Option<BrokerStatsData> {
         let queue = QueueId(queue.parse().ok()?);
-        Some(self.queues.get(&queue)?.figures(measure))
+        Some(self.queues.get(&queue)?.statistics(measure))
     }
 }
 
@@ -157,7 +157,7 @@ impl TopicCounters {
     }
 
     /// The statistic `name` for `key`; `None` if nothing was counted or the name is unknown.
-    pub fn figures(&self, name: &str, key: &str) -> Option<BrokerStatsData> {
+    pub fn statistics(&self, name: &str, key: &str) -> Option<BrokerStatsData> {
         let measure = match name {
             "GROUP_GET_LATENCY" => Measure::Time,
             name if name.ends_with("_SIZE") => Measure::Bytes,
@@ -169,7 +169,7 @@ impl TopicCounters {
         let mut part = || parts.next();
         match name {
             "TOPIC_PUT_NUMS" | "TOPIC_PUT_SIZE" => {
-                Some(self.stored.read().get(key)?.lock().all.figures(measure))
+                Some(self.stored.read().get(key)?.lock().all.statistics(measure))
             }
             "QUEUE_PUT_NUMS" | "QUEUE_PUT_SIZE" => {
                 let topic = part()?;
@@ -179,7 +179,7 @@ impl TopicCounters {
             "GROUP_GET_NUMS" | "GROUP_GET_SIZE" => {
                 let topic = part()?;
                 let group = part()?;
-                Some(found(&self.handed_out, group, topic)?.lock().all.figures(measure))
+                Some(found(&self.handed_out, group, topic)?.lock().all.statistics(measure))
             }
             "QUEUE_GET_NUMS" | "QUEUE_GET_SIZE" => {
                 let topic = part()?;
@@ -196,7 +196,7 @@ impl TopicCounters {
             "SNDBCK_PUT_NUMS" => {
                 let topic = part()?;
                 let group = part()?;
-                Some(found(&self.sent_back, group, topic)?.lock().figures(measure))
+                Some(found(&self.sent_back, group, topic)?.lock().statistics(measure))
             }
             _ => None,
         }
@@ -268,7 +268,7 @@ mod tests {
         counters.sent_back("g", "t");
         counters.sample(Period::Minute, Instant::now());
         let sum = |name: &str, key: &str| {
-            counters.figures(name, key).map(|figures| figures.stats_minute.sum)
+            counters.statistics(name, key).map(|statistics| statistics.stats_minute.sum)
         };
         for (name, key, expected) in [
             ("TOPIC_PUT_NUMS", "t", Some(4)),
@@ -290,6 +290,6 @@ mod tests {
             assert_eq!(sum(name, key), expected, "{name} {key}");
         }
         counters.forget_group("g");
-        assert_eq!(counters.figures("GROUP_GET_NUMS", "t@g"), None);
+        assert_eq!(counters.statistics("GROUP_GET_NUMS", "t@g"), None);
     }
 }

@@ -154,7 +154,7 @@ impl Counter {
     }
 
     /// Statistics of `measure` for each period.
-    pub fn figures(&self, measure: Measure) -> BrokerStatsData {
+    pub fn statistics(&self, measure: Measure) -> BrokerStatsData {
         // The last sample can be an hour old, so the sum of the day ends now.
         let before = self.day.front().map_or(0, |(_, count)| measure.of(count));
         let sum = i64::try_from(measure.of(&self.total).saturating_sub(before)).unwrap_or(i64::MAX);
@@ -199,7 +199,7 @@ mod tests {
         counter.add(Count::call(5, 50));
         for second in (10..=120).step_by(10) {
             counter.sample(Period::Minute, start + Duration::from_secs(second));
-            assert_eq!(counter.figures(Measure::Messages).stats_day.sum, 5);
+            assert_eq!(counter.statistics(Measure::Messages).stats_day.sum, 5);
         }
     }
 
@@ -211,7 +211,7 @@ mod tests {
             counter.add(Count::call(1, 10));
             counter.sample(Period::Day, start + Duration::from_secs(hour * 3600));
         }
-        let day = counter.figures(Measure::Messages).stats_day;
+        let day = counter.statistics(Measure::Messages).stats_day;
         assert_eq!((day.sum, day.tps), (24, 1.0 / 3600.0));
     }
 }

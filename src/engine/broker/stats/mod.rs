@@ -181,15 +181,15 @@ impl Stats {
 
     /// The statistic `name` for `key`, as in VIEW_BROKER_STATS_DATA (315). The key for statistics
     /// of the whole broker is the name of its `cluster`. `None` if nothing was counted.
-    pub fn figures(&self, cluster: &str, name: &str, key: &str) -> Option<BrokerStatsData> {
+    pub fn statistics(&self, cluster: &str, name: &str, key: &str) -> Option<BrokerStatsData> {
         let whole = match name {
             "BROKER_PUT_NUMS" => &self.puts,
             "BROKER_GET_NUMS" => &self.got,
-            _ => return self.by_topic.figures(name, key),
+            _ => return self.by_topic.statistics(name, key),
         };
         let whole = whole.lock();
         let is_counted = key == cluster && whole.total() != Count::default();
-        is_counted.then(|| whole.figures(Measure::Messages))
+        is_counted.then(|| whole.statistics(Measure::Messages))
     }
 
     /// Removes the counters of a deleted topic.
@@ -289,7 +289,7 @@ mod tests {
         let totals = stats.totals();
         assert_eq!((totals.puts, totals.put_bytes), (6, 600));
         assert_eq!(totals.puts_by_morning, (3, 5));
-        assert_eq!(stats.figures("c", "TOPIC_PUT_NUMS", "t").unwrap().stats_minute.sum, 0);
+        assert_eq!(stats.statistics("c", "TOPIC_PUT_NUMS", "t").unwrap().stats_minute.sum, 0);
     }
 
     #[test]
@@ -302,9 +302,9 @@ mod tests {
             stats.tick(start + Duration::from_secs(second));
         }
         assert_eq!(stats.consume_tps("g", "t"), 5.0);
-        assert_eq!(stats.figures("c", "BROKER_GET_NUMS", "c").unwrap().stats_minute.sum, 100);
-        assert_eq!(stats.figures("c", "BROKER_GET_NUMS", "t"), None);
-        assert_eq!(stats.figures("c", "BROKER_PUT_NUMS", "c"), None);
+        assert_eq!(stats.statistics("c", "BROKER_GET_NUMS", "c").unwrap().stats_minute.sum, 100);
+        assert_eq!(stats.statistics("c", "BROKER_GET_NUMS", "t"), None);
+        assert_eq!(stats.statistics("c", "BROKER_PUT_NUMS", "c"), None);
         stats.forget_group("g");
         assert_eq!(stats.consume_tps("g", "t"), 0.0);
     }

@@ -22,7 +22,7 @@ use crate::session::requests::for_broker;
 use rmq_protocol::bodies::groups::heartbeat::{EXPRESSION_TAG, SubscriptionData};
 use rmq_protocol::bodies::route::MASTER_ID;
 use rmq_protocol::frame::Request;
-use rmq_protocol::headers::messages::pull::{PullMessageHeader, PullMessageReply};
+use rmq_protocol::headers::messages::pull::{PullMessageHeader, PullMessageResponseHeader};
 use rmq_protocol::light::{is_light_queue, offset_in};
 use rmq_protocol::message::properties::property;
 use rmq_protocol::message::received::{ReceiveError, ReceivedMessage, decode_some};
@@ -102,7 +102,7 @@ pub async fn pull(session: &Session, pull: &Pull<'_>) -> Result<PullResult> {
 /// The response to a pull, with its records still compressed.
 struct Fetched {
     status: PullStatus,
-    header: PullMessageReply,
+    header: PullMessageResponseHeader,
     records: Bytes,
     /// Address of the broker that has responded. `None` if the following messages cannot be read ahead.
     address: Option<String>,
@@ -163,7 +163,8 @@ async fn fetch(session: &Session, pull: &Pull<'_>) -> Result<Fetched> {
     };
 
     refuse_packed_batches(&response, &address)?;
-    let mut header: PullMessageReply = response.header().map_err(unreadable(code, &address))?;
+    let mut header: PullMessageResponseHeader =
+        response.header().map_err(unreadable(code, &address))?;
     let is_from_slave = id != MASTER_ID;
     let mut records = response.body_bytes();
     if is_from_slave {
@@ -182,7 +183,7 @@ async fn fetch(session: &Session, pull: &Pull<'_>) -> Result<Fetched> {
     Ok(Fetched { status, header, records, address, is_from_slave })
 }
 
-fn is_outside(offset: QueueOffset, header: &PullMessageReply) -> bool {
+fn is_outside(offset: QueueOffset, header: &PullMessageResponseHeader) -> bool {
     !(header.min_offset..=header.max_offset).contains(&offset)
 }
 
@@ -227,7 +228,7 @@ async fn fetch_by_entries(session: &Session, pull: &Pull<'_>, address: &str) -> 
         PullStatus::Found
     };
 
-    let header = PullMessageReply {
+    let header = PullMessageResponseHeader {
         suggest_which_broker_id: MASTER_ID,
         next_begin_offset: read.next,
         min_offset,

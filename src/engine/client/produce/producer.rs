@@ -17,7 +17,7 @@ use crate::session::namespace::{with_namespace, without_namespace};
 use crate::session::route::TopicRoute;
 use crate::trace::{self, Sent, Tracer};
 use rmq_protocol::frame::Frame;
-use rmq_protocol::headers::messages::send::SendMessageReply;
+use rmq_protocol::headers::messages::send::SendMessageResponseHeader;
 use rmq_protocol::message::properties::{property, property_values};
 use rmq_protocol::names::{BrokerName, GroupName, MessageQueue, QueueId, QueueOffset, TopicName};
 use rmq_protocol::request::codes::RequestCode;
@@ -437,11 +437,12 @@ fn decode_response(
     prepared: &Prepared,
     queue: &MessageQueue,
     address: &str,
-) -> Result<(SendResult, SendMessageReply)> {
+) -> Result<(SendResult, SendMessageResponseHeader)> {
     let Some(status) = SendStatus::of(response.response_code()) else {
         return Err(ClientError::refused(request, response, address, Some(&queue.broker_name)));
     };
-    let header: SendMessageReply = response.header().map_err(unreadable(request, address))?;
+    let header: SendMessageResponseHeader =
+        response.header().map_err(unreadable(request, address))?;
     let result = SendResult {
         status,
         msg_id: prepared.msg_id.clone(),

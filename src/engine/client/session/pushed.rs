@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::listeners::Listeners;
 use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::groups::offsets::{ConsumerStatusBody, ResetOffsetBody};
-use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::frame::{Frame, Response};
 use rmq_protocol::headers::clients::{
     ConsumeMessageDirectlyHeader, ConsumerGroupHeader, ConsumerRunningInfoHeader,
     ConsumerStatusHeader,
@@ -33,19 +33,23 @@ macro_rules! decoded {
         match $part {
             Ok(part) => part,
             Err(error) => {
-                return Some(Reply::refuse(ResponseCode::SystemError, error.to_string()));
+                return Some(Response::refuse(ResponseCode::SystemError, error.to_string()));
             }
         }
     };
 }
 
 /// NOTIFY_CONSUMER_IDS_CHANGED (40): the members of a group changed. Starts a rebalance.
-pub fn ids_changed(listeners: &Listeners, _: &Arc<Connection>, request: &Frame) -> Option<Reply> {
+pub fn ids_changed(
+    listeners: &Listeners,
+    _: &Arc<Connection>,
+    request: &Frame,
+) -> Option<Response> {
     let header: ConsumerGroupHeader = decoded!(request.header());
     if let Some(consumer) = listeners.consumer(&header.consumer_group) {
         consumer.members_changed();
     }
-    Some(Reply::success())
+    Some(Response::success())
 }
 
 /// CHECK_TRANSACTION_STATE (39): the broker asks for the outcome of the transaction of a half
@@ -54,7 +58,7 @@ pub fn check_transaction(
     listeners: &Listeners,
     connection: &Arc<Connection>,
     request: &Frame,
-) -> Option<Reply> {
+) -> Option<Response> {
     let header: CheckTransactionStateHeader = decoded!(request.header());
     let message = match ReceivedMessage::decode(&request.body_bytes()) {
         Ok(message) => message,
@@ -76,29 +80,33 @@ pub fn check_transaction(
 }
 
 /// PUSH_REPLY_MESSAGE_TO_CLIENT (326): delivers the reply to a request-reply message.
-pub fn reply(listeners: &Listeners, _: &Arc<Connection>, request: &Frame) -> Option<Reply> {
+pub fn reply(listeners: &Listeners, _: &Arc<Connection>, request: &Frame) -> Option<Response> {
     let header: ReplyMessageHeader = decoded!(request.header());
     let reply = decoded!(received_reply(header, request.body_bytes()));
     let correlation_id = reply.property(property::CORRELATION_ID).unwrap_or_default().to_owned();
     if !listeners.replied(&correlation_id, reply) {
         tracing::warn!(correlation_id, "nobody waits for this reply any more");
     }
-    Some(Reply::success())
+    Some(Response::success())
 }
 
 /// RESET_CONSUMER_CLIENT_OFFSET (220): moves queues of a consumer to other offsets.
-pub fn reset_offsets(listeners: &Listeners, _: &Arc<Connection>, request: &Frame) -> Option<Reply> {
+pub fn reset_offsets(
+    listeners: &Listeners,
+    _: &Arc<Connection>,
+    request: &Frame,
+) -> Option<Response> {
     let header: ResetOffsetHeader = decoded!(request.header());
     let body = decoded!(ResetOffsetBody::decode(request.body()));
     if let Some(consumer) = listeners.consumer(&header.group) {
         let targets = body.offset_table.iter().map(|(queue, offset)| (queue.clone(), *offset));
         spawn(consumer.reset_offsets(targets.collect()));
     }
-    Some(Reply::success())
+    Some(Response::success())
 }
 
 /// GET_CONSUMER_STATUS_FROM_CLIENT (221): returns the consumer's offset in each queue of a topic.
-pub fn offsets(listeners: &Listeners, _: &Arc<Connection>, request: &Frame) -> Option<Reply> {
+pub fn offsets(listeners: &Listeners, _: &Arc<Connection>, request: &Frame) -> Option<Response> {
     let header: ConsumerStatusHeader = decoded!(request.header());
     let body = ConsumerStatusBody {
         message_queue_table: match listeners.consumer(&header.group) {
@@ -107,14 +115,18 @@ pub fn offsets(listeners: &Listeners, _: &Arc<Connection>, request: &Frame) -> O
         },
         ..ConsumerStatusBody::default()
     };
-    Some(Reply::with_body(body.encode()))
+    Some(Response::with_body(body.encode()))
 }
 
 /// GET_CONSUMER_RUNNING_INFO (307): returns settings and state of the consumer.
-pub fn running_info(listeners: &Listeners, _: &Arc<Connection>, request: &Frame) -> Option<Reply> {
+pub fn running_info(
+    listeners: &Listeners,
+    _: &Arc<Connection>,
+    request: &Frame,
+) -> Option<Response> {
     let header: ConsumerRunningInfoHeader = decoded!(request.header());
     Some(match listeners.consumer(&header.consumer_group) {
-        Some(consumer) => Reply::with_body(consumer.running_info().encode()),
+        Some(consumer) => Response::with_body(consumer.running_info().encode()),
         None => no_such_group(&header.consumer_group),
     })
 }
@@ -124,7 +136,7 @@ pub fn consume_directly(
     listeners: &Listeners,
     connection: &Arc<Connection>,
     request: &Frame,
-) -> Option<Reply> {
+) -> Option<Response> {
     let header: ConsumeMessageDirectlyHeader = decoded!(request.header());
     let Some(consumer) = listeners.consumer(&header.consumer_group) else {
         return Some(no_such_group(&header.consumer_group));
@@ -132,17 +144,17 @@ pub fn consume_directly(
     let message = decoded!(ReceivedMessage::decode(&request.body_bytes()));
 
     let connection = connection.clone();
-    let request = request.for_answer();
+    let request = request.for_response();
     let result = consumer.consume_directly(message, header.broker_name.unwrap_or_default());
     spawn(async move {
-        connection.reply(&request, &Reply::with_body(result.await.encode()));
+        connection.reply(&request, &Response::with_body(result.await.encode()));
     });
     None
 }
 
-fn no_such_group(group: &GroupName) -> Reply {
+fn no_such_group(group: &GroupName) -> Response {
     let remark = format!("The Consumer Group <{group}> not exist in this consumer");
-    Reply::refuse(ResponseCode::SystemError, remark)
+    Response::refuse(ResponseCode::SystemError, remark)
 }
 
 /// Creates the message from a reply that a broker forwarded (request code 326).

@@ -5,8 +5,8 @@ use crate::error::{ClientError, Result, none_on, unreadable};
 use rmq_protocol::bodies::route::MASTER_ID;
 use rmq_protocol::frame::{Frame, Request};
 use rmq_protocol::headers::offsets::{
-    EarliestStoreTimeReply, OffsetReply, QueryConsumerOffsetHeader, SearchOffsetHeader,
-    TopicQueueHeader, UpdateConsumerOffsetHeader,
+    EarliestStoreTimeResponseHeader, OffsetResponseHeader, QueryConsumerOffsetHeader,
+    SearchOffsetHeader, TopicQueueHeader, UpdateConsumerOffsetHeader,
 };
 use rmq_protocol::headers::rmq_only::IS_PROGRESS;
 use rmq_protocol::names::{GroupName, MessageQueue, QueueOffset};
@@ -60,7 +60,7 @@ impl Session {
         let code = RequestCode::GetEarliestMsgStoreTime;
         let request = Request::with_header(code, &queue_header(queue));
         let (response, address) = self.call_broker_of(queue, &request).await?;
-        let header: EarliestStoreTimeReply =
+        let header: EarliestStoreTimeResponseHeader =
             response.header().map_err(unreadable(code, &address))?;
         Ok((header.timestamp.0 >= 0).then_some(header.timestamp))
     }
@@ -127,7 +127,8 @@ impl Session {
 
     async fn request_offset(&self, queue: &MessageQueue, request: &Request) -> Result<QueueOffset> {
         let (response, address) = self.call_broker_of(queue, request).await?;
-        let header: OffsetReply = response.header().map_err(unreadable(request.code, &address))?;
+        let header: OffsetResponseHeader =
+            response.header().map_err(unreadable(request.code, &address))?;
         header.offset.ok_or_else(|| {
             ClientError::bad_response(request.code, &address, "the field `offset` is missing")
         })

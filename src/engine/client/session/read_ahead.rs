@@ -22,7 +22,7 @@ use super::read_budget::{ReadBudget, Reservation};
 use super::requests::for_broker;
 use rmq_protocol::bodies::groups::heartbeat::SUBSCRIBE_ALL;
 use rmq_protocol::frame::{Frame, Request};
-use rmq_protocol::headers::messages::pull::{PullMessageHeader, PullMessageReply};
+use rmq_protocol::headers::messages::pull::{PullMessageHeader, PullMessageResponseHeader};
 use rmq_protocol::light::is_light_queue;
 use rmq_protocol::message::record::Record;
 use rmq_protocol::message::sys_flag;
@@ -45,7 +45,7 @@ const URGENT_PULLS: usize = 2;
 pub struct PulledPart {
     /// The requested offset.
     pub from: QueueOffset,
-    pub reply: PullMessageReply,
+    pub reply: PullMessageResponseHeader,
     /// Empty if no message has matched the filter.
     pub records: Bytes,
 }
@@ -340,7 +340,7 @@ fn part_of(response: &Frame, from: QueueOffset) -> Option<PulledPart> {
     if has_packed_batch(response) {
         return None;
     }
-    let reply: PullMessageReply = response.header().ok()?;
+    let reply: PullMessageResponseHeader = response.header().ok()?;
     let has_moved_forward = match response.response_code() {
         ResponseCode::Success | ResponseCode::PullRetryImmediately | ResponseCode::PullNotFound => {
             reply.next_begin_offset > from

@@ -7,7 +7,7 @@ use tokio::sync::Notify;
 use super::abilities::KnownAbilities;
 use super::listeners::Listeners;
 use super::pushed;
-use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::frame::{Frame, Response};
 use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::codes::for_each_request;
 use rmq_remoting::connection::{Connection, Router};
@@ -24,7 +24,7 @@ pub struct ClientRouter {
 
 macro_rules! serve {
     ($listeners:ident, $connection:ident, $request:ident, [-]) => {
-        Some(Reply::not_supported($request.code))
+        Some(Response::not_supported($request.code))
     };
     ($listeners:ident, $connection:ident, $request:ident, [$($handler:tt)+]) => {
         $($handler)+($listeners, $connection, $request)
@@ -39,10 +39,10 @@ macro_rules! dispatch {
             listeners: &Listeners,
             connection: &Arc<Connection>,
             request: &Frame,
-        ) -> Option<Reply> {
+        ) -> Option<Response> {
             match request.request_code() {
                 $( RequestCode::$name => serve!(listeners, connection, request, $client), )*
-                RequestCode::Other(code) => Some(Reply::not_supported(code)),
+                RequestCode::Other(code) => Some(Response::not_supported(code)),
             }
         }
     };

@@ -17,7 +17,7 @@ use tokio::time::Instant;
 
 use super::session::identity::unique_id;
 use super::session::namespace::without_namespace;
-use rmq_protocol::headers::messages::send::SendMessageReply;
+use rmq_protocol::headers::messages::send::SendMessageResponseHeader;
 use rmq_protocol::message::properties::property;
 use rmq_protocol::message::received::ReceivedMessage;
 use rmq_protocol::names::{GroupName, TopicName};
@@ -55,7 +55,7 @@ pub(super) struct Sent<'a> {
     pub offset_msg_id: &'a str,
     /// Whether the status of the send was `SEND_OK`.
     pub is_ok: bool,
-    pub response: &'a SendMessageReply,
+    pub response: &'a SendMessageResponseHeader,
     pub topic: &'a str,
     pub tags: Option<&'a str>,
     pub keys: Option<&'a str>,

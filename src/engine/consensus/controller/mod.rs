@@ -21,9 +21,9 @@ use self::registry::BrokerRegistry;
 use self::witnesses::Witnesses;
 use crate::transport::{GROUP_REQUEST, reply_with};
 use rmq_protocol::bodies::pair::{
-    self, ANNOUNCE, Announcement, AnnouncementReply, Standing, is_recovery_of,
+    self, ANNOUNCE, Announcement, AnnouncementResponse, Standing, is_recovery_of,
 };
-use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::frame::{Frame, Response};
 use rmq_protocol::request::controller::{
     ELECT_MASTER, FORGET_BROKERS, GET_CONFIG, GET_CONTROLLERS, GET_SYNC_STATES, UPDATE_CONFIG,
 };
@@ -37,7 +37,7 @@ use rmq_util::tasks::{spawn, spawn_blocking};
 /// A connection without traffic for this long is closed.
 const IDLE: Duration = Duration::from_secs(120);
 /// Maximum number of requests that wait for the disk or for a broker. More are refused as busy.
-const MOST_WAITING: usize = 256;
+const MAX_WAITING: usize = 256;
 /// Maximum size of a request, in bytes.
 const LONGEST_REQUEST: usize = 64 << 10;
 
@@ -82,7 +82,7 @@ impl Controller {
         Box::pin(async move {
             let witnesses = Witnesses::open(settings.dir.clone()).map_err(StartError::Folder)?;
             let address = settings.listen;
-            let waiting = Arc::new(Semaphore::new(MOST_WAITING));
+            let waiting = Arc::new(Semaphore::new(MAX_WAITING));
             let state = Arc::new(ControllerState {
                 settings,
                 registry: BrokerRegistry::default(),
@@ -108,11 +108,11 @@ struct ControllerRouter(Arc<ControllerState>);
 
 /// How the response to a request is produced.
 enum PendingResponse {
-    Now(Reply),
+    Now(Response),
     /// On a blocking thread, because it needs the disk.
-    Blocking(Box<dyn FnOnce() -> Reply + Send>),
+    Blocking(Box<dyn FnOnce() -> Response + Send>),
     /// In a task, which waits until a broker has acted.
-    Later(BoxFuture<'static, Reply>),
+    Later(BoxFuture<'static, Response>),
 }
 
 impl Router for ControllerRouter {
@@ -136,7 +136,7 @@ impl ControllerState {
         self: &Arc<Self>,
         connection: &Arc<Connection>,
         request: &Frame,
-    ) -> Result<PendingResponse, Reply> {
+    ) -> Result<PendingResponse, Response> {
         if request.wire_len() > LONGEST_REQUEST {
             return Err(failed(format!("the request is longer than {LONGEST_REQUEST} bytes")));
         }
@@ -151,14 +151,14 @@ impl ControllerState {
                 tools::sync_states(&self.registry, request).map(PendingResponse::Now)
             }
             GET_CONFIG => {
-                Ok(PendingResponse::Now(Reply::with_body(self.settings.config_text.clone())))
+                Ok(PendingResponse::Now(Response::with_body(self.settings.config_text.clone())))
             }
             UPDATE_CONFIG => Err(failed(
                 "a controller of rmq reads its settings at its start: edit its file, and restart it",
             )),
             GROUP_REQUEST | ANNOUNCE | ELECT_MASTER | FORGET_BROKERS if !may_write => {
                 let remark = format!("{peer} is not in writeAllowList of this controller");
-                Err(Reply::refuse(ResponseCode::NoPermission, remark))
+                Err(Response::refuse(ResponseCode::NoPermission, remark))
             }
             GROUP_REQUEST => {
                 let witness_request = self.witnesses.ask(connection, request).map_err(failed)?;
@@ -178,18 +178,18 @@ impl ControllerState {
                 let forgetting = tools::forget(self.clone(), request.header()?);
                 Ok(PendingResponse::Later(Box::pin(async { forgetting.await.into() })))
             }
-            code => Err(Reply::not_supported(code)),
+            code => Err(Response::not_supported(code)),
         }
     }
 
     fn finish(&self, connection: &Arc<Connection>, request: &Frame, pending: PendingResponse) {
         let permit = self.waiting.clone().try_acquire_owned();
         let connection = connection.clone();
-        let request = request.for_answer();
+        let request = request.for_response();
         match (pending, permit) {
             (PendingResponse::Now(reply), _) => connection.reply(&request, &reply),
             (_, Err(_)) => {
-                let busy = Reply::refuse(ResponseCode::SystemBusy, "too many requests wait");
+                let busy = Response::refuse(ResponseCode::SystemBusy, "too many requests wait");
                 connection.reply(&request, &busy);
             }
             (PendingResponse::Blocking(response), Ok(permit)) => {
@@ -226,8 +226,9 @@ impl ControllerState {
                 }
                 // The number of the witness shows this member that it was left behind.
                 Some(known) if is_recovery_of(known.group, group) => {
-                    let response = AnnouncementReply { witness, ..AnnouncementReply::default() };
-                    return PendingResponse::Now(Reply::with_body(pair::encode(&response)));
+                    let response =
+                        AnnouncementResponse { witness, ..AnnouncementResponse::default() };
+                    return PendingResponse::Now(Response::with_body(pair::encode(&response)));
                 }
                 Some(_) => {}
             }
@@ -242,19 +243,19 @@ impl ControllerState {
             self.settings.peers.iter().map(|(_, address)| address.clone()).collect();
 
         let Some(group) = new_group else {
-            return PendingResponse::Now(Reply::with_body(pair::encode(&response)));
+            return PendingResponse::Now(Response::with_body(pair::encode(&response)));
         };
         let state = self.clone();
         PendingResponse::Blocking(Box::new(move || {
             // The brokers need the addresses of each other even if this disk fails.
             response.witness = state.witnesses.create(&name, group);
-            Reply::with_body(pair::encode(&response))
+            Response::with_body(pair::encode(&response))
         }))
     }
 }
 
-fn failed(remark: impl Into<String>) -> Reply {
-    Reply::refuse(ResponseCode::SystemError, remark.into())
+fn failed(remark: impl Into<String>) -> Response {
+    Response::refuse(ResponseCode::SystemError, remark.into())
 }
 
 #[cfg(test)]

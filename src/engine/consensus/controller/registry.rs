@@ -8,12 +8,12 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use rmq_protocol::bodies::pair::{
-    Announcement, AnnouncementReply, Leading, MAX_MEMBERS, OperatorRequest, Standing,
+    Announcement, AnnouncementResponse, Leading, MAX_MEMBERS, OperatorRequest, Standing,
 };
 use rmq_remoting::connection::Connection;
 
 /// Maximum number of broker names in one controller.
-pub const MOST_NAMES: usize = 512;
+pub const MAX_NAMES: usize = 512;
 /// Maximum length of a broker name or an address, in bytes.
 const LONGEST_TEXT: usize = 300;
 /// A broker that has not announced itself for this long counts as gone, as does one whose connection
@@ -73,14 +73,14 @@ impl BrokerRegistry {
         &self,
         announcement: Announcement,
         connection: &Arc<Connection>,
-    ) -> Result<AnnouncementReply, String> {
+    ) -> Result<AnnouncementResponse, String> {
         check_size(&announcement)?;
 
         let mut names = self.0.lock();
-        if !names.contains_key(&announcement.broker_name) && names.len() >= MOST_NAMES {
+        if !names.contains_key(&announcement.broker_name) && names.len() >= MAX_NAMES {
             names.retain(|_, name| name.brokers.values().any(AnnouncedBroker::is_running));
-            if names.len() >= MOST_NAMES {
-                return Err(format!("a controller serves at most {MOST_NAMES} broker names"));
+            if names.len() >= MAX_NAMES {
+                return Err(format!("a controller serves at most {MAX_NAMES} broker names"));
             }
         }
         let group = names.entry(announcement.broker_name.clone()).or_default();
@@ -110,7 +110,7 @@ impl BrokerRegistry {
         group
             .brokers
             .insert(address, AnnouncedBroker { announcement, connection, at: Instant::now() });
-        Ok(AnnouncementReply { others, witness: None, wish: request, controllers: Vec::new() })
+        Ok(AnnouncementResponse { others, witness: None, wish: request, controllers: Vec::new() })
     }
 
     /// Forwards `request` to the leader of `name`, if the leader announces itself before `expires_at`.

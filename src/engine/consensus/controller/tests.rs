@@ -11,15 +11,15 @@ use tempfile::TempDir;
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
-use super::registry::{BrokerRegistry, GroupView, MOST_NAMES};
+use super::registry::{BrokerRegistry, GroupView, MAX_NAMES};
 use super::witnesses::{WitnessRequest, Witnesses};
 use super::{ControllerSettings, ControllerState, tools};
 use crate::peers::{Request, Response};
 use crate::types::Vote;
 use rmq_protocol::bodies::pair::{
-    Announcement, AnnouncementReply, Leading, MAX_MEMBERS, OperatorRequest, Standing, WitnessOf,
+    Announcement, AnnouncementResponse, Leading, MAX_MEMBERS, OperatorRequest, Standing, WitnessOf,
 };
-use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::frame::{Frame, Response as FrameResponse};
 use rmq_protocol::headers::five::{ElectMasterHeader, ForgetBrokersHeader};
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_remoting::connection::Connection;
@@ -70,7 +70,7 @@ fn heartbeat(term: u64) -> Request {
 }
 
 #[track_caller]
-fn assert_refused(result: Result<Reply, Reply>, reason: &str) {
+fn assert_refused(result: Result<FrameResponse, FrameResponse>, reason: &str) {
     let Err(reply) = result else { panic!("a success instead of `{reason}`") };
     let remark = reply.remark.unwrap();
     assert!(remark.contains(reason), "{remark}");
@@ -111,7 +111,7 @@ impl PairController {
         controller
     }
 
-    fn announce(&self, member: u64, leading: Option<Leading>) -> AnnouncementReply {
+    fn announce(&self, member: u64, leading: Option<Leading>) -> AnnouncementResponse {
         let connection = &self.connections[member as usize];
         self.state.registry.post(announcement(NAME, member, leading), connection).unwrap()
     }
@@ -124,7 +124,7 @@ impl PairController {
         self.state.registry.view(NAME).unwrap()
     }
 
-    async fn elect(&self, broker_id: i64) -> Result<Reply, Reply> {
+    async fn elect(&self, broker_id: i64) -> Result<FrameResponse, FrameResponse> {
         let header = ElectMasterHeader {
             cluster: "cluster".into(),
             broker_name: NAME.into(),
@@ -135,7 +135,7 @@ impl PairController {
         tools::elect(self.state.clone(), header).await
     }
 
-    async fn forget(&self, ids: Option<&str>) -> Result<Reply, Reply> {
+    async fn forget(&self, ids: Option<&str>) -> Result<FrameResponse, FrameResponse> {
         let header = ForgetBrokersHeader {
             cluster: None,
             broker_name: NAME.into(),
@@ -274,9 +274,9 @@ async fn running_brokers_are_not_dropped_to_make_room() {
         let result = registry.post(announcement(NAME, member as u64, None), &open);
         assert_eq!(result.is_ok(), member < MAX_MEMBERS);
     }
-    for number in 1..=MOST_NAMES {
+    for number in 1..=MAX_NAMES {
         let result = registry.post(announcement(&number.to_string(), 0, None), &open);
-        assert_eq!(result.is_ok(), number < MOST_NAMES);
+        assert_eq!(result.is_ok(), number < MAX_NAMES);
     }
 }
 

@@ -10,9 +10,9 @@ use super::{ControllerSettings, ControllerState, failed};
 use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::five::controller::{Replica, SyncState, SyncStates};
 use rmq_protocol::bodies::pair::OperatorRequest;
-use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::frame::{Frame, Response};
 use rmq_protocol::headers::five::{
-    ControllersReply, ElectMasterHeader, ElectMasterReply, ForgetBrokersHeader,
+    ControllersResponseHeader, ElectMasterHeader, ElectMasterResponseHeader, ForgetBrokersHeader,
 };
 use rmq_protocol::names::BrokerName;
 use rmq_protocol::request::controller::{ELECTION_FAILED, NOT_FORGOTTEN, UNKNOWN_NAME};
@@ -26,7 +26,7 @@ const OPERATOR_TIMEOUT: Duration = Duration::from_millis(2700);
 const PAUSE: Duration = Duration::from_millis(20);
 
 /// Controllers have no leader, so each names itself.
-pub fn controllers(settings: &ControllerSettings, connection: &Connection) -> Reply {
+pub fn controllers(settings: &ControllerSettings, connection: &Connection) -> Response {
     let entry = settings.peers.iter().find(|(id, _)| *id == settings.own_id);
     let address =
         entry.map_or_else(|| connection.local().to_string(), |(_, address)| address.clone());
@@ -34,7 +34,7 @@ pub fn controllers(settings: &ControllerSettings, connection: &Connection) -> Re
         [] => format!("{}:{address};", settings.own_id),
         all => all.iter().map(|(id, address)| format!("{id}:{address};")).collect(),
     };
-    Reply::with_header(&ControllersReply {
+    Response::with_header(&ControllersResponseHeader {
         group: settings.group.clone(),
         leader_id: Some(settings.own_id.clone()),
         leader_address: Some(address),
@@ -44,14 +44,14 @@ pub fn controllers(settings: &ControllerSettings, connection: &Connection) -> Re
 }
 
 /// Leaves unknown names out.
-pub fn sync_states(registry: &BrokerRegistry, request: &Frame) -> Result<Reply, Reply> {
+pub fn sync_states(registry: &BrokerRegistry, request: &Frame) -> Result<Response, Response> {
     let mut states = SyncStates::default();
     for name in Vec::<BrokerName>::decode(request.body())? {
         if let Some(view) = registry.view(&name) {
             states.replicas_info_table.insert(name.clone(), sync_state(&name, &view));
         }
     }
-    Ok(Reply::with_body(states.encode()))
+    Ok(Response::with_body(states.encode()))
 }
 
 fn sync_state(name: &BrokerName, view: &GroupView) -> SyncState {
@@ -82,7 +82,10 @@ fn sync_state(name: &BrokerName, view: &GroupView) -> SyncState {
 
 /// Asks the leader to hand over to the broker in `header`, and waits until that broker leads.
 /// Refuses if the group has no leader, or if the broker is not in sync.
-pub async fn elect(state: Arc<ControllerState>, header: ElectMasterHeader) -> Result<Reply, Reply> {
+pub async fn elect(
+    state: Arc<ControllerState>,
+    header: ElectMasterHeader,
+) -> Result<Response, Response> {
     let ElectMasterHeader { broker_name: name, broker_id: id, .. } = header;
     let view = known(&state.registry, &name)?;
     let refuse = |remark: String| refusal(ELECTION_FAILED, remark);
@@ -104,7 +107,7 @@ pub async fn elect(state: Arc<ControllerState>, header: ElectMasterHeader) -> Re
     })?;
 
     let elected = sync_state(&name, &view);
-    let reply = Reply::with_header(&ElectMasterReply {
+    let reply = Response::with_header(&ElectMasterResponseHeader {
         master_broker_id: elected.master_broker_id,
         master_address: elected.master_address.unwrap_or_default(),
         master_epoch: elected.master_epoch,
@@ -112,14 +115,14 @@ pub async fn elect(state: Arc<ControllerState>, header: ElectMasterHeader) -> Re
     });
     let ids = Vec::from_iter(elected.in_sync_replicas.iter().map(|replica| replica.broker_id));
     let body = serde_json::json!({ "syncStateSet": ids }).to_string();
-    Ok(Reply { body: body.into(), ..reply })
+    Ok(Response { body: body.into(), ..reply })
 }
 
 /// With ids, asks the leader to remove these members. Without, forgets a name whose brokers have stopped.
 pub async fn forget(
     state: Arc<ControllerState>,
     header: ForgetBrokersHeader,
-) -> Result<Reply, Reply> {
+) -> Result<Response, Response> {
     let name = header.broker_name;
     let refuse = |remark: String| refusal(NOT_FORGOTTEN, remark);
     let Some(ids) = header.ids.filter(|ids| !ids.is_empty()) else {
@@ -134,7 +137,7 @@ pub async fn forget(
         state.registry.forget(&name);
         let removed = spawn_blocking(move || state.witnesses.remove(&name)).await;
         let removed = removed.map_err(|error| failed(error.to_string()))?;
-        return removed.map(|()| Reply::success()).map_err(|error| failed(error.to_string()));
+        return removed.map(|()| Response::success()).map_err(|error| failed(error.to_string()));
     };
 
     let view = known(&state.registry, &name)?;
@@ -153,7 +156,7 @@ pub async fn forget(
 
     let are_gone = |view: &GroupView| members.iter().all(|id| !view.members.contains_key(id));
     match until(&state.registry, &name, OperatorRequest::Remove(members.clone()), are_gone).await {
-        Some(_) => Ok(Reply::success()),
+        Some(_) => Ok(Response::success()),
         None => Err(refuse(format!("no master of {name} has removed them in time; see its log"))),
     }
 }
@@ -180,16 +183,16 @@ async fn until(
     None
 }
 
-fn known(registry: &BrokerRegistry, name: &str) -> Result<GroupView, Reply> {
+fn known(registry: &BrokerRegistry, name: &str) -> Result<GroupView, Response> {
     registry.view(name).ok_or_else(|| unknown(name))
 }
 
-fn unknown(name: &str) -> Reply {
+fn unknown(name: &str) -> Response {
     refusal(UNKNOWN_NAME, format!("no broker with the name {name} has announced itself here"))
 }
 
-fn refusal(code: i32, remark: String) -> Reply {
-    Reply::refuse(ResponseCode::Unknown(code), remark)
+fn refusal(code: i32, remark: String) -> Response {
+    Response::refuse(ResponseCode::Unknown(code), remark)
 }
 
 fn broker_id(member: u64) -> i64 {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use super::registry::MOST_NAMES;
+use super::registry::MAX_NAMES;
 use crate::pair::Witness;
 use crate::peers::{Request, Response};
 use crate::transport::decode;
@@ -97,7 +97,7 @@ impl Witnesses {
         let count = self.all.lock().len();
         // The random value decides the member number of the new witness.
         let created = match count {
-            MOST_NAMES.. => Err(io::Error::other(format!("there are {MOST_NAMES} witnesses"))),
+            MAX_NAMES.. => Err(io::Error::other(format!("there are {MAX_NAMES} witnesses"))),
             _ => Witness::create(&OsDisk, &path, &|| identity(&path), group, rand::random()),
         };
 

@@ -41,7 +41,7 @@ use super::peers::Dial;
 use super::raft_log::Complete;
 use super::storage::{LogStore, Storage};
 use super::types::timing::Timing;
-use super::types::{Change, Entry, LogId, MemberId, StoredMembership, Types, Vote};
+use super::types::{Entry, EntryContent, LogId, MemberId, StoredMembership, Types, Vote};
 use rmq_protocol::bodies::health::CONTRADICTION;
 use rmq_util::tasks::{boxed, spawn};
 
@@ -325,7 +325,7 @@ impl Member {
     pub async fn propose(
         &self,
         term: u64,
-        change: Change,
+        change: EntryContent,
     ) -> io::Result<OneshotReceiverOf<Types, ClientWriteResult<Types>>> {
         let (responder, result) = ProgressResponder::complete_only();
         let request = self.raft.write(change).responder(responder);

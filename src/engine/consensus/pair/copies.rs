@@ -25,7 +25,7 @@ const LONGEST_WAIT: Duration = Duration::from_secs(1);
 /// Heartbeats within which a copy must answer a new leader. Its predecessor has been silent for long.
 const FIRST_RESPONSE: u32 = 3;
 /// Number of refused or failed requests in a row after which nobody waits for a copy.
-const MOST_FAILURES: u8 = 2;
+const MAX_FAILURES: u8 = 2;
 /// Pause between two reports to the witness while the other copy keeps up.
 const REPORT_PAUSE: Duration = Duration::from_secs(1);
 /// A witness that has not answered for this long counts as gone.
@@ -208,7 +208,7 @@ impl CopyTracker {
             Err(error) if error.kind() == io::ErrorKind::TimedOut => {}
             Ok(_) | Err(_) => {
                 copy.failures = copy.failures.saturating_add(1);
-                if copy.failures >= MOST_FAILURES && !std::mem::replace(&mut copy.is_away, true) {
+                if copy.failures >= MAX_FAILURES && !std::mem::replace(&mut copy.is_away, true) {
                     self.lost_copy.notify_waiters();
                 }
             }

@@ -37,7 +37,7 @@ use self::record::{Kind, RECORD_LEN, Record};
 pub use self::state::Complete;
 use self::state::{RaftLogState, StateFiles};
 use super::format::{HasForm, PayloadForm};
-use super::types::{Change, Entry, LogId, StoredMembership, Vote, bytes_of};
+use super::types::{Entry, EntryContent, LogId, StoredMembership, Vote, bytes_of};
 use rmq_protocol::names::PhysicalOffset;
 use rmq_store::{Disk, DiskFile, FlushMode};
 
@@ -146,8 +146,8 @@ impl RaftLog {
     fn entry(&self, record: &Record) -> io::Result<Option<Entry>> {
         let payload = match record.kind {
             Kind::Blank => EntryPayload::Blank,
-            Kind::Piece => EntryPayload::Normal(Change::Piece(record.piece())),
-            Kind::Nothing => EntryPayload::Normal(Change::Nothing),
+            Kind::Piece => EntryPayload::Normal(EntryContent::Piece(record.piece())),
+            Kind::Nothing => EntryPayload::Normal(EntryContent::Nothing),
             Kind::Content => {
                 let file = self.file_of(record.id.index).ok_or(io::ErrorKind::NotFound)?;
                 if !(record.len.into()..=file.len()?).contains(&record.content_end) {
@@ -445,7 +445,7 @@ impl RaftLog {
     }
 
     /// Appends an entry. A piece that does not begin at [`RaftLog::log_end`] is replaced by
-    /// [`Change::Nothing`]. Not on disk before [`RaftLog::flush`].
+    /// [`EntryContent::Nothing`]. Not on disk before [`RaftLog::flush`].
     pub fn append(&mut self, entry: &Entry) -> io::Result<()> {
         let id = entry.log_id();
         // A new membership is also saved in `state.json`, so that a member that loses its entries
@@ -469,13 +469,15 @@ impl RaftLog {
             Record { id, end: self.log_end, content_end, len: 0, checksum: 0, kind: Kind::Blank };
         match &entry.payload {
             EntryPayload::Blank => {}
-            EntryPayload::Normal(Change::Piece(piece)) if piece.start == self.log_end => {
+            EntryPayload::Normal(EntryContent::Piece(piece)) if piece.start == self.log_end => {
                 let len = piece.len;
                 let checksum = piece.checksum;
                 record = Record { end: piece.end(), len, checksum, kind: Kind::Piece, ..record };
             }
-            EntryPayload::Normal(Change::Piece(_) | Change::Nothing) => record.kind = Kind::Nothing,
-            EntryPayload::Normal(Change::Settings(_)) | EntryPayload::Membership(_) => {
+            EntryPayload::Normal(EntryContent::Piece(_) | EntryContent::Nothing) => {
+                record.kind = Kind::Nothing
+            }
+            EntryPayload::Normal(EntryContent::Settings(_)) | EntryPayload::Membership(_) => {
                 let content =
                     postcard::to_allocvec(&entry.payload.to_form()).map_err(io::Error::other)?;
                 file.write_at(&mut [IoSlice::new(&content)], content_end)?;

@@ -15,7 +15,7 @@ use rmq_store::has_lost_records;
 openraft::declare_raft_types!(
     /// The configuration of the Raft library.
     pub Types:
-        D = Change,
+        D = EntryContent,
         R = (),
         NodeId = u64,
         Node = openraft::BasicNode,
@@ -36,7 +36,7 @@ pub type StoredMembership = openraft::type_config::alias::StoredMembershipOf<Typ
 
 /// What an entry changes.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Change {
+pub enum EntryContent {
     /// The commit log grows by a piece.
     Piece(Piece),
     /// The settings of the group (`local.rs`).
@@ -87,7 +87,7 @@ impl Piece {
 /// The piece that `entry` adds to the commit log.
 pub(super) fn piece_of(entry: &Entry) -> Option<&Piece> {
     match &entry.payload {
-        openraft::EntryPayload::Normal(Change::Piece(piece)) => Some(piece),
+        openraft::EntryPayload::Normal(EntryContent::Piece(piece)) => Some(piece),
         _ => None,
     }
 }
@@ -95,8 +95,8 @@ pub(super) fn piece_of(entry: &Entry) -> Option<&Piece> {
 /// Number of bytes of the piece or the settings of `entry`.
 pub(super) fn bytes_of(entry: &Entry) -> usize {
     match &entry.payload {
-        openraft::EntryPayload::Normal(Change::Piece(piece)) => piece.len as usize,
-        openraft::EntryPayload::Normal(Change::Settings(content)) => content.len(),
+        openraft::EntryPayload::Normal(EntryContent::Piece(piece)) => piece.len as usize,
+        openraft::EntryPayload::Normal(EntryContent::Settings(content)) => content.len(),
         _ => 0,
     }
 }
@@ -107,13 +107,13 @@ impl fmt::Debug for Piece {
     }
 }
 
-impl fmt::Debug for Change {
+impl fmt::Debug for EntryContent {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
     }
 }
 
-impl fmt::Display for Change {
+impl fmt::Display for EntryContent {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Piece(piece) => write!(f, "{piece:?}"),

@@ -1,7 +1,7 @@
 //! Finds messages that are stuck, such as dead letters, open transactions and delayed messages.
 
 use super::duration_text;
-use crate::facts::{ClusterFacts, Told};
+use crate::facts::{BrokerReport, ClusterFacts};
 use crate::rule::{Hit, Severity};
 use rmq_protocol::name_rules::CHECK_MAX_TIME_TOPIC;
 use rmq_protocol::names::DEAD_LETTER_TOPIC_PREFIX;
@@ -15,13 +15,13 @@ const LATE_WARNING_MS: i64 = 5000;
 const LATE_ERROR_MS: i64 = 60_000;
 
 /// The time on the broker's clock, for comparison with timestamps that the broker wrote.
-fn broker_time(report: &Told) -> TimestampMs {
+fn broker_time(report: &BrokerReport) -> TimestampMs {
     let (_, responded) = report.asked;
     report.figures.clock().unwrap_or(responded)
 }
 
 /// How long a half message may wait for its next check.
-fn check_timeout_ms(report: &Told) -> i64 {
+fn check_timeout_ms(report: &BrokerReport) -> i64 {
     let interval = report.setting("transactionCheckInterval", 60_000);
     let timeout = report.setting("transactionTimeOut", 6000);
     interval.saturating_mul(ROUNDS).saturating_add(timeout)

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::{bytes, duration_text, listed, losses, policies};
-use crate::facts::{Broker, ClusterFacts, Told};
+use crate::facts::{Broker, BrokerReport, ClusterFacts};
 use crate::rule::{Hit, Severity};
 use rmq_protocol::bodies::topic_config::PERM_WRITE;
 use rmq_protocol::names::BrokerName;
@@ -136,7 +136,7 @@ pub(crate) fn not_writable(facts: &ClusterFacts) -> Vec<Hit> {
 }
 
 /// Describes what consumers would miss if the broker were removed now.
-fn remaining(facts: &ClusterFacts, name: &BrokerName, report: &Told) -> String {
+fn remaining(facts: &ClusterFacts, name: &BrokerName, report: &BrokerReport) -> String {
     let unconsumed = facts.groups.iter().map(|group| {
         let on_broker = group.backlog().filter(|(queue, _)| queue.broker_name == *name);
         (on_broker.map(|(_, lag)| lag).fold(0, i64::saturating_add), format!("for {}", group.group))

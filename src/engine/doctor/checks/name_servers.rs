@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::listed;
-use crate::facts::{ClusterFacts, Known};
+use crate::facts::{ClusterFacts, NamesrvReport};
 use crate::rule::{Hit, Severity};
 
 pub(crate) fn silent(facts: &ClusterFacts) -> Vec<Hit> {
@@ -55,7 +55,7 @@ pub(crate) fn brokers_differ(facts: &ClusterFacts) -> Vec<Hit> {
 }
 
 pub(crate) fn topics_differ(facts: &ClusterFacts) -> Vec<Hit> {
-    let names = |known: &Known| -> BTreeSet<String> {
+    let names = |known: &NamesrvReport| -> BTreeSet<String> {
         known.topics.iter().map(ToString::to_string).collect()
     };
     let all: BTreeSet<String> = facts.known().flat_map(|(_, known)| names(known)).collect();

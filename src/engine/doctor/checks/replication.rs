@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::bytes;
-use crate::facts::{Broker, ClusterFacts, Told};
+use crate::facts::{Broker, BrokerReport, ClusterFacts};
 use crate::rule::{Hit, Severity};
 use rmq_admin::cluster::{group_place, log_end};
 use rmq_admin::view::GroupPlace;
@@ -62,7 +62,7 @@ pub(crate) fn stopped(facts: &ClusterFacts) -> Vec<Hit> {
 
 /// Returns why a slave can never catch up. This does not apply to a member of a failover group,
 /// which continues where its leader's log begins.
-fn why_stopped(facts: &ClusterFacts, slave: &Broker, report: &Told) -> Option<String> {
+fn why_stopped(facts: &ClusterFacts, slave: &Broker, report: &BrokerReport) -> Option<String> {
     if slave.is_master() || group_place(&report.figures.0).is_some() {
         return None;
     }
@@ -106,7 +106,7 @@ pub(crate) fn ahead(facts: &ClusterFacts) -> Vec<Hit> {
 
 pub(crate) fn missing(facts: &ClusterFacts) -> Vec<Hit> {
     let mut hits = Vec::new();
-    let waits = |report: &Told| {
+    let waits = |report: &BrokerReport| {
         report.is_set("brokerRole", "SYNC_MASTER") && group_place(&report.figures.0).is_none()
     };
     for (master, _) in facts.masters().filter(|(_, report)| waits(report)) {

@@ -11,7 +11,9 @@ mod policies;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::facts::{Broker, ClusterFacts, Figures, Group, Known, NameServer, Replica, Told};
+use super::facts::{
+    Broker, BrokerReport, ClusterFacts, Group, NameServer, NamesrvReport, Replica, RuntimeInfo,
+};
 use super::rule::Severity::{self, Error, Note, Warning};
 use super::{RULES, findings};
 use rmq_admin::groups::snapshot::GroupState;
@@ -44,19 +46,19 @@ fn broker(at: BrokerAt) -> Broker {
     ];
     let figures = figures.map(|(key, value)| (key.to_owned(), value.to_owned()));
     let config = [("brokerPermission", "6"), ("brokerRole", "ASYNC_MASTER")];
-    let report = Told {
-        figures: Figures(figures.into()),
+    let report = BrokerReport {
+        figures: RuntimeInfo(figures.into()),
         asked: (TimestampMs(NOW), TimestampMs(NOW + 10)),
         config: config.map(|(key, value)| (key.to_owned(), value.to_owned())).into(),
         topics: [(TopicName::from("T"), TopicConfig::new("T", 4))].into(),
         groups: [rmq_protocol::names::GroupName::from("g")].into(),
-        ..Told::default()
+        ..BrokerReport::default()
     };
     Broker { at, told: Ok(report) }
 }
 
 fn name_server(address: &str, brokers: &[BrokerAt], topics: &[&str]) -> NameServer {
-    let known = Known {
+    let known = NamesrvReport {
         is_here: false,
         brokers: brokers.iter().cloned().collect(),
         topics: topics.iter().map(|topic| TopicName::from(*topic)).collect(),
@@ -84,7 +86,7 @@ fn healthy() -> ClusterFacts {
     }
 }
 
-fn report_of(facts: &mut ClusterFacts, at: usize) -> &mut Told {
+fn report_of(facts: &mut ClusterFacts, at: usize) -> &mut BrokerReport {
     facts.brokers[at].told.as_mut().unwrap()
 }
 
@@ -444,7 +446,7 @@ fn a_clock_is_read_as_apache_writes_it() {
         let figures = [("bootTimestamp", "1000"), ("runtime", runtime)];
         let figures: BTreeMap<String, String> =
             figures.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
-        Figures(figures).clock()
+        RuntimeInfo(figures).clock()
     };
     assert_eq!(clock("[ 0 days, 0 hours, 4 minutes, 20 seconds ]"), Some(TimestampMs(261_000)));
     assert_eq!(

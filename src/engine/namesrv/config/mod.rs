@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use self::controllers::Controllers;
 use crate::{NameServer, StartError};
-use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::frame::{Frame, Response};
 use rmq_protocol::request::availability::{ABILITIES, REMEMBER_BROKERS, with_abilities};
 use rmq_protocol::request::ext::FieldList;
 use rmq_protocol::request::responses::ResponseCode;
@@ -112,26 +112,26 @@ const FIXED_KEYS: &[(&str, &str)] = &[
 ];
 
 /// GET_NAMESRV_CONFIG.
-pub fn get(server: &NameServer, _: &Arc<Connection>, request: &Frame) -> Reply {
+pub fn get(server: &NameServer, _: &Arc<Connection>, request: &Frame) -> Response {
     let wants_abilities = matches!(request.fields().get(ABILITIES), Ok(Some(_)));
     let fields = with_abilities(FieldList::default(), wants_abilities, &[REMEMBER_BROKERS]);
-    let reply = Reply::with_body(server.config.current().to_text());
+    let reply = Response::with_body(server.config.current().to_text());
     if wants_abilities { reply.and_fields(fields) } else { reply }
 }
 
 /// UPDATE_NAMESRV_CONFIG: applies all known keys, and saves them in `configStorePath`. Refuses
 /// invalid values, which Apache ignores without an error.
-pub fn update(server: &NameServer, connection: &Arc<Connection>, request: &Frame) -> Reply {
+pub fn update(server: &NameServer, connection: &Arc<Connection>, request: &Frame) -> Response {
     let given = properties::parse(&String::from_utf8_lossy(request.body()));
     let listed = server.config.current().config_black_list.clone().unwrap_or_default();
     let listed = listed.split(';').map(|key| (key.trim(), "Can not update config in black list."));
     for (key, remark) in listed.chain(FIXED_KEYS.iter().map(|(key, remark)| (*key, *remark))) {
         if given.iter().any(|property| property.key == key) {
-            return Reply::refuse(ResponseCode::NoPermission, remark);
+            return Response::refuse(ResponseCode::NoPermission, remark);
         }
     }
 
-    let refuse = |remark: String| Reply::refuse(ResponseCode::SystemError, remark);
+    let refuse = |remark: String| Response::refuse(ResponseCode::SystemError, remark);
     // Refuses a setting of Apache that asks for a feature that rmq lacks.
     if let Some(setting) =
         apache::NAMESRV.unsupported(given.iter().map(|line| (&*line.key, &*line.value))).pop()
@@ -188,5 +188,5 @@ pub fn update(server: &NameServer, connection: &Arc<Connection>, request: &Frame
     // Cached routes may be outdated, because `orderMessageEnable` changes their content.
     server.routes.write().touch();
     let remark = if hidden.is_empty() { None } else { Some(hidden.into()) };
-    Reply { remark, ..Reply::success() }
+    Response { remark, ..Response::success() }
 }

@@ -36,7 +36,7 @@ use rmq_remoting::client::Client;
 use rmq_remoting::connection::Router;
 use rmq_remoting::exporter::{self, Exporter};
 use rmq_remoting::forwarding::liveness::Liveness;
-use rmq_remoting::http::{Answering, Arrival, HttpService, boxed};
+use rmq_remoting::http::{Arrival, HttpService, PendingResponse, boxed};
 use rmq_remoting::server::{Admission, Ending, OnlyHttp, Server};
 use rmq_remoting::tls::{ClientTls, ServerTls, TlsError};
 use rmq_util::addresses::Ends;
@@ -223,7 +223,7 @@ struct ProxyHttp {
 }
 
 impl HttpService for ProxyHttp {
-    fn answer(&self, mut request: Request<Incoming>, ends: Ends) -> Answering {
+    fn answer(&self, mut request: Request<Incoming>, ends: Ends) -> PendingResponse {
         let state = self.state.clone();
         let monitor = self.monitor.clone();
         Box::pin(async move {

@@ -11,7 +11,7 @@ use tokio::time::timeout;
 
 use super::brokers::{BROKER_TIMEOUT, Brokers};
 use super::directory::BrokerAddress;
-use rmq_protocol::frame::{Frame, Reply, Request};
+use rmq_protocol::frame::{Frame, Request, Response};
 use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_remoting::connection::Connection;
@@ -31,7 +31,7 @@ pub enum OnResponse {
     /// The client gets the response of another broker.
     Discard,
     /// The broker only decides whether the client may get this reply.
-    ReplyIfAllowed(Reply),
+    ReplyIfAllowed(Response),
 }
 
 /// A request that is being forwarded to a broker.
@@ -121,7 +121,7 @@ fn refuse(client: &Connection, request: &Frame, on_response: &OnResponse, reason
         upstream::refuse(
             client,
             request,
-            &Reply::refuse(ResponseCode::ServiceNotAvailable, reason.to_owned()),
+            &Response::refuse(ResponseCode::ServiceNotAvailable, reason.to_owned()),
         );
     }
 }
@@ -151,7 +151,7 @@ impl PipeTask {
                     Some(ForwardedRequest { frame, on_response, .. }) => {
                         upstream.push(&frame);
                         if !frame.is_oneway() {
-                            self.pending.insert(frame.opaque, (frame.for_answer(), on_response));
+                            self.pending.insert(frame.opaque, (frame.for_response(), on_response));
                         }
                     }
                     None => accepts_requests = false,

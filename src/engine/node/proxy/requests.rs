@@ -19,7 +19,7 @@ use rmq_protocol::bodies::groups::heartbeat::HeartbeatData;
 use rmq_protocol::bodies::groups::lock_batch::LockBatchBody;
 use rmq_protocol::bodies::json::fastjson::Form;
 use rmq_protocol::bodies::route::TopicRouteData;
-use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::frame::{Frame, Response};
 use rmq_protocol::headers::route::GetRouteInfoHeader;
 use rmq_protocol::names::{BrokerName, GroupName, retry_topic};
 use rmq_protocol::request::codes::{Execution, RequestCode};
@@ -29,7 +29,7 @@ use rmq_remoting::connection::{Connection, Router};
 use rmq_remoting::forwarding::upstream::{LastHeartbeat, refuse};
 use rmq_remoting::http::HttpService;
 use rmq_remoting::limits;
-use rmq_remoting::limits::memory::Room;
+use rmq_remoting::limits::memory::MemoryBudget;
 use rmq_util::tasks::spawn;
 
 /// Serves a port of the proxy.
@@ -39,14 +39,14 @@ pub struct Requests {
     /// `remotingAccessAddr`.
     address: Option<String>,
     /// Limits the memory of requests that brokers have not taken yet.
-    budget: Room,
+    budget: MemoryBudget,
     /// The queue of each client's task, by connection id.
     clients: Mutex<HashMap<u64, mpsc::UnboundedSender<ForwardedRequest>>>,
 }
 
 impl Requests {
     pub fn new(brokers: Arc<Brokers>, http: Arc<dyn HttpService>, address: Option<String>) -> Self {
-        let budget = Room::new(limits::PROXIED);
+        let budget = MemoryBudget::new(limits::PROXIED);
         Self { brokers, http, address, budget, clients: Mutex::default() }
     }
 
@@ -76,7 +76,7 @@ impl Requests {
         let (sender, mut requests) = mpsc::unbounded_channel::<ForwardedRequest>();
         spawn(async move {
             while let Some(forwarded) = requests.recv().await {
-                let request = forwarded.frame.for_answer();
+                let request = forwarded.frame.for_response();
                 if let Err(reply) = client.pass(forwarded).await {
                     refuse(&client.connection, &request, &reply);
                 }
@@ -113,7 +113,7 @@ impl Router for Requests {
                 }
                 None => {
                     let remark = "the proxy holds too many requests that brokers have not taken";
-                    refuse(connection, &frame, &Reply::refuse(ResponseCode::SystemBusy, remark));
+                    refuse(connection, &frame, &Response::refuse(ResponseCode::SystemBusy, remark));
                 }
             },
         );
@@ -176,7 +176,7 @@ struct ClientTask {
 
 impl ClientTask {
     /// Forwards a request. `Err` is the response of the proxy itself, which can also be a success.
-    async fn pass(&mut self, forwarded: ForwardedRequest) -> Result<(), Reply> {
+    async fn pass(&mut self, forwarded: ForwardedRequest) -> Result<(), Response> {
         match forwarded.frame.request_code() {
             RequestCode::GetRouteInfoByTopic => self.route(forwarded).await,
             RequestCode::HeartBeat | RequestCode::UnregisterClient => {
@@ -192,7 +192,7 @@ impl ClientTask {
                     "a proxy serves producers and consumers; send request {} to a broker or name server",
                     forwarded.frame.code
                 );
-                Err(Reply::refuse(ResponseCode::RequestCodeNotSupported, remark))
+                Err(Response::refuse(ResponseCode::RequestCodeNotSupported, remark))
             }
         }
     }
@@ -210,10 +210,10 @@ impl ClientTask {
     /// Responds with the route of a topic, in which every broker has the address of this proxy. As
     /// in [`ClientTask::pass`], `Err` is the response of the proxy itself, also if it has the
     /// route.
-    async fn route(&mut self, forwarded: ForwardedRequest) -> Result<(), Reply> {
+    async fn route(&mut self, forwarded: ForwardedRequest) -> Result<(), Response> {
         let GetRouteInfoHeader { topic, accept_standard_json_only } = forwarded.frame.header()?;
         let unknown = |_| {
-            Reply::refuse(ResponseCode::ServiceNotAvailable, "no name server answers the proxy")
+            Response::refuse(ResponseCode::ServiceNotAvailable, "no name server answers the proxy")
         };
         let directory = &self.brokers.directory;
         let route = directory.route(&topic, true).await.map_err(unknown)?;
@@ -225,11 +225,11 @@ impl ClientTask {
             fields.set(ABSENT_MASTERS, absent);
         }
         let with_fields =
-            |reply: Reply| if fields.0.is_empty() { reply } else { reply.and_fields(fields) };
+            |reply: Response| if fields.0.is_empty() { reply } else { reply.and_fields(fields) };
 
         let Some(route) = route else {
             let remark = format!("No topic route info in name server for the topic: {topic}");
-            return Err(with_fields(Reply::refuse(ResponseCode::TopicNotExist, remark)));
+            return Err(with_fields(Response::refuse(ResponseCode::TopicNotExist, remark)));
         };
 
         let mut route = TopicRouteData::clone(&route).for_rocketmq_4();
@@ -238,7 +238,7 @@ impl ClientTask {
         addresses.for_each(|address| address.clone_from(&self.address));
         let form =
             if accept_standard_json_only == Some(true) { Form::Strict } else { Form::Compact };
-        let reply = with_fields(Reply::with_body(route.encode_as(form)));
+        let reply = with_fields(Response::with_body(route.encode_as(form)));
 
         if !self.brokers.must_check() {
             return Err(reply);
@@ -254,7 +254,7 @@ impl ClientTask {
 
     /// Forwards a heartbeat or an unregistration to the brokers of the subscribed topics, and to the
     /// brokers in use.
-    async fn pass_to_all(&mut self, forwarded: ForwardedRequest) -> Result<(), Reply> {
+    async fn pass_to_all(&mut self, forwarded: ForwardedRequest) -> Result<(), Response> {
         let directory = &self.brokers.directory;
         let frame = &forwarded.frame;
         let is_heartbeat = frame.request_code() == RequestCode::HeartBeat;
@@ -313,7 +313,7 @@ impl ClientTask {
     }
 
     /// The broker that `request` is for.
-    async fn place(&self, request: &Frame) -> Result<BrokerAddress, Reply> {
+    async fn place(&self, request: &Frame) -> Result<BrokerAddress, Response> {
         let directory = &self.brokers.directory;
         let code = request.request_code();
         let field = |names: &[&str]| {
@@ -362,7 +362,7 @@ impl ClientTask {
         if places.len() > 1 && !is_for_any {
             let remark = "the request names no broker (field bname), and there are several; use a newer \
                           client, or give it the address of a name server";
-            return Err(Reply::refuse(ResponseCode::VersionNotSupported, remark));
+            return Err(Response::refuse(ResponseCode::VersionNotSupported, remark));
         }
         places.into_iter().next().ok_or_else(no_broker)
     }
@@ -377,8 +377,8 @@ struct NamedBroker {
 
 impl Body for NamedBroker {}
 
-fn no_broker() -> Reply {
-    Reply::refuse(
+fn no_broker() -> Response {
+    Response::refuse(
         ResponseCode::ServiceNotAvailable,
         "the name servers of the proxy know no such broker",
     )

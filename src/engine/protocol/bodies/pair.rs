@@ -1,6 +1,6 @@
 //! The JSON bodies that brokers of rmq in controller mode send to their controllers and to each other.
 //!
-//! Controllers check no signatures. A broker therefore takes the addresses in a [`AnnouncementReply`] only as hints
+//! Controllers check no signatures. A broker therefore takes the addresses in a [`AnnouncementResponse`] only as hints
 //! where to send its [`Introduction`], which it signs.
 
 use std::collections::BTreeMap;
@@ -13,7 +13,7 @@ use super::five::controller::Epoch;
 use crate::names::BrokerName;
 use crate::request::ext::FieldList;
 
-/// Request code at a controller: an [`Announcement`], whose response is an [`AnnouncementReply`].
+/// Request code at a controller: an [`Announcement`], whose response is an [`AnnouncementResponse`].
 pub const ANNOUNCE: i32 = 51_150;
 /// Request code at the port of a member: an [`Introduction`], whose response is a [`Welcome`].
 pub const INTRODUCE: i32 = 51_151;
@@ -121,7 +121,7 @@ pub struct Leading {
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct AnnouncementReply {
+pub struct AnnouncementResponse {
     /// The other brokers of the name that are running.
     pub others: Vec<Announcement>,
     /// The witness that the controller keeps for the name.

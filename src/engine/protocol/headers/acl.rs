@@ -36,7 +36,7 @@ header! {
 
 header! {
     /// Response to GET_BROKER_CLUSTER_ACL_INFO (52).
-    AclInfoReply {
+    AclInfoResponseHeader {
         /// Data version of the default file, as JSON text.
         version: String = "version",
         /// JSON object with the data version of each file.

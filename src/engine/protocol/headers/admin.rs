@@ -5,7 +5,7 @@ use crate::request::header_macro::header;
 
 header! {
     /// Response to GET_BROKER_CONFIG (26).
-    GetBrokerConfigReply {
+    GetBrokerConfigResponseHeader {
         /// Data version of the configuration, as JSON text.
         version: String = "version",
     }

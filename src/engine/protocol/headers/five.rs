@@ -7,7 +7,7 @@ use rmq_util::clock::TimestampMs;
 
 header! {
     /// Response to CONTROLLER_GET_METADATA_INFO (1005).
-    ControllersReply {
+    ControllersResponseHeader {
         /// Name of the group of controllers.
         group: Option<String> = "group",
         /// Absent during an election.
@@ -35,7 +35,7 @@ header! {
 
 header! {
     /// Response to CONTROLLER_ELECT_MASTER.
-    ElectMasterReply {
+    ElectMasterResponseHeader {
         master_broker_id: Option<i64> = "masterBrokerId",
         master_address: String = "masterAddress",
         master_epoch: i32 = "masterEpoch",

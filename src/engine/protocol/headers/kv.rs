@@ -28,7 +28,7 @@ header! {
 
 header! {
     /// Response to GET_KV_CONFIG.
-    GetKvConfigReply {
+    GetKvConfigResponseHeader {
         /// The value, if the key exists.
         value: Option<String> = "value",
     }

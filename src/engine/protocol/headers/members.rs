@@ -13,7 +13,7 @@ header! {
 
 header! {
     /// Response to LEADERSHIP_TRANSFER.
-    TransferLeaderReply {
+    TransferLeaderResponseHeader {
         /// The new leader.
         leader: String = "leaderId",
     }
@@ -33,7 +33,7 @@ header! {
 
 header! {
     /// Response to CHANGE_GROUP_MEMBERS.
-    ChangeMembersReply {
+    ChangeMembersResponseHeader {
         /// Whether the change is made. Otherwise the request must be repeated.
         is_done: bool = "isDone",
         /// Number of bytes that a new member still lacks.

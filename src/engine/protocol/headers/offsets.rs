@@ -57,7 +57,7 @@ header! {
 
 header! {
     /// Response to 14, 29, 30 and 31. Apache omits the offset when it rejects the request.
-    OffsetReply {
+    OffsetResponseHeader {
         /// The requested offset.
         offset: Option<QueueOffset> = "offset",
     }
@@ -65,7 +65,7 @@ header! {
 
 header! {
     /// Response to GET_EARLIEST_MSG_STORETIME.
-    EarliestStoreTimeReply {
+    EarliestStoreTimeResponseHeader {
         /// Store time of the queue's first message, -1 when it has none.
         timestamp: TimestampMs = "timestamp",
     }

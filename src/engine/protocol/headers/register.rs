@@ -27,7 +27,7 @@ header! {
 
 header! {
     /// Response to REGISTER_BROKER.
-    RegisterBrokerReply {
+    RegisterBrokerResponseHeader {
         /// Replication address of the master, for a slave.
         ha_server_addr: Option<String> = "haServerAddr",
         /// Address of the master, for a slave.
@@ -51,7 +51,7 @@ header! {
 
 header! {
     /// Response to QUERY_DATA_VERSION.
-    QueryDataVersionReply {
+    QueryDataVersionResponseHeader {
         /// Whether the name server has another version of the broker's topics.
         changed: bool = "changed",
     }
@@ -67,7 +67,7 @@ header! {
 
 header! {
     /// Response to WIPE_WRITE_PERM_OF_BROKER.
-    WipeWritePermReply {
+    WipeWritePermResponseHeader {
         /// Number of topics that changed.
         wipe_topic_count: i32 = "wipeTopicCount",
     }
@@ -75,7 +75,7 @@ header! {
 
 header! {
     /// Response to ADD_WRITE_PERM_OF_BROKER.
-    AddWritePermReply {
+    AddWritePermResponseHeader {
         /// Number of topics that changed.
         add_topic_count: i32 = "addTopicCount",
     }

@@ -15,7 +15,7 @@ use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 use super::{CloseReason, Connection, Ended, Router, Side};
 use crate::dial::other_protocol::OtherProtocol;
 use crate::outbox::Writing;
-use crate::unread::MOST_OF_ONE;
+use crate::unread::MAX_PER_CONNECTION;
 use rmq_protocol::frame::{Frame, FrameError};
 
 /// Smallest read buffer in bytes, for connections with little traffic.
@@ -165,7 +165,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Driver<'_, S> {
         loop {
             // Takes no more data from the outbox while 8 MiB are being written. The outbox has its
             // own limit.
-            if !self.connection.outbox.take(&mut self.writing, MOST_OF_ONE) {
+            if !self.connection.outbox.take(&mut self.writing, MAX_PER_CONNECTION) {
                 return Poll::Ready(Err(CloseReason::AnswersNotTaken));
             }
             let may_write_more = self.poll_write(cx)?;

@@ -30,8 +30,8 @@ use super::dial::other_protocol::OtherProtocol;
 use super::http::HttpService;
 use super::outbox::Outbox;
 use super::socket::{self, SharedStream};
-use super::unread::{MOST_OF_ONE, STEP, Unread};
-use rmq_protocol::frame::{Frame, FrameError, HeaderForm, Reply, Request};
+use super::unread::{MAX_PER_CONNECTION, STEP, Unread};
+use rmq_protocol::frame::{Frame, FrameError, HeaderForm, Request, Response};
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_util::addresses::Ends;
 use rmq_util::text::elapsed_text;
@@ -66,7 +66,7 @@ pub struct NoRequests;
 impl Router for NoRequests {
     fn handle(&self, connection: &Arc<Connection>, frames: &mut Vec<Frame>) {
         for request in frames.drain(..) {
-            connection.reply(&request, &Reply::not_supported(request.code));
+            connection.reply(&request, &Response::not_supported(request.code));
         }
     }
 }
@@ -338,7 +338,7 @@ impl Connection {
     }
 
     /// Sends the response to `request`, unless the request is a one-way request.
-    pub fn reply(&self, request: &Frame, reply: &Reply) {
+    pub fn reply(&self, request: &Frame, reply: &Response) {
         if !request.is_oneway() {
             self.write(|out| reply.encode(request, out));
         }
@@ -463,7 +463,7 @@ impl Connection {
         loop {
             let mut written = pin!(self.written.notified());
             written.as_mut().enable();
-            if self.waiting() < MOST_OF_ONE || self.is_closed() {
+            if self.waiting() < MAX_PER_CONNECTION || self.is_closed() {
                 return;
             }
             written.await;

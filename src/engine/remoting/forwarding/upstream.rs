@@ -18,7 +18,7 @@ use crate::http::{self, HttpStream};
 use crate::limits;
 use crate::limits::memory::Taken;
 use crate::tls::ClientTls;
-use rmq_protocol::frame::{Frame, Reply, Request};
+use rmq_protocol::frame::{Frame, Request, Response};
 use rmq_protocol::names::BrokerName;
 use rmq_protocol::request::codes::RequestCode;
 use rmq_util::tasks::spawn;
@@ -42,7 +42,7 @@ pub fn is_poll(request: &Frame) -> bool {
 }
 
 /// Rejects a `request` of `client` that cannot be forwarded to any broker.
-pub fn refuse(client: &Connection, request: &Frame, refusal: &Reply) {
+pub fn refuse(client: &Connection, request: &Frame, refusal: &Response) {
     // Java clients take any error response to this query to mean that the group has no offset.
     if request.request_code() != RequestCode::QueryConsumerOffset {
         client.reply(request, refusal);
@@ -233,7 +233,7 @@ async fn call_client(client: &Connection, frame: &Frame) -> Option<Vec<u8>> {
 }
 
 /// Converts `frame` into a request that can be forwarded.
-pub fn request_in(frame: &Frame) -> Result<Request, Reply> {
+pub fn request_in(frame: &Frame) -> Result<Request, Response> {
     let code = frame.request_code();
     let language = frame.language;
     Ok(Request {
@@ -249,13 +249,13 @@ pub fn respond_with(
     client: &Arc<Connection>,
     request: &Frame,
     reservation: Taken,
-    call: impl Future<Output = Result<Option<Frame>, Reply>> + Send + 'static,
+    call: impl Future<Output = Result<Option<Frame>, Response>> + Send + 'static,
 ) {
     let counted = usize::from(!is_poll(request));
     client.passed_on.fetch_add(counted, Ordering::AcqRel);
 
     let client = client.clone();
-    let request = request.for_answer();
+    let request = request.for_response();
     spawn(async move {
         match call.await {
             Ok(None) => {}
@@ -268,8 +268,8 @@ pub fn respond_with(
 }
 
 /// Converts the response of another node into the response for the client that sent the request.
-pub fn verbatim(response: &Frame) -> Reply {
-    let mut reply = Reply::with_body(response.body_bytes());
+pub fn verbatim(response: &Frame) -> Response {
+    let mut reply = Response::with_body(response.body_bytes());
     reply.code = response.response_code();
     reply.remark = response.remark.clone().map(Into::into);
     reply.fields = response.fields().to_list().ok().filter(|fields| !fields.0.is_empty());

@@ -37,7 +37,7 @@ use rmq_util::tasks::spawn;
 
 /// Size in bytes of the buffer through which the start of a TLS connection is read. Larger reads
 /// bypass it.
-pub const LOOK: usize = 16;
+pub const PEEK_LEN: usize = 16;
 
 /// A connection without traffic is checked after this time, and closed if the client does not respond.
 const PING_INTERVAL: Duration = Duration::from_secs(40);
@@ -67,12 +67,12 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> HttpStream for S {}
 pub type HttpBody = UnsyncBoxBody<Bytes, Box<dyn Error + Send + Sync>>;
 
 /// A response that is not ready yet.
-pub type Answering = Pin<Box<dyn Future<Output = Response<HttpBody>> + Send>>;
+pub type PendingResponse = Pin<Box<dyn Future<Output = Response<HttpBody>> + Send>>;
 
 /// Handles HTTP requests.
 pub trait HttpService: Send + Sync {
     /// Responds to a request that arrived on `connection`.
-    fn answer(&self, request: Request<Incoming>, connection: Ends) -> Answering;
+    fn answer(&self, request: Request<Incoming>, connection: Ends) -> PendingResponse;
 
     /// Adds the metrics of this service to those of the server whose port it shares.
     fn collect(&self, _metrics: &mut Metrics) {}
@@ -93,7 +93,7 @@ pub fn is_grpc(request: &Request<Incoming>) -> bool {
 }
 
 /// Rejects a gRPC call that has arrived at the port of `server`, which serves none.
-pub fn misdirected_grpc(server: &str) -> Answering {
+pub fn misdirected_grpc(server: &str) -> PendingResponse {
     let status = tonic::Status::unimplemented(format!(
         "this is the port of {server}; set the endpoint to a broker (usually port 10911, see \
          `rmq cluster list`) or a proxy"

@@ -11,12 +11,12 @@ pub const STEP: usize = 1024;
 pub const EXPRESSION_FACTOR: usize = 16;
 
 /// Limits the total memory of the requests that are kept for the same reason.
-pub struct Room(Arc<Semaphore>);
+pub struct MemoryBudget(Arc<Semaphore>);
 
 /// Reserved memory, which is released when this value is dropped.
 pub type Taken = OwnedSemaphorePermit;
 
-impl Room {
+impl MemoryBudget {
     /// Creates a limit of `bytes`.
     pub fn new(bytes: usize) -> Self {
         Self(Arc::new(Semaphore::new(bytes / STEP)))
@@ -31,11 +31,11 @@ impl Room {
 
 #[cfg(test)]
 mod tests {
-    use super::{Room, STEP};
+    use super::{MemoryBudget, STEP};
 
     #[test]
     fn memory_is_reserved_in_steps_and_released() {
-        let room = Room::new(10 * STEP);
+        let room = MemoryBudget::new(10 * STEP);
         let first = room.take(3 * STEP + 1);
         assert!(first.is_some());
         assert!(room.take(7 * STEP).is_none());

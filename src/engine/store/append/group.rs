@@ -31,7 +31,7 @@ pub struct Ticket {
     /// Start of the wait.
     pub since: Instant,
     /// Longest wait; `None` means no limit.
-    pub patience: Option<Duration>,
+    pub timeout: Option<Duration>,
     /// Number of client requests in the group, counted against `max_waiting_requests`; 0 for
     /// messages of the broker itself.
     pub requests: usize,
@@ -42,12 +42,12 @@ pub struct Ticket {
 impl Ticket {
     /// A ticket for messages of the broker itself: no time limit, no client requests.
     pub fn own() -> Self {
-        Self { since: Instant::now(), patience: None, requests: 0, uses_reserve: false }
+        Self { since: Instant::now(), timeout: None, requests: 0, uses_reserve: false }
     }
 
     /// Whether the group has waited too long at `now`.
     pub fn is_overdue(&self, now: Instant) -> bool {
-        self.patience.is_some_and(|timeout| now.saturating_duration_since(self.since) >= timeout)
+        self.timeout.is_some_and(|timeout| now.saturating_duration_since(self.since) >= timeout)
     }
 }
 

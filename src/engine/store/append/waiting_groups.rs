@@ -248,14 +248,14 @@ impl WaitingGroups {
     pub fn take_overdue(&self, now: Instant, all: bool) -> Overdue {
         let mut state = self.state.lock();
         let is_due = |group: &mut Group| {
-            group.ticket.is_overdue(now) || (all && group.ticket.patience.is_some())
+            group.ticket.is_overdue(now) || (all && group.ticket.timeout.is_some())
         };
         let groups: Vec<Group> = state.groups.extract_if(.., is_due).collect();
         state.bytes -= groups.iter().map(|group| group.records.len()).sum::<usize>();
         state.requests -= groups.iter().map(|group| group.ticket.requests).sum::<usize>();
         let ends = state.groups.iter().filter_map(|group| {
             let ticket = &group.ticket;
-            ticket.patience.and_then(|timeout| ticket.since.checked_add(timeout))
+            ticket.timeout.and_then(|timeout| ticket.since.checked_add(timeout))
         });
         Overdue { left: state.requests, next: ends.min(), groups }
     }

@@ -19,7 +19,7 @@ use crate::layout::{self, UNFINISHED};
 use rmq_protocol::names::PhysicalOffset;
 
 /// Maximum number of files that a log can have after its last saved checksum.
-const MOST_UNSAVED: i64 = 64;
+const MAX_UNSAVED: i64 = 64;
 
 /// Bytes copied at once.
 const CHUNK: u64 = 1 << 20;
@@ -76,7 +76,7 @@ pub fn restore_files(
             .join(layout::offset_file_name(base.unsigned_abs()));
         // A file that is far from all known ones comes from another store.
         let is_far = known.first().is_some_and(|known| base < *known)
-            || base - kept_to.0 > MOST_UNSAVED * size as i64;
+            || base - kept_to.0 > MAX_UNSAVED * size as i64;
         if may_be_unmounted || is_far {
             let found =
                 found.range(base..).next().map_or(dirs.home(), |(_, (path, _))| path).to_owned();

@@ -40,9 +40,9 @@ const MANY_DIRTY: usize = 1024;
 const BLANKS_AT_ONCE: usize = 4096;
 
 /// The units of a queue are written when this many bytes of them are in memory.
-const MOST_UNWRITTEN: usize = 4096;
+const MAX_UNWRITTEN: usize = 4096;
 /// Units are written at once when all queues together have this many bytes in memory.
-const MOST_UNWRITTEN_IN_ALL: usize = 16 << 20;
+const MAX_UNWRITTEN_IN_ALL: usize = 16 << 20;
 
 /// The files of all queues.
 pub struct QueueFiles {
@@ -239,8 +239,8 @@ impl QueueFiles {
         let len = run.len();
         let has_file = range.first < range.end && at + len as u64 <= range.end;
         if has_file && self.change_unwritten(queue, |unwritten| unwritten.add(at, run)) {
-            let is_enough = queue.unwritten.lock().len() >= MOST_UNWRITTEN
-                || self.unwritten.load(Ordering::Relaxed) >= MOST_UNWRITTEN_IN_ALL;
+            let is_enough = queue.unwritten.lock().len() >= MAX_UNWRITTEN
+                || self.unwritten.load(Ordering::Relaxed) >= MAX_UNWRITTEN_IN_ALL;
             return if is_enough { self.write_out(queue, range) } else { Ok(()) };
         }
         self.write_out(queue, range)?;

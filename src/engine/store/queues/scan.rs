@@ -25,7 +25,7 @@ const PAGE: usize = 4096;
 const CHUNK: usize = 4 * FIRST_CHUNK;
 
 /// Maximum number of files in a row that are restored. A longer gap comes from a file with a wrong name.
-const MOST_MISSING: u64 = 10_000;
+const MAX_MISSING: u64 = 10_000;
 
 /// Result of a scan. Positions are in bytes, counted over all files of the queue.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -167,7 +167,7 @@ impl<'a> QueueScan<'a> {
             if let Some(scratch) = self.restores
                 && entry.len <= self.file_size
                 && (entry.len < self.file_size || *end < base)
-                && (base - *end) / self.file_size <= MOST_MISSING
+                && (base - *end) / self.file_size <= MAX_MISSING
             {
                 drop_torn_unit(self.disk, &path, entry.len)?;
                 for path in

@@ -126,9 +126,9 @@ pub struct ReadResult {
 }
 
 /// Maximum number of bytes of the log that are loaded in advance for one reader.
-const MOST_AHEAD: i64 = 4 << 20;
+const MAX_AHEAD: i64 = 4 << 20;
 /// Maximum number of bytes for which the system is asked at once whether they are in memory.
-const MOST_LOOKED_AT: usize = 512 << 10;
+const MAX_LOOKED_AT: usize = 512 << 10;
 
 impl ReadResult {
     /// The result for a queue that does not exist.
@@ -163,8 +163,8 @@ pub fn next_to_load(log: &CommitLog, result: &ReadResult) -> Option<Range<Physic
     let records = physical_range(result)?;
     // Between rare messages, most data belongs to other queues.
     let span =
-        Some(records.end.since(records.start)).filter(|span| (0..MOST_AHEAD).contains(span))?;
-    let ahead = (span * 16).min(MOST_AHEAD);
+        Some(records.end.since(records.start)).filter(|span| (0..MAX_AHEAD).contains(span))?;
+    let ahead = (span * 16).min(MAX_AHEAD);
     let middle = records.end.plus(ahead / 2);
     let is_missing = middle < log.written() && log.loaded_until(middle, 1) == middle;
     if is_missing { Some(records.end..records.end.plus(ahead).min(log.written())) } else { None }
@@ -175,7 +175,7 @@ pub fn next_to_load(log: &CommitLog, result: &ReadResult) -> Option<Range<Physic
 pub fn is_loaded(log: &CommitLog, result: &ReadResult) -> bool {
     physical_range(result).is_none_or(|records| {
         let len = usize::try_from(records.end.since(records.start)).unwrap_or(0);
-        log.loaded_until(records.start, len.min(MOST_LOOKED_AT)) == records.end
+        log.loaded_until(records.start, len.min(MAX_LOOKED_AT)) == records.end
     })
 }
 

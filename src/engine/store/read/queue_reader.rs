@@ -3,7 +3,7 @@
 //! Invariant: a read moves past an offset only if it has checked the record, if the filter rejects the
 //! message, or if the message is lost or cleaned. Anything else is an [`Obstacle`].
 
-use super::{MOST_LOOKED_AT, ReadLimits, ReadResult, ReadStatus, Wanted};
+use super::{MAX_LOOKED_AT, ReadLimits, ReadResult, ReadStatus, Wanted};
 use crate::config::StoreConfig;
 use crate::dispatch::dispatcher::tags_code_of;
 use crate::error::StoreError;
@@ -280,7 +280,7 @@ impl ReadProgress<'_> {
         let end = unit.physical_offset.plus(unit.size.into());
         if end > self.loaded_to {
             let needed = self.needed_to.max(end).since(unit.physical_offset);
-            let looked_at = usize::try_from(needed).unwrap_or(0).min(MOST_LOOKED_AT);
+            let looked_at = usize::try_from(needed).unwrap_or(0).min(MAX_LOOKED_AT);
             self.loaded_to = log.loaded_until(unit.physical_offset, looked_at);
         }
         end <= self.loaded_to

@@ -18,7 +18,7 @@ use rmq_protocol::names::{PhysicalOffset, QueueId, QueueOffset};
 const FORMAT: u32 = 1;
 
 /// Maximum number of runs with their place. Further lost messages are only counted and logged.
-const MOST_RUNS: usize = 1000;
+const MAX_RUNS: usize = 1000;
 
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -48,7 +48,7 @@ impl HealthState {
         if self.lost.iter().any(|run| run.contains(at, place)) {
             return false;
         }
-        let is_full = self.lost.len() >= MOST_RUNS;
+        let is_full = self.lost.len() >= MAX_RUNS;
         let continues = |run: &&mut LostRun| {
             let is_next = run.distance_to(place) == Some(run.count);
             let is_overflow_run = is_full && run.place.is_none();

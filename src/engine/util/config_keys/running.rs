@@ -29,7 +29,7 @@ pub struct RunningConfig<C> {
 pub type Current<C> = Guard<Arc<C>>;
 
 /// A change that is prepared, but not yet in use. Other changes wait until it is dropped.
-pub struct Change<'c, C> {
+pub struct PendingConfig<'c, C> {
     /// The configuration in use after the change.
     pub current: C,
     /// The configuration at the next start.
@@ -128,9 +128,9 @@ impl<C: Clone> RunningConfig<C> {
         given: &[Property],
         keys: &'static [Key],
         set: fn(&mut C, &str, &str) -> Result<(), SetError>,
-    ) -> Result<Change<'_, C>, SetError> {
+    ) -> Result<PendingConfig<'_, C>, SetError> {
         let locked = self.next_start.lock();
-        let mut change = Change {
+        let mut change = PendingConfig {
             current: C::clone(&self.current()),
             next_start: locked.clone(),
             keys: ChangedKeys::default(),
@@ -163,7 +163,7 @@ impl<C: Clone> RunningConfig<C> {
     }
 }
 
-impl<C> Change<'_, C> {
+impl<C> PendingConfig<'_, C> {
     /// The configuration at the next start without this change.
     pub fn earlier_next_start(&self) -> &C {
         &self.locked

@@ -9,7 +9,7 @@ use rand::{RngExt, SeedableRng, rngs::StdRng};
 use rmq_broker::Broker;
 use rmq_protocol::frame::{Frame, Request};
 use rmq_protocol::headers::messages::pop::{
-    ChangeInvisibleTimeReply, PopMessageHeader, PopMessageReply,
+    ChangeInvisibleTimeResponseHeader, PopMessageHeader, PopMessageResponseHeader,
 };
 use rmq_protocol::message::received::{ReceivedMessage, decode_records};
 use rmq_protocol::names::QueueId;
@@ -226,7 +226,7 @@ impl Clients {
         &self,
         client: &Client,
         (master, asked): (Tenure, Instant),
-        (reply, message): (&PopMessageReply, &ReceivedMessage),
+        (reply, message): (&PopMessageResponseHeader, &ReceivedMessage),
         renews: bool,
     ) -> Result<(), Finding> {
         let number = self.ledger.lock().received(message)?;
@@ -254,7 +254,7 @@ impl Clients {
             let Some(answer) = self.confirmed(client, master.node, &renewal).await else {
                 return Ok(());
             };
-            let renewed: ChangeInvisibleTimeReply = answer.header().unwrap();
+            let renewed: ChangeInvisibleTimeResponseHeader = answer.header().unwrap();
             handle.pop_time = renewed.pop_time;
             handle.invisible_ms = renewed.invisible_time;
             hide(Some(longer));

@@ -15,10 +15,12 @@ use rmq_protocol::bodies::stats::ConsumeStats;
 use rmq_protocol::frame::{Frame, Request};
 use rmq_protocol::grpc::shared::Code;
 use rmq_protocol::headers::groups::{DeleteSubscriptionGroupHeader, GetConsumeStatsHeader};
-use rmq_protocol::headers::messages::pop::{AckMessageHeader, PopMessageHeader, PopMessageReply};
-use rmq_protocol::headers::messages::pull::{PullMessageHeader, PullMessageReply};
+use rmq_protocol::headers::messages::pop::{
+    AckMessageHeader, PopMessageHeader, PopMessageResponseHeader,
+};
+use rmq_protocol::headers::messages::pull::{PullMessageHeader, PullMessageResponseHeader};
 use rmq_protocol::headers::messages::recall::RecallMessageHeader;
-use rmq_protocol::headers::messages::send::{SendMessageHeader, SendMessageReply};
+use rmq_protocol::headers::messages::send::{SendMessageHeader, SendMessageResponseHeader};
 use rmq_protocol::headers::messages::transaction::EndTransactionHeader;
 use rmq_protocol::headers::offsets::{ResetOffsetHeader, UpdateConsumerOffsetHeader};
 use rmq_protocol::headers::topics::{TopicHeader, UpdateTopicHeader};
@@ -525,7 +527,7 @@ impl History {
         match self.confirmed(request.with_body(body)).await {
             Ok(answer) => {
                 message.fate = fate;
-                let reply: SendMessageReply = answer.header().unwrap();
+                let reply: SendMessageResponseHeader = answer.header().unwrap();
                 let end = EndTransactionHeader {
                     producer_group: "P".into(),
                     tran_state_table_offset: reply.queue_offset,
@@ -643,7 +645,7 @@ impl History {
         {
             return Err(format!("refused with code {}: {:?}", answer.code, answer.remark));
         }
-        let reply: PopMessageReply = answer.header().unwrap();
+        let reply: PopMessageResponseHeader = answer.header().unwrap();
         let messages = decode_records(answer.body_bytes()).0;
         let numbers: Vec<usize> = messages.iter().map(number_of).collect();
         let now = self.clock.passed();
@@ -696,7 +698,7 @@ impl History {
         };
         let answer =
             self.machine.peer.call(Request::with_header(RequestCode::PullMessage, &header)).await;
-        let commit_offset = answer.header::<PullMessageReply>().unwrap().next_begin_offset;
+        let commit_offset = answer.header::<PullMessageResponseHeader>().unwrap().next_begin_offset;
         let numbers: Vec<_> = decode_records(answer.body_bytes()).0.iter().map(number_of).collect();
         self.expected.pulled(topic, queue_id, &numbers);
         let consumer_group = group.as_str().into();

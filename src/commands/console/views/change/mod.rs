@@ -8,7 +8,7 @@ use maud::{Markup, html};
 
 use self::outcome::outcome;
 use crate::data::cache::CommandOutput;
-use crate::data::page::Change;
+use crate::data::page::ChangeCommand;
 use crate::data::sources::{BROKERS, PROGRESS};
 use crate::data::template::{Gap, ZONE, gaps, typed};
 use crate::scene::Scene;
@@ -33,7 +33,7 @@ pub enum Stage {
     },
 }
 
-pub fn page(s: &Scene, change: &'static Change, stage: &Stage) -> Markup {
+pub fn page(s: &Scene, change: &'static ChangeCommand, stage: &Stage) -> Markup {
     let content = match stage {
         Stage::Form(proposals) => form(s, change, proposals),
         Stage::Preview { words, effect } => preview(s, change, words, effect.as_ref()),
@@ -54,14 +54,14 @@ pub fn page(s: &Scene, change: &'static Change, stage: &Stage) -> Markup {
 }
 
 /// The gaps that a form asks for.
-fn form_gaps<'c>(s: &'c Scene, change: &Change) -> impl Iterator<Item = Gap> + use<'c> {
+fn form_gaps<'c>(s: &'c Scene, change: &ChangeCommand) -> impl Iterator<Item = Gap> + use<'c> {
     let path = &s.values.path;
     gaps(change.command).filter(|gap| {
         gap.flag_if_filled.is_none() && gap.name != "proto" && !path.contains_key(gap.name)
     })
 }
 
-fn form(s: &Scene, change: &'static Change, proposals: &BTreeMap<String, String>) -> Markup {
+fn form(s: &Scene, change: &'static ChangeCommand, proposals: &BTreeMap<String, String>) -> Markup {
     html! {
         form.fields data-dialog method="post" action=(s.path()) {
             input type="hidden" name="change" value=(s.get("change"));
@@ -177,7 +177,7 @@ fn field(s: &Scene, gap: Gap, value: &str) -> Markup {
 /// `effect` is `None` if the command has no dry run and its checks have passed.
 fn preview(
     s: &Scene,
-    change: &'static Change,
+    change: &'static ChangeCommand,
     words: &[String],
     effect: Option<&CommandOutput>,
 ) -> Markup {
@@ -213,7 +213,7 @@ fn preview(
     }
 }
 
-fn done(s: &Scene, change: &Change, words: &[String], output: &CommandOutput) -> Markup {
+fn done(s: &Scene, change: &ChangeCommand, words: &[String], output: &CommandOutput) -> Markup {
     // After a deletion, the page of the subject would be a 404, so "Close" leads to the parent page.
     let parent = if output.error.is_none() { change.parent } else { None };
     html! {

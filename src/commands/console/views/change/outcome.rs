@@ -15,17 +15,17 @@ use rmq_messages::message_view::MessageView;
 use rmq_messages::send_view::SendView;
 use rmq_util::text::escaping::one_line;
 
-const MOST_ROWS: usize = 12;
+const MAX_ROWS: usize = 12;
 
 pub fn outcome(s: &Scene, output: &CommandOutput) -> Markup {
     let rows = output.get::<Vec<AnyRow>>().map_or(&[][..], Vec::as_slice);
-    let [shown, total] = [MOST_ROWS, rows.len()].map(|number| count(number as i64));
+    let [shown, total] = [MAX_ROWS, rows.len()].map(|number| count(number as i64));
     html! {
         @if let Some(error) = &output.error { div role="alert" { (problem(s, error)) } }
         (notes(s, &output.notes))
         @if rows.iter().any(|row| row.is::<SendView>() || row.is::<MessageView>()) { p { strong { (s.fill("Messages: {0}", &[&total])) } } }
         (part(s, rows, servers)) (part(s, rows, moves)) (part(s, rows, sent)) (part(s, rows, messages)) (part(s, rows, held))
-        @if rows.len() > MOST_ROWS { p.dim { (s.fill("The first {0} of {1} are shown.", &[&shown, &total])) } }
+        @if rows.len() > MAX_ROWS { p.dim { (s.fill("The first {0} of {1} are shown.", &[&shown, &total])) } }
     }
 }
 
@@ -50,7 +50,7 @@ fn servers(s: &Scene, rows: Vec<&ChangeRow>) -> Markup {
         .column("Before", |row| s.translate(row.before.as_deref().unwrap_or(DASH)))
         .column("After", |row| s.translate(row.after.as_deref().unwrap_or(DASH)))
         .column("Result", |row| result(s, row.result, row.error.as_deref()))
-        .top(MOST_ROWS)
+        .top(MAX_ROWS)
 }
 
 fn moves(s: &Scene, rows: Vec<&OffsetMove>) -> Markup {
@@ -66,7 +66,7 @@ fn moves(s: &Scene, rows: Vec<&OffsetMove>) -> Markup {
         .count("Before", "before", |row| Some(row.before?.0))
         .count("After", "after", |row| Some(row.after?.0))
         .column("Result", |row| result(s, row.result, row.error.as_deref()));
-    html! { p { strong { (sums) } } (table.top(MOST_ROWS)) }
+    html! { p { strong { (sums) } } (table.top(MAX_ROWS)) }
 }
 
 fn sent(s: &Scene, rows: Vec<&SendView>) -> Markup {
@@ -76,7 +76,7 @@ fn sent(s: &Scene, rows: Vec<&SendView>) -> Markup {
         .column("Message id", id)
         .column("Queue", |row| format!("{} / {}", row.broker_name, row.queue_id))
         .column("Result", |row| row.send_status)
-        .top(MOST_ROWS)
+        .top(MAX_ROWS)
 }
 
 fn messages(s: &Scene, rows: Vec<&MessageView>) -> Markup {
@@ -86,7 +86,7 @@ fn messages(s: &Scene, rows: Vec<&MessageView>) -> Markup {
         .column("Keys", |row| one_line(&row.keys.join(", ")).into_owned())
         .text("Tag", "tag", |row| row.tag.as_deref().unwrap_or(DASH))
         .column("Body", |row| html! { code { (one_line(&start(row))) } })
-        .top(MOST_ROWS)
+        .top(MAX_ROWS)
 }
 
 fn held(s: &Scene, rows: Vec<&Holding>) -> Markup {
@@ -101,5 +101,5 @@ fn held(s: &Scene, rows: Vec<&Holding>) -> Markup {
         .text("Group", "group", |row| row.group.as_deref().unwrap_or(DASH))
         .text("Topic", "topic", |row| row.topic.as_deref().unwrap_or(DASH))
         .count("Messages", "messages", |row| row.messages)
-        .top(MOST_ROWS)
+        .top(MAX_ROWS)
 }

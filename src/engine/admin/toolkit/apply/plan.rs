@@ -59,7 +59,7 @@ pub struct Difference {
 }
 
 /// A difference, and the requests that remove it.
-pub struct Change {
+pub struct Correction {
     pub difference: Difference,
     /// Whether queues become unreadable, with the messages in them.
     pub strands_messages: bool,
@@ -87,7 +87,7 @@ enum Step {
 #[derive(Default)]
 pub struct Plan {
     /// In the order in which they are made.
-    pub changes: Vec<Change>,
+    pub changes: Vec<Correction>,
     /// Differences that are left as they are.
     pub warnings: Vec<String>,
     pub stranding: Stranding,
@@ -112,13 +112,13 @@ impl Comparison<'_> {
         name: &str,
         settings: Vec<String>,
         step: Step,
-    ) -> &mut Change {
+    ) -> &mut Correction {
         let broker_name = self.broker.map(|broker| broker.name.to_string());
         let difference =
             Difference { action, kind: self.kind, name: name.to_owned(), broker_name, settings };
         let address = self.broker.map(|broker| broker.address.clone()).unwrap_or_default();
         let at = self.plan.changes.len();
-        self.plan.changes.push(Change { difference, strands_messages: false, address, step });
+        self.plan.changes.push(Correction { difference, strands_messages: false, address, step });
         &mut self.plan.changes[at]
     }
 
@@ -131,7 +131,7 @@ impl Comparison<'_> {
         new: &T,
         has_new_secret: bool,
         step: Step,
-    ) -> Option<&mut Change> {
+    ) -> Option<&mut Correction> {
         let before = keys(old.unwrap_or(&T::default()));
         let differing = keys(new).into_iter().filter(|(key, value)| before.get(key) != Some(value));
         let mut settings: Vec<String> = differing
@@ -593,7 +593,7 @@ fn share(total: &Topic, old: Option<&TopicConfig>, olds: &[Option<&TopicConfig>]
     topic.on("")
 }
 
-impl Change {
+impl Correction {
     /// Sends the change. Returns the failure of the first server that did not accept it. The caller reads all
     /// changes back at once, with a second plan.
     pub async fn make(&self, admin: &Admin) -> Option<Failure> {

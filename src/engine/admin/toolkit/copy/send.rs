@@ -7,7 +7,7 @@ use super::names::Names;
 use crate::toolkit::transfer::cluster_handle::{ClusterHandle, PRODUCER_GROUP};
 use rmq_client::error::{ClientError, Result, unreadable};
 use rmq_protocol::frame::Request;
-use rmq_protocol::headers::messages::send::{SendMessageHeader, SendMessageReply};
+use rmq_protocol::headers::messages::send::{SendMessageHeader, SendMessageResponseHeader};
 use rmq_protocol::message::batch::BatchBody;
 use rmq_protocol::message::properties::{RESENT_TO, properties, property, push_property};
 use rmq_protocol::message::record::Record;
@@ -155,7 +155,7 @@ pub(crate) async fn send(
         | ResponseCode::FlushDiskTimeout
         | ResponseCode::FlushSlaveTimeout
         | ResponseCode::SlaveNotAvailable => {
-            let header: SendMessageReply =
+            let header: SendMessageResponseHeader =
                 response.header().map_err(unreadable(request.code, address))?;
             Ok(header.queue_offset)
         }

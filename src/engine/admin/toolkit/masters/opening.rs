@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use super::consumers::{NewQueues, Subscribers, are_members_known};
 use super::object::{Kind, Object};
-use super::plan::{Change, MissingModes, Part, Plan, listed};
+use super::plan::{MissingModes, ObjectChange, Part, Plan, listed};
 use super::{Master, Masters};
 use crate::Admin;
 use crate::servers::outcome::Failure;
@@ -238,7 +238,7 @@ impl Opening<'_> {
                 self.failures[topic.row] = Some(Failure::because("it was deleted meanwhile"));
                 continue;
             };
-            changes.push(Change {
+            changes.push(ObjectChange {
                 subject: Kind::Topic.named(&topic.name),
                 old: Some(Object::Topic(old.clone())),
                 new: Some(Object::Topic(TopicConfig {

@@ -28,13 +28,13 @@ pub struct Plan {
 pub(super) struct Part {
     pub(super) master: BrokerAt,
     pub(super) copies: Vec<BrokerAt>,
-    pub(super) changes: Vec<Change>,
+    pub(super) changes: Vec<ObjectChange>,
     /// Whether the master stops joining by itself after these changes.
     pub(super) ends_join: bool,
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct Change {
+pub(super) struct ObjectChange {
     pub(super) subject: Subject,
     pub(super) old: Option<Object>,
     /// `None` for a deletion.
@@ -106,7 +106,7 @@ impl<'m> Draft<'m> {
         for subject in modes.keys() {
             self.wanted.entry(subject.clone()).or_insert_with(|| master.get(subject).cloned());
         }
-        let changes = self.wanted.into_iter().map(|(subject, new)| Change {
+        let changes = self.wanted.into_iter().map(|(subject, new)| ObjectChange {
             old: master.get(&subject).cloned(),
             new,
             starts: starts.remove(&subject).unwrap_or_default(),
@@ -204,7 +204,7 @@ impl<'m> Draft<'m> {
     }
 }
 
-impl Change {
+impl ObjectChange {
     pub(super) fn changes_settings(&self) -> bool {
         match (&self.old, &self.new) {
             (Some(old), Some(new)) => !old.is_like(new),

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use super::Master;
 use super::object::{Kind, Object};
-use super::plan::{Change, Part, Plan};
+use super::plan::{ObjectChange, Part, Plan};
 use crate::Admin;
 use crate::access::users::UserChange;
 use crate::access::{account_change, account_deletion, white_list_change};
@@ -133,7 +133,7 @@ impl PartExecution<'_> {
         Ok(())
     }
 
-    async fn put_rights(&self, change: &Change) -> Option<Failure> {
+    async fn put_rights(&self, change: &ObjectChange) -> Option<Failure> {
         let mut nodes = vec![&self.part.master];
         // Only users and limits are replicated.
         if matches!(change.subject.kind, Kind::Account | Kind::WhiteList) {
@@ -222,7 +222,9 @@ impl PartExecution<'_> {
         let mut now = Master::empty(self.part.master.clone());
         now.read_catalog(self.admin).await?;
         for at in positions {
-            let Change { subject, new: Some(new), .. } = &self.part.changes[at] else { continue };
+            let ObjectChange { subject, new: Some(new), .. } = &self.part.changes[at] else {
+                continue;
+            };
             let lost = match now.get(subject) {
                 Some(stored) if stored.is_like(new) => continue,
                 Some(stored) => stored.differences(new).join(", "),
@@ -236,7 +238,7 @@ impl PartExecution<'_> {
 
 /// The requests for a change of an account, the white list, a user or the limits of an account.
 /// Empty for other changes.
-fn rights_requests(Change { subject, old, new, .. }: &Change) -> Vec<Request> {
+fn rights_requests(ObjectChange { subject, old, new, .. }: &ObjectChange) -> Vec<Request> {
     let name = &subject.name;
     match (new, old) {
         (Some(Object::Account(account)), _) => {
@@ -272,7 +274,7 @@ fn topic_of(object: Option<&Object>) -> Option<&TopicConfig> {
 }
 
 /// The group as a request has it: with changes of attributes.
-fn group_update(change: &Change) -> Option<SubscriptionGroupConfig> {
+fn group_update(change: &ObjectChange) -> Option<SubscriptionGroupConfig> {
     let new = group_of(change.new.as_ref())?;
     let SubscriptionGroupConfig { attributes, group_retry_policy, .. } =
         Group::of(new).config(&change.subject.name, group_of(change.old.as_ref()));
@@ -280,7 +282,7 @@ fn group_update(change: &Change) -> Option<SubscriptionGroupConfig> {
 }
 
 /// The requests for the topics that a group must not read.
-fn prohibitions(change: &Change) -> Vec<Request> {
+fn prohibitions(change: &ObjectChange) -> Vec<Request> {
     let Some(new) = group_of(change.new.as_ref()) else { return Vec::new() };
     let old = group_of(change.old.as_ref()).cloned().unwrap_or_default();
     let group = &new.group_name;
@@ -294,7 +296,7 @@ fn prohibitions(change: &Change) -> Vec<Request> {
 }
 
 /// The requests for the topics that a group receives by POP. Brokers accept them only for topics that exist.
-fn receive_modes(change: &Change) -> Vec<Request> {
+fn receive_modes(change: &ObjectChange) -> Vec<Request> {
     let Some(new) = group_of(change.new.as_ref()) else { return Vec::new() };
     let old = group_of(change.old.as_ref()).cloned().unwrap_or_default();
     let group = &new.group_name;
@@ -309,7 +311,7 @@ fn receive_modes(change: &Change) -> Vec<Request> {
 }
 
 /// The topic as a request has it. `None` if only offsets are added.
-fn topic_update(change: &Change) -> Option<AddedTopic> {
+fn topic_update(change: &ObjectChange) -> Option<AddedTopic> {
     let new = topic_of(change.new.as_ref())?;
     if !change.changes_settings() {
         return None;
@@ -323,7 +325,7 @@ pub(in crate::toolkit) fn add_topics(body: &AddedTopics) -> Request {
     Request::of(RequestCode::AddTopics).with_body(body.encode())
 }
 
-fn topic_list<'c>(changes: impl Iterator<Item = &'c Change>) -> Request {
+fn topic_list<'c>(changes: impl Iterator<Item = &'c ObjectChange>) -> Request {
     let mut body = AddedTopics::default();
     for change in changes {
         body.topics.extend(topic_update(change));
@@ -341,7 +343,7 @@ fn topic_list<'c>(changes: impl Iterator<Item = &'c Change>) -> Request {
 
 /// For a broker without ADD_TOPICS. It accepts offsets only in a topic that exists, so a new topic is
 /// read-only until its groups have theirs. A consumer moves from offset 0 to the first message.
-fn topic_steps(master: &BrokerAt, change: &Change) -> Vec<Request> {
+fn topic_steps(master: &BrokerAt, change: &ObjectChange) -> Vec<Request> {
     let mut offsets = Vec::new();
     for (group, ids) in &change.starts {
         offsets.extend(ids.iter().map(|id| {

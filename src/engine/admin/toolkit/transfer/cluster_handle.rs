@@ -16,7 +16,7 @@ use rmq_client::session::abilities::Abilities;
 use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::route::BrokerData;
 use rmq_protocol::frame::{Frame, Request};
-use rmq_protocol::headers::offsets::{OffsetReply, TopicQueueHeader};
+use rmq_protocol::headers::offsets::{OffsetResponseHeader, TopicQueueHeader};
 use rmq_protocol::names::{BrokerName, ClusterName, MessageQueue, QueueOffset};
 use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
@@ -263,7 +263,7 @@ impl ClusterHandle {
         let request_offset = async |code| {
             let response =
                 self.ask(&queue.broker_name, &Request::with_header(code, &header)).await?;
-            let offsets: OffsetReply =
+            let offsets: OffsetResponseHeader =
                 response.header().map_err(unreadable(code, &queue.broker_name))?;
             Ok::<_, ClientError>(offsets.offset.unwrap_or_default().max(QueueOffset(0)))
         };

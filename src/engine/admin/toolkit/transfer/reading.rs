@@ -16,7 +16,7 @@ use rmq_client::session::read_ahead::{PulledPart, ReadAhead};
 use rmq_client::session::requests::for_broker;
 use rmq_protocol::bodies::groups::heartbeat::EXPRESSION_TAG;
 use rmq_protocol::frame::Request;
-use rmq_protocol::headers::messages::pull::{PullMessageHeader, PullMessageReply};
+use rmq_protocol::headers::messages::pull::{PullMessageHeader, PullMessageResponseHeader};
 use rmq_protocol::message::properties::{property, property_value};
 use rmq_protocol::message::record::{Record, RecordError};
 use rmq_protocol::message::sys_flag;
@@ -207,7 +207,8 @@ impl ClusterHandle {
             }
 
             refuse_packed_batches(&response, &address)?;
-            let reply: PullMessageReply = response.header().map_err(unreadable(code, &address))?;
+            let reply: PullMessageResponseHeader =
+                response.header().map_err(unreadable(code, &address))?;
             let part = PulledPart { from, reply, records: response.body_bytes() };
             check_records(&part.records)
                 .map_err(|error| ClientError::bad_response(code, &address, error))?;

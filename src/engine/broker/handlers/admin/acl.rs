@@ -11,9 +11,10 @@ use crate::handlers::failover::settings::confirm;
 use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::acl::{ACCESS_CONTROL_OFF, PlainAccessConfig};
 use rmq_protocol::bodies::data_version::DataVersion;
-use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::frame::{Frame, Response};
 use rmq_protocol::headers::acl::{
-    AclInfoReply, DeleteAclConfigHeader, UpdateAclConfigHeader, UpdateGlobalWhiteAddrsHeader,
+    AclInfoResponseHeader, DeleteAclConfigHeader, UpdateAclConfigHeader,
+    UpdateGlobalWhiteAddrsHeader,
 };
 use rmq_protocol::names::{BrokerName, ClusterName};
 use rmq_protocol::request::ext::FieldList;
@@ -33,20 +34,20 @@ fn apply_change(
     failed: ResponseCode,
     not_found: String,
     change: impl FnOnce(&Acl) -> Result<(), EditError>,
-) -> Result<Reply, Reply> {
+) -> Result<Response, Response> {
     change(acl_of(&broker.acl, failed)?).map_err(|error| match error {
-        EditError::NotFound => Reply::refuse(failed, not_found),
-        error => Reply::refuse(failed, error.to_string()),
+        EditError::NotFound => Response::refuse(failed, not_found),
+        error => Response::refuse(failed, error.to_string()),
     })?;
     confirm(broker)?;
-    Ok(Reply::success())
+    Ok(Response::success())
 }
 
 /// Access control, or the refusal with `code` if it is off.
-fn acl_of(acl: &Option<Arc<Acl>>, code: ResponseCode) -> Result<&Acl, Reply> {
+fn acl_of(acl: &Option<Arc<Acl>>, code: ResponseCode) -> Result<&Acl, Response> {
     acl.as_deref()
         .filter(|acl| acl.has_accounts())
-        .ok_or_else(|| Reply::refuse(code, ACCESS_CONTROL_OFF))
+        .ok_or_else(|| Response::refuse(code, ACCESS_CONTROL_OFF))
 }
 
 /// UPDATE_AND_CREATE_ACL_CONFIG (50).
@@ -54,7 +55,7 @@ pub fn update(
     broker: &Broker,
     connection: &Arc<Connection>,
     request: &Frame,
-) -> Result<Reply, Reply> {
+) -> Result<Response, Response> {
     let header: UpdateAclConfigHeader = request.header()?;
     let name = header.access_key.clone();
     let account = PlainAccessConfig {
@@ -80,7 +81,7 @@ pub fn delete(
     broker: &Broker,
     connection: &Arc<Connection>,
     request: &Frame,
-) -> Result<Reply, Reply> {
+) -> Result<Response, Response> {
     let DeleteAclConfigHeader { access_key: name } = request.header()?;
     tracing::info!(account = name, peer = %connection.peer(), "an account is deleted");
     let remark =
@@ -99,7 +100,7 @@ pub fn set_white_list(
     broker: &Broker,
     connection: &Arc<Connection>,
     request: &Frame,
-) -> Result<Reply, Reply> {
+) -> Result<Response, Response> {
     let header: UpdateGlobalWhiteAddrsHeader = request.header()?;
     let addresses = header.global_white_addrs;
     tracing::info!(addresses, peer = %connection.peer(), "the white list is changed");
@@ -111,12 +112,12 @@ pub fn set_white_list(
 }
 
 /// GET_BROKER_CLUSTER_ACL_INFO (52): versions of the access control files.
-pub fn versions(broker: &Broker, _: &Arc<Connection>, _: &Frame) -> Result<Reply, Reply> {
+pub fn versions(broker: &Broker, _: &Arc<Connection>, _: &Frame) -> Result<Response, Response> {
     let (version, files) = acl_of(&broker.acl, ResponseCode::SystemError)?.versions();
     let files: BTreeMap<String, DataVersion> =
         files.into_iter().map(|(path, version)| (path.display().to_string(), version)).collect();
     let config = broker.config();
-    Ok(Reply::with_header(&AclInfoReply {
+    Ok(Response::with_header(&AclInfoResponseHeader {
         version: String::from_utf8_lossy(&version.encode()).into_owned(),
         all_acl_file_version: serde_json::to_string(&files).ok(),
         broker_name: BrokerName::from(config.broker_name.as_str()),
@@ -126,7 +127,7 @@ pub fn versions(broker: &Broker, _: &Arc<Connection>, _: &Frame) -> Result<Reply
 }
 
 /// GET_BROKER_CLUSTER_ACL_CONFIG (54): all accounts and white lists. The response contains secrets.
-pub fn all(broker: &Broker, _: &Arc<Connection>, _: &Frame) -> Result<Reply, Reply> {
+pub fn all(broker: &Broker, _: &Arc<Connection>, _: &Frame) -> Result<Response, Response> {
     let accounts = acl_of(&broker.acl, ResponseCode::SystemError)?.config();
-    Ok(Reply::with_body(accounts.encode()).and_fields(FieldList::default()))
+    Ok(Response::with_body(accounts.encode()).and_fields(FieldList::default()))
 }

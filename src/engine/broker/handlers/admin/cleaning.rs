@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::Broker;
 use crate::operations::{lifecycle, light};
-use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::frame::{Frame, Response};
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_remoting::connection::Connection;
 use rmq_store::StoreError;
@@ -15,19 +15,19 @@ pub fn expired_queues(
     broker: &Broker,
     connection: &Arc<Connection>,
     _: &Frame,
-) -> Result<Reply, Reply> {
+) -> Result<Response, Response> {
     let queues = broker.store.remove_expired_queues().map_err(refused)?;
     if !broker.config().is_slave() {
         light::plain::remove_expired(broker).map_err(refused)?;
     }
     tracing::info!(queues, from = %connection.peer(), "expired queues removed");
-    Ok(Reply::success())
+    Ok(Response::success())
 }
 
 /// The response if the store failed. Clients get the error without paths; the log has the full error.
-fn refused(error: StoreError) -> Reply {
+fn refused(error: StoreError) -> Response {
     tracing::error!(%error, "removing queues");
-    Reply::refuse(ResponseCode::SystemError, error.without_paths())
+    Response::refuse(ResponseCode::SystemError, error.without_paths())
 }
 
 /// CLEAN_UNUSED_TOPIC (316): deletes the queues of topics that this broker does not know.
@@ -35,10 +35,10 @@ pub fn unused_topics(
     broker: &Broker,
     connection: &Arc<Connection>,
     _: &Frame,
-) -> Result<Reply, Reply> {
+) -> Result<Response, Response> {
     if broker.topics.table().file.is_lost() {
         let remark = "the broker has lost topics.json, so it does not know which topics are unused";
-        return Err(Reply::refuse(ResponseCode::ServiceNotAvailable, remark));
+        return Err(Response::refuse(ResponseCode::ServiceNotAvailable, remark));
     }
 
     // The queues are listed before the settings are checked. A topic gets its settings before its
@@ -56,7 +56,7 @@ pub fn unused_topics(
         unused.push(name);
     }
     if unused.is_empty() {
-        return Ok(Reply::success());
+        return Ok(Response::success());
     }
 
     // The offsets are removed and saved before the queues are deleted, so that a crash leaves no
@@ -67,13 +67,13 @@ pub fn unused_topics(
     if broker.config().auto_delete_unused_stats {
         unused.iter().for_each(|topic| broker.stats.forget_topic(topic));
     }
-    Ok(Reply::success())
+    Ok(Response::success())
 }
 
 /// DELETE_EXPIRED_COMMITLOG (329): starts cleaning now, and allows it at any hour. As in Apache,
 /// the response does not wait until files are deleted.
-pub fn expired_log_files(broker: &Broker, connection: &Arc<Connection>, _: &Frame) -> Reply {
+pub fn expired_log_files(broker: &Broker, connection: &Arc<Connection>, _: &Frame) -> Response {
     tracing::info!(from = %connection.peer(), "expired commit log files are to be removed");
     broker.store.clean_by_hand();
-    Reply::success()
+    Response::success()
 }

@@ -10,8 +10,8 @@ use crate::config::startable;
 use crate::operations::hand_over;
 use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::topic_config::PERM_WRITE;
-use rmq_protocol::frame::{Frame, Reply};
-use rmq_protocol::headers::admin::GetBrokerConfigReply;
+use rmq_protocol::frame::{Frame, Response};
+use rmq_protocol::headers::admin::GetBrokerConfigResponseHeader;
 use rmq_protocol::headers::rmq_only::AT_NEXT_START;
 use rmq_protocol::request::availability::{
     ABILITIES, RELEASE_MESSAGES, REPORT_LIGHT_QUEUES, RESEND_LITE, with_abilities,
@@ -23,15 +23,15 @@ use rmq_util::config_keys::running::KeyList;
 use rmq_util::properties;
 
 /// GET_BROKER_CONFIG (26).
-pub fn get(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Reply {
+pub fn get(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Response {
     let version = String::from_utf8_lossy(&broker.live_config.version().encode()).into_owned();
     let wants_abilities = matches!(request.fields().get(ABILITIES), Ok(Some(_)));
     let fields = with_abilities(
-        GetBrokerConfigReply { version }.to_list(),
+        GetBrokerConfigResponseHeader { version }.to_list(),
         wants_abilities,
         &[RELEASE_MESSAGES, REPORT_LIGHT_QUEUES, RESEND_LITE],
     );
-    Reply::with_body(broker.live_config.to_text()).and_fields(fields)
+    Response::with_body(broker.live_config.to_text()).and_fields(fields)
 }
 
 /// UPDATE_BROKER_CONFIG (25). After a success, the remark lists the result for each key.
@@ -39,7 +39,7 @@ pub fn update(
     broker: &Broker,
     connection: &Arc<Connection>,
     request: &Frame,
-) -> Result<Reply, Reply> {
+) -> Result<Response, Response> {
     let mut given = properties::parse(&String::from_utf8_lossy(request.body()));
     let mut announced = Vec::new();
     // On a broker without a configuration file, `brokerIP1` and `listenPort` change the announced
@@ -70,13 +70,13 @@ pub fn update(
     if !announced.is_empty() {
         remark = KeyList::Announced.prepend(&announced, &remark);
     }
-    Ok(Reply { remark: Some(remark.into()), ..Reply::success() })
+    Ok(Response { remark: Some(remark.into()), ..Response::success() })
 }
 
-fn refusal(error: ChangeError) -> Reply {
+fn refusal(error: ChangeError) -> Response {
     let code = match error {
         ChangeError::Fixed(_) => ResponseCode::NoPermission,
         _ => ResponseCode::SystemError,
     };
-    Reply::refuse(code, error.to_string())
+    Response::refuse(code, error.to_string())
 }

@@ -20,7 +20,7 @@ use rmq_protocol::bodies::groups::subscription_group::{
 };
 use rmq_protocol::bodies::lists::GroupsToDelete;
 use rmq_protocol::bodies::policy::{ACCOUNT_LIMITS, OwnerKind, is_policy};
-use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::frame::{Frame, Response};
 use rmq_protocol::headers::groups::{DeleteSubscriptionGroupHeader, GroupHeader};
 use rmq_protocol::headers::rmq_only::EXISTING_ONLY;
 use rmq_protocol::names::{GroupName, check_len};
@@ -35,10 +35,10 @@ pub fn update(
     broker: &Broker,
     connection: &Arc<Connection>,
     request: &Frame,
-) -> Result<Reply, Reply> {
+) -> Result<Response, Response> {
     check_master(broker)?;
     if request.body().is_empty() {
-        return Ok(Reply::success());
+        return Ok(Response::success());
     }
     let caller = Caller::of(&broker.acl, connection, request);
     let settings =
@@ -52,7 +52,7 @@ pub fn update(
         .map_err(not_saved)?;
     confirm(broker)?;
     state_logs::marks::save(broker);
-    Ok(Reply::success())
+    Ok(Response::success())
 }
 
 /// UPDATE_AND_CREATE_SUBSCRIPTIONGROUP_LIST (225). Changes all groups or none.
@@ -60,7 +60,7 @@ pub(crate) fn update_all(
     broker: &Broker,
     connection: &Arc<Connection>,
     request: &Frame,
-) -> Result<Reply, Reply> {
+) -> Result<Response, Response> {
     check_master(broker)?;
     let requested = GroupConfigList::decode(request.body())?.group_config_list;
     check_list_len(requested.len())?;
@@ -75,7 +75,7 @@ pub(crate) fn update_all(
     broker.groups.table().try_put(groups).map_err(not_saved)?;
     confirm(broker)?;
     state_logs::marks::save(broker);
-    Ok(Reply::success())
+    Ok(Response::success())
 }
 
 /// Validates the settings in a request, and completes them. Tools of RocketMQ 4 do not send the settings
@@ -84,8 +84,8 @@ fn merged_settings(
     broker: &Broker,
     caller: &Caller,
     requested: SubscriptionGroupConfig,
-) -> Result<SubscriptionGroupConfig, Reply> {
-    let refuse = |remark: String| Reply::refuse(ResponseCode::SystemError, remark);
+) -> Result<SubscriptionGroupConfig, Response> {
+    let refuse = |remark: String| Response::refuse(ResponseCode::SystemError, remark);
     if requested.group_name.is_empty() {
         return Err(refuse("The specified group is blank.".to_owned()));
     }
@@ -163,14 +163,14 @@ pub fn delete(
     broker: &Broker,
     connection: &Arc<Connection>,
     request: &Frame,
-) -> Result<Reply, Reply> {
+) -> Result<Response, Response> {
     check_master(broker)?;
     let header: DeleteSubscriptionGroupHeader = request.header()?;
     // The tools of RocketMQ 5 use another name.
     let with_offsets = header.remove_offset
         || request.fields().get("cleanOffset")?.is_some_and(|clean| clean == "true");
     check_removal(broker, &Caller::of(&broker.acl, connection, request), &header.group_name)?;
-    remove(broker, connection, header.group_name, with_offsets).map(|()| Reply::success())
+    remove(broker, connection, header.group_name, with_offsets).map(|()| Response::success())
 }
 
 /// DELETE_SUBSCRIPTION_GROUP_LIST (5003). A list with a blank name is refused. If a deletion fails, the earlier
@@ -179,12 +179,12 @@ pub(crate) fn delete_all(
     broker: &Broker,
     connection: &Arc<Connection>,
     request: &Frame,
-) -> Result<Reply, Reply> {
+) -> Result<Response, Response> {
     check_master(broker)?;
     let GroupsToDelete { group_name_list: groups, clean_offset } = Body::decode(request.body())?;
     check_list_len(groups.len())?;
     if groups.is_empty() || groups.iter().any(|group| group.trim().is_empty()) {
-        return Err(Reply::refuse(
+        return Err(Response::refuse(
             ResponseCode::INVALID_PARAMETER,
             "the list is empty, or has a blank name",
         ));
@@ -193,10 +193,10 @@ pub(crate) fn delete_all(
     let caller = Caller::of(&broker.acl, connection, request);
     groups.iter().try_for_each(|group| check_removal(broker, &caller, group))?;
     groups.into_iter().try_for_each(|group| remove(broker, connection, group, clean_offset))?;
-    Ok(Reply::success())
+    Ok(Response::success())
 }
 
-fn check_removal(broker: &Broker, caller: &Caller, group: &str) -> Result<(), Reply> {
+fn check_removal(broker: &Broker, caller: &Caller, group: &str) -> Result<(), Response> {
     let Some(settings) = broker.groups.get(group) else { return Ok(()) };
     check_deletion(caller, &OwnerKind::Group.named(group), &settings.attributes)
 }
@@ -208,9 +208,9 @@ fn remove(
     connection: &Connection,
     group: GroupName,
     with_offsets: bool,
-) -> Result<(), Reply> {
+) -> Result<(), Response> {
     if *group == *ACCOUNT_LIMITS {
-        return Err(Reply::refuse(
+        return Err(Response::refuse(
             ResponseCode::NoPermission,
             "this group has the limits of accounts",
         ));
@@ -234,12 +234,12 @@ fn remove(
 }
 
 /// GET_ALL_SUBSCRIPTIONGROUP_CONFIG (201).
-pub fn all(broker: &Broker, _: &Arc<Connection>, _: &Frame) -> Reply {
-    Reply::with_body(SubscriptionGroupConfig::to_file(&broker.groups.snapshot()).encode())
+pub fn all(broker: &Broker, _: &Arc<Connection>, _: &Frame) -> Response {
+    Response::with_body(SubscriptionGroupConfig::to_file(&broker.groups.snapshot()).encode())
 }
 
 /// GET_SUBSCRIPTIONGROUP_CONFIG (352) of RocketMQ 5.
-pub fn get(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
+pub fn get(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Response, Response> {
     let GroupHeader { group } = request.header()?;
     let settings = if matches!(request.fields().get(EXISTING_ONLY), Ok(Some(_))) {
         broker.groups.get(&group)
@@ -248,7 +248,7 @@ pub fn get(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Repl
     };
     let settings = settings.ok_or_else(|| {
         let remark = format!("No group in this broker. group: {group}");
-        Reply::refuse(ResponseCode::SubscriptionGroupNotExist, remark)
+        Response::refuse(ResponseCode::SubscriptionGroupNotExist, remark)
     })?;
-    Ok(Reply::with_body(settings.encode()))
+    Ok(Response::with_body(settings.encode()))
 }

@@ -20,7 +20,7 @@ use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
 use rmq_protocol::bodies::route::TopicRouteData;
 use rmq_protocol::bodies::stats::{QueueProgress, TopicOffset};
 use rmq_protocol::bodies::topic_config::TopicConfig;
-use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::frame::{Frame, Response};
 use rmq_protocol::headers::five::LiteHeader;
 use rmq_protocol::light::{Digest, LightName, lite_queue};
 use rmq_protocol::message::properties::{property, property_value};
@@ -37,14 +37,14 @@ const MAX_LISTED: usize = 1000;
 /// The time of a message that does not exist.
 const NEVER: TimestampMs = TimestampMs(-1);
 
-fn invalid(remark: String) -> Reply {
-    Reply::refuse(ResponseCode::INVALID_PARAMETER, remark)
+fn invalid(remark: String) -> Response {
+    Response::refuse(ResponseCode::INVALID_PARAMETER, remark)
 }
 
-fn parent_named(broker: &Broker, name: Option<&TopicName>) -> Result<Arc<TopicConfig>, Reply> {
+fn parent_named(broker: &Broker, name: Option<&TopicName>) -> Result<Arc<TopicConfig>, Response> {
     let name = name.map_or("", TopicName::as_str);
     let missing =
-        || Reply::refuse(ResponseCode::TopicNotExist, format!("Topic [{name}] not exist."));
+        || Response::refuse(ResponseCode::TopicNotExist, format!("Topic [{name}] not exist."));
     let topic = broker.topics.get(name).ok_or_else(missing)?;
     if topic.is_lite() {
         Ok(topic)
@@ -57,10 +57,13 @@ fn parent_named(broker: &Broker, name: Option<&TopicName>) -> Result<Arc<TopicCo
 fn group_named(
     broker: &Broker,
     name: Option<&GroupName>,
-) -> Result<(Arc<SubscriptionGroupConfig>, TopicName), Reply> {
+) -> Result<(Arc<SubscriptionGroupConfig>, TopicName), Response> {
     let name = name.map_or("", GroupName::as_str);
     let missing = || {
-        Reply::refuse(ResponseCode::SubscriptionGroupNotExist, format!("Group [{name}] not exist."))
+        Response::refuse(
+            ResponseCode::SubscriptionGroupNotExist,
+            format!("Group [{name}] not exist."),
+        )
     };
     let group = broker.groups.get(name).ok_or_else(missing)?;
     let parent = group
@@ -75,7 +78,7 @@ pub(super) fn groups_of(broker: &Broker, parent: &str) -> Vec<GroupName> {
 }
 
 /// GET_BROKER_LITE_INFO (200074).
-pub fn broker(broker: &Broker, _: &Arc<Connection>, _: &Frame) -> Result<Reply, Reply> {
+pub fn broker(broker: &Broker, _: &Arc<Connection>, _: &Frame) -> Result<Response, Response> {
     let (_, limit) = broker.config().light_queue_limit();
     let mut info = LiteBroker {
         store_type: "default".to_owned(),
@@ -98,11 +101,11 @@ pub fn broker(broker: &Broker, _: &Arc<Connection>, _: &Frame) -> Result<Reply, 
         info.group_meta.insert(name.clone(), groups_of(broker, name));
     }
     info.group_meta.retain(|_, groups| !groups.is_empty());
-    Ok(Reply::with_body(info.encode()))
+    Ok(Response::with_body(info.encode()))
 }
 
 /// GET_PARENT_TOPIC_INFO (200075).
-pub fn parent(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
+pub fn parent(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Response, Response> {
     let header: LiteHeader = request.header()?;
     let parent = parent_named(broker, header.topic.as_ref())?;
     let topic = parent.topic_name.clone();
@@ -114,11 +117,15 @@ pub fn parent(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<R
         ttl: parent.lite_expiry_minutes().unwrap_or(-1),
         topic,
     };
-    Ok(Reply::with_body(info.encode()))
+    Ok(Response::with_body(info.encode()))
 }
 
 /// GET_LITE_TOPIC_INFO (200076): the offsets and the subscribers of one lite topic.
-pub fn topic(broker: &Arc<Broker>, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
+pub fn topic(
+    broker: &Arc<Broker>,
+    _: &Arc<Connection>,
+    request: &Frame,
+) -> Result<Response, Response> {
     let header: LiteHeader = request.header()?;
     let parent_topic = parent_named(broker, header.parent_topic.as_ref())?.topic_name.clone();
     let lite_topic = header.lite_topic.unwrap_or_default();
@@ -145,12 +152,15 @@ pub fn topic(broker: &Arc<Broker>, _: &Arc<Connection>, request: &Frame) -> Resu
     let chosen = route.and_then(|route| Some(route.queue_for(&lite_topic)?.0));
     let sharding_to_broker = chosen.is_none_or(|chosen| *chosen == *broker.config().broker_name);
     let info = LiteTopic { lite_topic, parent_topic, sharding_to_broker, subscriber, topic_offset };
-    Ok(Reply::with_body(info.encode()))
+    Ok(Response::with_body(info.encode()))
 }
 
 /// The route of `topic`, if it has one. Blocks.
-fn route_of(broker: Arc<Broker>, topic: TopicName) -> Result<Option<Arc<TopicRouteData>>, Reply> {
-    let refuse = |remark| Reply::refuse(ResponseCode::ServiceNotAvailable, remark);
+fn route_of(
+    broker: Arc<Broker>,
+    topic: TopicName,
+) -> Result<Option<Arc<TopicRouteData>>, Response> {
+    let refuse = |remark| Response::refuse(ResponseCode::ServiceNotAvailable, remark);
     match spawn_and_wait(async move { broker.announcer().certain_route(&topic).await }) {
         Some(Ok(route)) => Ok(route),
         Some(Err(_)) => Err(refuse("no name server answers, so the route of the topic is unknown")),
@@ -160,7 +170,7 @@ fn route_of(broker: Arc<Broker>, topic: TopicName) -> Result<Option<Arc<TopicRou
 
 /// GET_LITE_CLIENT_INFO (200077): the lite topics to which one client subscribes. For a client that
 /// is no member of the group, the count and the times are -1.
-pub fn client(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
+pub fn client(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Response, Response> {
     let header: LiteHeader = request.header()?;
     let parent_topic = parent_named(broker, header.parent_topic.as_ref())?.topic_name.clone();
     let (group, bound) = group_named(broker, header.group.as_ref())?;
@@ -192,11 +202,11 @@ pub fn client(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<R
         info.last_access_time = member.last_access;
         info.last_consume_time = member.last_consume;
     }
-    Ok(Reply::with_body(info.encode()))
+    Ok(Response::with_body(info.encode()))
 }
 
 /// GET_LITE_GROUP_INFO (200078): the lag of a group, or its position in one name.
-pub fn group(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
+pub fn group(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Response, Response> {
     let header: LiteHeader = request.header()?;
     let (group, parent_topic) = group_named(broker, header.group.as_ref())?;
     let mut info = LiteGroup {
@@ -220,7 +230,7 @@ pub fn group(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Re
         }
         (None, Some(_)) => {}
     }
-    Ok(Reply::with_body(info.encode()))
+    Ok(Response::with_body(info.encode()))
 }
 
 /// Adds the position and the lag of a group in the lite topic `name` to `info`. The lag is -1 if
@@ -317,9 +327,13 @@ fn lag_of(
 }
 
 /// TRIGGER_LITE_DISPATCH (200079): makes the members of a group check all their lite topics for messages.
-pub fn dispatch(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
+pub fn dispatch(
+    broker: &Broker,
+    _: &Arc<Connection>,
+    request: &Frame,
+) -> Result<Response, Response> {
     let header: LiteHeader = request.header()?;
     let (group, _) = group_named(broker, header.group.as_ref())?;
     broker.lite.offer_all(&group.group_name);
-    Ok(Reply::success())
+    Ok(Response::success())
 }

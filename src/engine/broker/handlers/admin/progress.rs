@@ -17,7 +17,7 @@ use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::groups::offsets::CorrectionOffsetBody;
 use rmq_protocol::bodies::groups::time_span::{ConsumeTimeSpanBody, QueueTimeSpan};
 use rmq_protocol::bodies::stats::ConsumeStatsList;
-use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::frame::{Frame, Response};
 use rmq_protocol::headers::groups::{
     CloneGroupOffsetHeader, GetBrokerConsumeStatsHeader, QueryConsumeTimeSpanHeader,
     QueryCorrectionOffsetHeader,
@@ -33,15 +33,19 @@ const NO_TIME: TimestampMs = TimestampMs(-1);
 
 /// QUERY_CONSUME_TIME_SPAN (303): for each queue, the store times of the first message, the last
 /// message and the last consumed message, and the delay of the group in ms.
-pub fn time_span(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
+pub fn time_span(
+    broker: &Broker,
+    _: &Arc<Connection>,
+    request: &Frame,
+) -> Result<Response, Response> {
     let QueryConsumeTimeSpanHeader { topic, group } = request.header()?;
     let Some(settings) = broker.topics.get(&topic) else {
         let remark = format!("topic[{topic}] not exist");
-        return Err(Reply::refuse(ResponseCode::TopicNotExist, remark));
+        return Err(Response::refuse(ResponseCode::TopicNotExist, remark));
     };
     let queues = queues_of(&broker.config(), &topic, settings.write_queue_nums);
     let spans = queues.map(|queue| span(&broker.store, &broker.offsets, queue, &group));
-    Ok(Reply::with_body(ConsumeTimeSpanBody { consume_time_span_set: spans.collect() }.encode()))
+    Ok(Response::with_body(ConsumeTimeSpanBody { consume_time_span_set: spans.collect() }.encode()))
 }
 
 fn span(store: &Store, offsets: &Offsets, queue: MessageQueue, group: &GroupName) -> QueueTimeSpan {
@@ -58,12 +62,16 @@ fn span(store: &Store, offsets: &Offsets, queue: MessageQueue, group: &GroupName
 }
 
 /// GET_BROKER_CONSUME_STATS (317): progress of all consumer groups.
-pub fn all_groups(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
+pub fn all_groups(
+    broker: &Broker,
+    _: &Arc<Connection>,
+    request: &Frame,
+) -> Result<Response, Response> {
     let GetBrokerConsumeStatsHeader { is_order } = request.header()?;
     await_dispatch(&broker.store);
     if is_from_rmq(request) {
         let pairs = consumed_topics(broker);
-        return Ok(Reply::with_body(stats_of_all_groups(broker, pairs, is_order)?.encode()));
+        return Ok(Response::with_body(stats_of_all_groups(broker, pairs, is_order)?.encode()));
     }
 
     let mut pairs = begun_topics(broker);
@@ -81,7 +89,7 @@ pub fn all_groups(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Resu
         }
         list.consume_stats_list.push([(group, by_topic)].into_iter().collect());
     }
-    Ok(Reply::with_body(list.encode()))
+    Ok(Response::with_body(list.encode()))
 }
 
 /// Progress of all groups in the topics that `pairs` names for them, and in their light queues.
@@ -89,7 +97,7 @@ fn stats_of_all_groups(
     broker: &Broker,
     pairs: Vec<(TopicName, GroupName)>,
     only_ordered: bool,
-) -> Result<ConsumeStatsList, Reply> {
+) -> Result<ConsumeStatsList, Response> {
     let mut groups: Vec<GroupName> = broker.groups.snapshot().entries.into_keys().collect();
     groups.sort();
     let mut topics = HashMap::<GroupName, BTreeSet<TopicName>>::new();
@@ -129,7 +137,7 @@ pub fn clone_offsets(
     broker: &Broker,
     _: &Arc<Connection>,
     request: &Frame,
-) -> Result<Reply, Reply> {
+) -> Result<Response, Response> {
     let header: CloneGroupOffsetHeader = request.header()?;
     let topics = match header.topic {
         Some(topic) if !topic.trim().is_empty() => vec![topic],
@@ -157,13 +165,17 @@ pub fn clone_offsets(
     }
 
     lifecycle::confirm_moves(broker, &header.dest_group, &topics)?;
-    Ok(Reply::success())
+    Ok(Response::success())
 }
 
 /// QUERY_CORRECTION_OFFSET (308): for each queue, the lowest offset of all groups except
 /// `filterGroups`. If the offset of the group to compare with is even lower, the result is the
 /// largest 64-bit integer instead.
-pub fn correction(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
+pub fn correction(
+    broker: &Broker,
+    _: &Arc<Connection>,
+    request: &Frame,
+) -> Result<Response, Response> {
     let header: QueryCorrectionOffsetHeader = request.header()?;
     let excluded: BTreeSet<&str> =
         header.filter_groups.as_deref().unwrap_or_default().split(',').collect();
@@ -187,17 +199,17 @@ pub fn correction(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Resu
             *least = QueueOffset(i64::MAX);
         }
     }
-    Ok(Reply::with_body(CorrectionOffsetBody { correction_offsets: least }.encode()))
+    Ok(Response::with_body(CorrectionOffsetBody { correction_offsets: least }.encode()))
 }
 
 /// GET_ALL_CONSUMER_OFFSET (43).
-pub fn all_offsets(broker: &Broker, connection: &Arc<Connection>, request: &Frame) -> Reply {
+pub fn all_offsets(broker: &Broker, connection: &Arc<Connection>, request: &Frame) -> Response {
     if !request.body().is_empty() {
         return report::handle(broker, connection, request).into();
     }
     let from = request.fields().get(queue_ends::FIELD).ok().flatten();
-    Reply::with_body(match from.and_then(|from| from.parse().ok()) {
+    Response::with_body(match from.and_then(|from| from.parse().ok()) {
         Some(from) => queue_ends::Page::of(&broker.store, from).encode(),
-        None => broker.offsets.to_answer(),
+        None => broker.offsets.to_response_body(),
     })
 }

@@ -5,20 +5,20 @@ use std::sync::Arc;
 use crate::Broker;
 use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::five::replication::{MasterLink, ReplicationStatus, SlaveLink};
-use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::frame::{Frame, Response};
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_remoting::connection::Connection;
 use rmq_util::clock::TimestampMs;
 
 /// GET_BROKER_HA_STATUS (907).
-pub fn status(broker: &Broker, _: &Arc<Connection>, _: &Frame) -> Result<Reply, Reply> {
+pub fn status(broker: &Broker, _: &Arc<Connection>, _: &Frame) -> Result<Response, Response> {
     let config = broker.config();
     if config.enable_dleger_commit_log {
         let remark = "a failover group has no master with slaves: run `rmq cluster health`";
-        return Err(Reply::refuse(ResponseCode::SystemError, remark));
+        return Err(Response::refuse(ResponseCode::SystemError, remark));
     }
     let status = if config.is_slave() { of_slave(broker) } else { of_master(broker) };
-    Ok(Reply::with_body(status.encode()))
+    Ok(Response::with_body(status.encode()))
 }
 
 fn of_master(broker: &Broker) -> ReplicationStatus {

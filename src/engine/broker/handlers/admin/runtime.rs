@@ -18,7 +18,7 @@ use crate::stats::broker_rates::java_double;
 use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::health::{HealthReport, ScrubProgress};
 use rmq_protocol::bodies::lists::KvTable;
-use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::frame::{Frame, Response};
 use rmq_protocol::headers::rmq_only::{ALL_DAMAGE_STATS, RMQ_VERSION};
 use rmq_protocol::version::{CURRENT_VERSION, CURRENT_VERSION_NAME};
 use rmq_remoting::connection::Connection;
@@ -31,7 +31,7 @@ const MAX_LISTED: usize = 20;
 
 /// GET_BROKER_RUNTIME_INFO (28). Keys and formats: `broker.md` 5.12. `timerMessages`, the keys that
 /// begin with `group` and those of `HealthReport` are from rmq.
-pub fn info(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Reply {
+pub fn info(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Response {
     let mut table = Table::default();
     counters(&broker.stats, &mut table);
     request_queues(broker, &mut table);
@@ -45,10 +45,10 @@ pub fn info(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Reply {
         keys_of_version_5(broker, &mut table);
     }
     if let Some(group) = broker.group.get() {
-        table.0.extend(group.figures());
+        table.0.extend(group.statistics());
         table.put("groupPeers", group.peers());
     }
-    Reply::with_body(KvTable { table: table.0 }.encode())
+    Response::with_body(KvTable { table: table.0 }.encode())
 }
 
 #[derive(Default)]

@@ -21,7 +21,7 @@ use rmq_protocol::bodies::snapshots::{
     ConsumedQueue, ConsumedTopic, GroupOnBroker, GroupStatus, Loss, LossCause, MessageFate,
     StallCause, SurveyPage, TopicOnBroker,
 };
-use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::frame::{Frame, Response};
 use rmq_protocol::headers::clients::ConsumerGroupHeader;
 use rmq_protocol::headers::rmq_only::{MessageOfGroupHeader, SnapshotPageHeader};
 use rmq_protocol::name_rules::LIGHT_QUEUE_PREFIX;
@@ -34,14 +34,14 @@ use rmq_util::clock::TimestampMs;
 const PAGE_SIZE: usize = 10_000;
 
 /// SURVEY_GROUPS (51128).
-pub fn groups(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
+pub fn groups(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Response, Response> {
     let SnapshotPageHeader { after } = request.header()?;
     let names = broker.groups.snapshot().entries.into_keys();
     page_of_groups(broker, names.filter(|name| Some(name.as_str()) > after.as_deref()).collect())
 }
 
 /// SURVEY_GROUP (51122).
-pub fn group(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
+pub fn group(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Response, Response> {
     let ConsumerGroupHeader { consumer_group: group } = request.header()?;
     let is_known =
         broker.groups.get(&group).is_some() || !broker.offsets.topics_of(&group).is_empty();
@@ -51,7 +51,7 @@ pub fn group(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Re
 
 /// Responds with the first groups of `names`, in the order of their names, until the page is full.
 /// A full page has its last group in `next`.
-fn page_of_groups(broker: &Broker, mut names: Vec<GroupName>) -> Result<Reply, Reply> {
+fn page_of_groups(broker: &Broker, mut names: Vec<GroupName>) -> Result<Response, Response> {
     // The lag must include the messages that were acknowledged before this request.
     await_dispatch(&broker.store);
     names.sort();
@@ -84,7 +84,7 @@ fn page_of_groups(broker: &Broker, mut names: Vec<GroupName>) -> Result<Reply, R
             break;
         }
     }
-    Ok(Reply::with_body(page.encode()))
+    Ok(Response::with_body(page.encode()))
 }
 
 /// All light queues of a group appear as one queue of the topic `%LMQ%`.
@@ -257,12 +257,12 @@ fn wants_none(broker: &Broker, group: &str, topic: &str, queues: &[ConsumedQueue
 }
 
 fn rate_into(stats: &Stats, topic: &str) -> f64 {
-    stats.by_topic.figures("TOPIC_PUT_NUMS", topic).map_or(0.0, |puts| puts.stats_minute.tps)
+    stats.by_topic.statistics("TOPIC_PUT_NUMS", topic).map_or(0.0, |puts| puts.stats_minute.tps)
 }
 
 /// SURVEY_TOPICS (51121): one page of all topics, with their sizes, their rates and how they are
 /// consumed.
-pub fn topics(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
+pub fn topics(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Response, Response> {
     await_dispatch(&broker.store);
     let all = broker.topics.snapshot().entries.into_iter();
     let mut locked = BTreeSet::new();
@@ -306,8 +306,8 @@ pub fn topics(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<R
 pub(super) fn page_of<I, T>(
     request: &Frame,
     all: impl Iterator<Item = (String, I)>,
-    describe: impl Fn(I) -> Result<T, Reply>,
-) -> Result<Reply, Reply>
+    describe: impl Fn(I) -> Result<T, Response>,
+) -> Result<Response, Response>
 where
     SurveyPage<T>: Body,
 {
@@ -320,12 +320,16 @@ where
         .take(PAGE_SIZE)
         .map(|(_, item)| describe(item))
         .collect::<Result<_, _>>()?;
-    Ok(Reply::with_body(SurveyPage { entries, next }.encode()))
+    Ok(Response::with_body(SurveyPage { entries, next }.encode()))
 }
 
 /// SURVEY_MESSAGE (51123): whether a group has finished one message, or has lost it. `finished` is
 /// `None` if that is unknown.
-pub fn message(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
+pub fn message(
+    broker: &Broker,
+    _: &Arc<Connection>,
+    request: &Frame,
+) -> Result<Response, Response> {
     let MessageOfGroupHeader { group, topic, queue_id, offset } = request.header()?;
     let offsets = &broker.offsets;
     let cursors = broker.pops.get(&topic, &group);
@@ -361,5 +365,5 @@ pub fn message(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<
         Some(expression) if broker.consumers.agree(&group) => Some(expression),
         _ => None,
     };
-    Ok(Reply::with_body(MessageFate { finished, loss, retries, read_with }.encode()))
+    Ok(Response::with_body(MessageFate { finished, loss, retries, read_with }.encode()))
 }

@@ -16,7 +16,7 @@ use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::five::reports::FIELDS_OF_5;
 use rmq_protocol::bodies::lists::GroupList;
 use rmq_protocol::bodies::stats::{ConsumeStats, QueueProgress, TopicOffset, TopicStatsTable};
-use rmq_protocol::frame::{Frame, MAX_FRAME_LEN, Reply};
+use rmq_protocol::frame::{Frame, MAX_FRAME_LEN, Response};
 use rmq_protocol::headers::admin::ViewBrokerStatsHeader;
 use rmq_protocol::headers::groups::GetConsumeStatsHeader;
 use rmq_protocol::headers::topics::TopicHeader;
@@ -35,14 +35,14 @@ pub(super) const MAX_ROWS: usize = MAX_FRAME_LEN / 64;
 
 /// GET_TOPIC_STATS_INFO (202): the offsets and the last store time of each write queue. Tools of
 /// RocketMQ 5 and of rmq also get the rate of sends.
-pub fn topic(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
+pub fn topic(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Response, Response> {
     let TopicHeader { topic } = request.header()?;
     if is_light_queue(&topic) {
         return of_light_queue(broker, &topic);
     }
     let Some(settings) = broker.topics.get(&topic) else {
         let remark = format!("topic[{topic}] not exist");
-        return Err(Reply::refuse(ResponseCode::TopicNotExist, remark));
+        return Err(Response::refuse(ResponseCode::TopicNotExist, remark));
     };
 
     await_dispatch(&broker.store);
@@ -56,16 +56,17 @@ pub fn topic(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Re
     let offset_table = offset_table.collect();
 
     if !reads_fields_of_5(request) {
-        return Ok(Reply::with_body(
+        return Ok(Response::with_body(
             TopicStatsTable { offset_table, topic_put_tps: None }.encode(),
         ));
     }
-    let puts = broker.stats.figures(&broker.config().broker_cluster_name, "TOPIC_PUT_NUMS", &topic);
+    let puts =
+        broker.stats.statistics(&broker.config().broker_cluster_name, "TOPIC_PUT_NUMS", &topic);
     let topic_put_tps = Some(puts.map_or(0.0, |puts| puts.stats_minute.tps));
-    Ok(Reply::with_body(TopicStatsTable { offset_table, topic_put_tps }.encode()))
+    Ok(Response::with_body(TopicStatsTable { offset_table, topic_put_tps }.encode()))
 }
 
-fn of_light_queue(broker: &Broker, name: &TopicName) -> Result<Reply, Reply> {
+fn of_light_queue(broker: &Broker, name: &TopicName) -> Result<Response, Response> {
     await_dispatch(&broker.store);
     let queue = OpenQueue::open(broker, name)?;
     let offsets = TopicOffset {
@@ -74,7 +75,7 @@ fn of_light_queue(broker: &Broker, name: &TopicName) -> Result<Reply, Reply> {
         min_offset: queue.start()?,
     };
     let offset_table = queues_of(&broker.config(), name, 1).map(|queue| (queue, offsets)).collect();
-    Ok(Reply::with_body(TopicStatsTable { offset_table, topic_put_tps: None }.encode()))
+    Ok(Response::with_body(TopicStatsTable { offset_table, topic_put_tps: None }.encode()))
 }
 
 fn progress_with(lag: &Lag, last_timestamp: TimestampMs) -> QueueProgress {
@@ -88,7 +89,7 @@ fn progress_with(lag: &Lag, last_timestamp: TimestampMs) -> QueueProgress {
     }
 }
 
-fn progress_in_light_queue(broker: &Broker, reader: Reader<'_>) -> Result<QueueProgress, Reply> {
+fn progress_in_light_queue(broker: &Broker, reader: Reader<'_>) -> Result<QueueProgress, Response> {
     let queue = OpenQueue::open(broker, reader.queue)?;
     let committed = broker.offsets.light.get(reader).unwrap_or_default();
     let start = queue.start()?;
@@ -101,7 +102,7 @@ pub(super) fn light_stats(
     broker: &Broker,
     group: &GroupName,
     lag: &LightLag,
-) -> Result<ConsumeStats, Reply> {
+) -> Result<ConsumeStats, Response> {
     let mut stats = consume_stats(broker, group, &lag.listed)?;
     if lag.unlisted_messages > 0 {
         let rest = Lag::all(QueueOffset(0)..QueueOffset(lag.unlisted_messages));
@@ -113,7 +114,11 @@ pub(super) fn light_stats(
 }
 
 /// GET_CONSUME_STATS (208).
-pub fn consume(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
+pub fn consume(
+    broker: &Broker,
+    _: &Arc<Connection>,
+    request: &Frame,
+) -> Result<Response, Response> {
     let header: GetConsumeStatsHeader = request.header()?;
     let group = header.consumer_group;
     let listed = request.fields().get("topicList")?.filter(|list| !list.trim().is_empty());
@@ -130,15 +135,15 @@ pub fn consume(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<
     };
 
     if is_from_rmq(request) {
-        return Ok(Reply::with_body(stats.encode()));
+        return Ok(Response::with_body(stats.encode()));
     }
     if reads_fields_of_5(request) {
-        return Ok(Reply::with_body(stats.for_apache_tools().encode()));
+        return Ok(Response::with_body(stats.for_apache_tools().encode()));
     }
-    Ok(Reply::with_body(stats.for_rocketmq_4().encode()))
+    Ok(Response::with_body(stats.for_rocketmq_4().encode()))
 }
 
-fn stats_in_all_topics(broker: &Broker, group: &GroupName) -> Result<ConsumeStats, Reply> {
+fn stats_in_all_topics(broker: &Broker, group: &GroupName) -> Result<ConsumeStats, Response> {
     let mut topics = broker.offsets.topics_of(group);
     if !topics.is_empty() {
         topics.extend(retry_topic_without_offset(broker, group));
@@ -167,9 +172,9 @@ pub(super) fn reads_fields_of_5(request: &Frame) -> bool {
 }
 
 /// The refusal of a request whose response would have more than [`MAX_ROWS`] queues.
-pub(super) fn too_many_rows() -> Reply {
+pub(super) fn too_many_rows() -> Response {
     let remark = format!("the answer would have more than {MAX_ROWS} queues: ask for one topic");
-    Reply::refuse(ResponseCode::SystemError, remark)
+    Response::refuse(ResponseCode::SystemError, remark)
 }
 
 /// Progress of `group` in `topics`. Skips topics that no longer exist and, if the group is online,
@@ -179,7 +184,7 @@ pub fn consume_stats(
     broker: &Broker,
     group: &GroupName,
     topics: &[TopicName],
-) -> Result<ConsumeStats, Reply> {
+) -> Result<ConsumeStats, Response> {
     let subscribed = broker.consumers.topics_of(group).filter(|topics| !topics.is_empty());
     let mut stats = ConsumeStats::default();
     for topic in topics {
@@ -222,10 +227,10 @@ pub fn consumed_by_whom(
     broker: &Broker,
     _: &Arc<Connection>,
     request: &Frame,
-) -> Result<Reply, Reply> {
+) -> Result<Response, Response> {
     let TopicHeader { topic } = request.header()?;
     let group_list = groups_of(broker, &topic).into_iter().collect();
-    Ok(Reply::with_body(GroupList { group_list }.encode()))
+    Ok(Response::with_body(GroupList { group_list }.encode()))
 }
 
 /// The groups that subscribe to `topic`, have offsets in it, or are bound to it.
@@ -239,14 +244,18 @@ pub(super) fn groups_of(broker: &Broker, topic: &str) -> BTreeSet<GroupName> {
 }
 
 /// VIEW_BROKER_STATS_DATA (315).
-pub fn figures(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
+pub fn statistics(
+    broker: &Broker,
+    _: &Arc<Connection>,
+    request: &Frame,
+) -> Result<Response, Response> {
     let ViewBrokerStatsHeader { stats_name: name, stats_key: key } = request.header()?;
-    let figures = broker.stats.figures(&broker.config().broker_cluster_name, &name, &key);
-    let figures = figures.ok_or_else(|| {
+    let statistics = broker.stats.statistics(&broker.config().broker_cluster_name, &name, &key);
+    let statistics = statistics.ok_or_else(|| {
         let remark = format!("The stats <{name}> <{key}> not exist");
-        Reply::refuse(ResponseCode::SystemError, remark)
+        Response::refuse(ResponseCode::SystemError, remark)
     })?;
-    Ok(Reply::with_body(figures.encode()))
+    Ok(Response::with_body(statistics.encode()))
 }
 
 /// The first `count` queues of a topic on this broker.

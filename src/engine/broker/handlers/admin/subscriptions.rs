@@ -12,7 +12,7 @@ use crate::operations::send::checks::group_not_exist;
 use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::groups::heartbeat::SubscriptionData;
 use rmq_protocol::bodies::lists::TopicList;
-use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::frame::{Frame, Response};
 use rmq_protocol::headers::groups::{GroupHeader, GroupTopicHeader};
 use rmq_protocol::name_rules::check_topic;
 use rmq_protocol::names::{GroupName, TopicName};
@@ -34,19 +34,21 @@ struct GroupInTopic {
 impl Body for GroupInTopic {}
 
 /// QUERY_TOPICS_BY_CONSUMER (343): the topics in which the group has offsets.
-pub fn topics(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
+pub fn topics(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Response, Response> {
     let GroupHeader { group } = request.header()?;
     let broker_addr = Some(broker.config().broker_address());
     let list = TopicList { broker_addr, topic_list: broker.offsets.topics_of(&group) };
-    Ok(Reply::with_body(list.encode()))
+    Ok(Response::with_body(list.encode()))
 }
 
 /// QUERY_SUBSCRIPTION_BY_CONSUMER (345). The response has no subscription if the group is offline.
-pub fn one(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
+pub fn one(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Response, Response> {
     let GroupTopicHeader { group, topic, .. } = request.header()?;
     let subscribed = broker.consumers.subscription(&group, &topic);
     let subscription_data = subscribed.map(|found| found.subscription.data.clone());
-    Ok(Reply::with_body(GroupInTopic { group, readable: None, subscription_data, topic }.encode()))
+    Ok(Response::with_body(
+        GroupInTopic { group, readable: None, subscription_data, topic }.encode(),
+    ))
 }
 
 /// UPDATE_AND_GET_GROUP_FORBIDDEN (353). Without the field `readable`, changes nothing.
@@ -54,12 +56,12 @@ pub fn forbid(
     broker: &Broker,
     connection: &Arc<Connection>,
     request: &Frame,
-) -> Result<Reply, Reply> {
+) -> Result<Response, Response> {
     let GroupTopicHeader { group, topic, readable } = request.header()?;
     if let Some(readable) = readable {
         check_master(broker)?;
         check_topic(&topic)
-            .map_err(|error| Reply::refuse(ResponseCode::SystemError, error.to_string()))?;
+            .map_err(|error| Response::refuse(ResponseCode::SystemError, error.to_string()))?;
         broker
             .groups
             .get_or_create(&broker.config(), &group)
@@ -71,5 +73,7 @@ pub fn forbid(
 
     let settings = broker.groups.get(&group);
     let readable = Some(settings.is_none_or(|group| !group.forbidden_topics.contains(&topic)));
-    Ok(Reply::with_body(GroupInTopic { group, readable, subscription_data: None, topic }.encode()))
+    Ok(Response::with_body(
+        GroupInTopic { group, readable, subscription_data: None, topic }.encode(),
+    ))
 }

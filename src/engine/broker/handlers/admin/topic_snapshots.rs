@@ -9,14 +9,14 @@ use crate::acl::Actions;
 use crate::handlers::pull::query::await_dispatch;
 use crate::operations::caller::Caller;
 use rmq_protocol::bodies::snapshots::{MessageFlow, QueueOnBroker, TrafficOnBroker};
-use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::frame::{Frame, Response};
 use rmq_protocol::headers::rmq_only::KeySearchHeader;
 use rmq_protocol::names::{TopicName, is_group_topic};
 use rmq_remoting::connection::Connection;
 use rmq_util::clock::TimestampMs;
 
 /// SURVEY_QUEUES (51137). Leaves out light queues, and the queues that have never had a message.
-pub fn queues(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
+pub fn queues(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Response, Response> {
     await_dispatch(&broker.store);
     let queues = broker.store.queue_ends().into_iter().map(|(topic, id, max)| {
         let name = format!("{topic} {id}");
@@ -27,9 +27,14 @@ pub fn queues(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<R
 }
 
 /// SURVEY_TRAFFIC (51138).
-pub fn traffic(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
-    let flow =
-        |name: &str, key: &str| MessageFlow::of(broker.stats.by_topic.figures(name, key).as_ref());
+pub fn traffic(
+    broker: &Broker,
+    _: &Arc<Connection>,
+    request: &Frame,
+) -> Result<Response, Response> {
+    let flow = |name: &str, key: &str| {
+        MessageFlow::of(broker.stats.by_topic.statistics(name, key).as_ref())
+    };
     page_of(request, named_topics(broker), |topic| {
         let delivered = groups_of(broker, &topic).into_iter().map(|group| {
             let flow = flow("GROUP_GET_NUMS", &format!("{topic}@{group}"));
@@ -42,7 +47,11 @@ pub fn traffic(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<
 
 /// SURVEY_KEY (51139): the topics that may contain a key. These include every topic in which the search fails
 /// or is forbidden, so the response reveals nothing about messages that the caller may not read.
-pub fn key(broker: &Broker, connection: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
+pub fn key(
+    broker: &Broker,
+    connection: &Arc<Connection>,
+    request: &Frame,
+) -> Result<Response, Response> {
     let KeySearchHeader { key } = request.header()?;
     let caller = Caller::of(&broker.acl, connection, request);
     let may_have_key = |topic: &TopicName| {

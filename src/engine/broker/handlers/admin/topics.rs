@@ -25,7 +25,7 @@ use rmq_protocol::bodies::policy::{OwnerKind, is_policy};
 use rmq_protocol::bodies::topic_config::{
     MESSAGE_TYPE, TopicConfig, TopicConfigList, TopicConfigTable, TopicFilterType, TopicType,
 };
-use rmq_protocol::frame::{Frame, MAX_FRAME_LEN, Reply};
+use rmq_protocol::frame::{Frame, MAX_FRAME_LEN, Response};
 use rmq_protocol::headers::rmq_only::WITH_AGES;
 use rmq_protocol::headers::topics::{TopicHeader, UpdateTopicHeader};
 use rmq_protocol::light::{check_plain_name, has_light_queues, is_light_queue};
@@ -44,12 +44,12 @@ pub fn update(
     broker: &Arc<Broker>,
     connection: &Arc<Connection>,
     request: &Frame,
-) -> Result<Reply, Reply> {
+) -> Result<Response, Response> {
     let header: UpdateTopicHeader = request.header()?;
     let filter = header.topic_filter_type.as_deref().unwrap_or_default();
     let Some(topic_filter_type) = TopicFilterType::from_name(filter) else {
         let remark = format!("topicFilterType = [{filter}] value invalid");
-        return Err(Reply::refuse(ResponseCode::SystemError, remark));
+        return Err(Response::refuse(ResponseCode::SystemError, remark));
     };
     check_master(broker)?;
 
@@ -70,7 +70,7 @@ pub fn update(
     tracing::info!(topic = %topic.topic_name, from = %connection.peer(), "topic created or changed");
     put(broker, vec![(topic.topic_name.clone(), topic)])?;
     // Apache responds with this initial remark, because it never sets another one.
-    Ok(Reply::refuse(ResponseCode::Success, NO_REMARK))
+    Ok(Response::refuse(ResponseCode::Success, NO_REMARK))
 }
 
 /// UPDATE_AND_CREATE_STATIC_TOPIC (513). RocketMQ Streams asks for its shuffle topics in this way, and
@@ -79,14 +79,14 @@ pub(crate) fn update_static(
     broker: &Arc<Broker>,
     connection: &Arc<Connection>,
     request: &Frame,
-) -> Result<Reply, Reply> {
+) -> Result<Response, Response> {
     let is_for_streams =
         request.fields().get("topic")?.is_some_and(|topic| topic.ends_with(SHUFFLE_SUFFIX));
     let has_moved_queue =
         |mapping: Mapping| mapping.hosted_queues.values().any(|segments| segments.len() > 1);
     if !is_for_streams || has_moved_queue(Mapping::decode(request.body())?) {
         let remark = "rmq has no static topics; use an ordinary topic";
-        return Err(Reply::refuse(ResponseCode::RequestCodeNotSupported, remark));
+        return Err(Response::refuse(ResponseCode::RequestCodeNotSupported, remark));
     }
     update(broker, connection, request)
 }
@@ -96,7 +96,7 @@ pub(crate) fn update_all(
     broker: &Arc<Broker>,
     connection: &Arc<Connection>,
     request: &Frame,
-) -> Result<Reply, Reply> {
+) -> Result<Response, Response> {
     check_master(broker)?;
     let requested = TopicConfigList::decode(request.body())?.topic_config_list;
     check_list_len(requested.len())?;
@@ -122,7 +122,7 @@ pub(crate) fn update_all(
     }
 
     tracing::info!(topics = topics.len(), from = %connection.peer(), "topics created or changed");
-    put(broker, topics).map(|()| Reply::success())
+    put(broker, topics).map(|()| Response::success())
 }
 
 /// ADD_TOPICS (51134). The consumer groups get their offsets first, so that a crash cannot leave a
@@ -131,7 +131,7 @@ pub(crate) fn add_with_readers(
     broker: &Broker,
     connection: &Arc<Connection>,
     request: &Frame,
-) -> Result<Reply, Reply> {
+) -> Result<Response, Response> {
     check_master(broker)?;
     let AddedTopics { topics: requested, readers, modes, ends_join } =
         Body::decode(request.body())?;
@@ -162,10 +162,10 @@ pub(crate) fn add_with_readers(
     confirm(broker)?;
     // Waits for the name servers, so that the topics have routes when the response arrives.
     broker.announcer().announce(&changed, Duration::MAX);
-    Ok(Reply::success())
+    Ok(Response::success())
 }
 
-fn put(broker: &Arc<Broker>, topics: Vec<(TopicName, TopicConfig)>) -> Result<(), Reply> {
+fn put(broker: &Arc<Broker>, topics: Vec<(TopicName, TopicConfig)>) -> Result<(), Response> {
     let queues_of =
         |name: &str| broker.topics.get(name).map_or(0, |old| old.read_queue_nums.max(0));
     let added = topics
@@ -184,11 +184,11 @@ fn put(broker: &Arc<Broker>, topics: Vec<(TopicName, TopicConfig)>) -> Result<()
 fn store(
     broker: &Broker,
     topics: Vec<(TopicName, TopicConfig)>,
-) -> Result<Snapshot<TopicConfig>, Reply> {
+) -> Result<Snapshot<TopicConfig>, Response> {
     let mut folders = broker.topics.folders();
     if let Some(folders) = &mut folders {
         let claimed = topics.iter().try_for_each(|(name, _)| folders.claim(name));
-        claimed.map_err(|error| Reply::refuse(ResponseCode::SystemError, error.to_string()))?;
+        claimed.map_err(|error| Response::refuse(ResponseCode::SystemError, error.to_string()))?;
     }
 
     let has_parent = topics.iter().any(|(_, topic)| topic.is_lite());
@@ -210,7 +210,7 @@ fn checked<'c>(
     caller: &Caller,
     topic: TopicConfig,
     changes: impl Iterator<Item = &'c str>,
-) -> Result<TopicConfig, Reply> {
+) -> Result<TopicConfig, Response> {
     check_name(&broker.topics, &topic.topic_name)?;
     check_queues("readQueueNums", topic.read_queue_nums)?;
     check_queues("writeQueueNums", topic.write_queue_nums)?;
@@ -223,7 +223,7 @@ fn checked<'c>(
     let mut attributes = before.clone();
     for change in changes.map(str::trim).filter(|change| !change.is_empty()) {
         change_attribute(&mut attributes, change)
-            .map_err(|remark| Reply::refuse(ResponseCode::SystemError, remark))?;
+            .map_err(|remark| Response::refuse(ResponseCode::SystemError, remark))?;
     }
 
     // Checks the changed attributes that are policies, such as the retention.
@@ -231,7 +231,7 @@ fn checked<'c>(
     let topic = TopicConfig { attributes, ..topic };
     if topic.is_lite() && !has_light_queues(&topic.topic_name) {
         let remark = format!("{} cannot be a parent of lite topics", topic.topic_name);
-        return Err(Reply::refuse(ResponseCode::SystemError, remark));
+        return Err(Response::refuse(ResponseCode::SystemError, remark));
     }
     Ok(topic)
 }
@@ -284,19 +284,19 @@ pub fn delete(
     broker: &Broker,
     connection: &Arc<Connection>,
     request: &Frame,
-) -> Result<Reply, Reply> {
+) -> Result<Response, Response> {
     let TopicHeader { topic } = request.header()?;
     check_master(broker)?;
     if is_light_queue(&topic) {
         light::read::settings(broker, &topic)?;
         check_plain_name(&topic)
-            .map_err(|error| Reply::refuse(ResponseCode::SystemError, error.to_string()))?;
+            .map_err(|error| Response::refuse(ResponseCode::SystemError, error.to_string()))?;
     } else {
         check_name(&broker.topics, &topic)?;
     }
 
     check_removal(broker, &Caller::of(&broker.acl, connection, request), &topic)?;
-    remove(broker, connection, &[topic]).map(|()| Reply::success())
+    remove(broker, connection, &[topic]).map(|()| Response::success())
 }
 
 /// DELETE_TOPIC_IN_BROKER_LIST (5002). A list with an invalid name is refused.
@@ -304,30 +304,30 @@ pub(crate) fn delete_all(
     broker: &Broker,
     connection: &Arc<Connection>,
     request: &Frame,
-) -> Result<Reply, Reply> {
+) -> Result<Response, Response> {
     check_master(broker)?;
     let topics = TopicList::decode(request.body())?.topic_list;
     check_list_len(topics.len())?;
     if topics.is_empty() {
-        return Err(Reply::refuse(ResponseCode::INVALID_PARAMETER, "the list names no topic"));
+        return Err(Response::refuse(ResponseCode::INVALID_PARAMETER, "the list names no topic"));
     }
     let checked = topics.iter().try_for_each(|topic| check_name(&broker.topics, topic));
-    checked.map_err(|refusal| Reply { code: ResponseCode::INVALID_PARAMETER, ..refusal })?;
+    checked.map_err(|refusal| Response { code: ResponseCode::INVALID_PARAMETER, ..refusal })?;
 
     let caller = Caller::of(&broker.acl, connection, request);
     topics.iter().try_for_each(|topic| check_removal(broker, &caller, topic))?;
     remove(broker, connection, &topics)?;
-    Ok(Reply::success())
+    Ok(Response::success())
 }
 
-fn check_removal(broker: &Broker, caller: &Caller, topic: &str) -> Result<(), Reply> {
+fn check_removal(broker: &Broker, caller: &Caller, topic: &str) -> Result<(), Response> {
     let Some(settings) = broker.topics.get(topic) else { return Ok(()) };
     check_deletion(caller, &OwnerKind::Topic.named(topic), &settings.attributes)
 }
 
 /// Deletes `topics` with their offsets and their messages. In a failover group, waits until a
 /// majority has the deletion.
-fn remove(broker: &Broker, connection: &Connection, topics: &[TopicName]) -> Result<(), Reply> {
+fn remove(broker: &Broker, connection: &Connection, topics: &[TopicName]) -> Result<(), Response> {
     let names = Vec::from_iter(topics.iter().map(TopicName::as_str));
     for topic in topics {
         tracing::info!(%topic, from = %connection.peer(), "topic deleted");
@@ -343,7 +343,7 @@ fn remove(broker: &Broker, connection: &Connection, topics: &[TopicName]) -> Res
     share(broker, |changed| changed.topics.extend(topics.iter().map(ToString::to_string)))?;
     deleted.map_err(|error| {
         let remark = format!("the messages of the topic are not deleted; try again: {error}");
-        Reply::refuse(ResponseCode::ServiceNotAvailable, remark)
+        Response::refuse(ResponseCode::ServiceNotAvailable, remark)
     })?;
 
     for topic in topics {
@@ -358,17 +358,17 @@ fn remove(broker: &Broker, connection: &Connection, topics: &[TopicName]) -> Res
 }
 
 /// Refuses to create or delete topics with reserved or invalid names.
-pub(super) fn check_name(topics: &Topics, topic: &str) -> Result<(), Reply> {
+pub(super) fn check_name(topics: &Topics, topic: &str) -> Result<(), Response> {
     let checked = topics.system().check(topic);
-    checked.map_err(|error| Reply::refuse(ResponseCode::SystemError, error.to_string()))
+    checked.map_err(|error| Response::refuse(ResponseCode::SystemError, error.to_string()))
 }
 
 /// GET_ALL_TOPIC_CONFIG (21).
-pub fn all(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Reply {
+pub fn all(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Response {
     let table = TopicConfig::to_file(&broker.topics.snapshot());
     let wants_ages = matches!(request.fields().get(WITH_AGES), Ok(Some(_)));
     let body = if wants_ages { encode_for_slave(broker, table) } else { table.encode() };
-    Reply::with_body(body).and_fields(FieldList::default())
+    Response::with_body(body).and_fields(FieldList::default())
 }
 
 /// Adds the ages and the deletions of topics, unless they do not fit into the frame.
@@ -386,18 +386,18 @@ fn encode_for_slave(broker: &Broker, table: TopicConfigTable) -> Vec<u8> {
 
 /// GET_TOPIC_CONFIG (351). This request is from RocketMQ 5, whose dashboard sends it to brokers of
 /// every version.
-pub fn get(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
+pub fn get(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Response, Response> {
     let TopicHeader { topic } = request.header()?;
     let settings = broker.topics.get(&topic).ok_or_else(|| {
         let remark = format!("No topic in this broker. topic: {topic}");
-        Reply::refuse(ResponseCode::TopicNotExist, remark)
+        Response::refuse(ResponseCode::TopicNotExist, remark)
     })?;
-    Ok(Reply::with_body(settings.encode()))
+    Ok(Response::with_body(settings.encode()))
 }
 
 /// GET_SYSTEM_TOPIC_LIST_FROM_BROKER (305).
-pub fn system(broker: &Broker, _: &Arc<Connection>, _: &Frame) -> Reply {
+pub fn system(broker: &Broker, _: &Arc<Connection>, _: &Frame) -> Response {
     let mut topic_list: Vec<_> = broker.topics.system().names().cloned().collect();
     topic_list.sort();
-    Reply::with_body(TopicList { broker_addr: None, topic_list }.encode())
+    Response::with_body(TopicList { broker_addr: None, topic_list }.encode())
 }

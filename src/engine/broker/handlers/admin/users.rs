@@ -9,22 +9,22 @@ use crate::handlers::failover::settings::confirm;
 use crate::operations::caller::Caller;
 use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::users::{AclInfo, UserInfo, subject_of, user_in};
-use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::frame::{Frame, Response};
 use rmq_protocol::headers::users::{ListAclsHeader, ListUsersHeader, SubjectHeader, UserHeader};
 use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_remoting::connection::Connection;
 
-fn users_of(users: &Option<Arc<Users>>) -> Result<&Users, Reply> {
+fn users_of(users: &Option<Arc<Users>>) -> Result<&Users, Response> {
     let remark = "this broker has no users (authenticationEnabled=false)";
-    users.as_deref().ok_or_else(|| Reply::refuse(ResponseCode::RequestCodeNotSupported, remark))
+    users.as_deref().ok_or_else(|| Response::refuse(ResponseCode::RequestCodeNotSupported, remark))
 }
 
-fn refused(reason: impl Into<String>) -> Reply {
-    Reply::refuse(ResponseCode::NoPermission, reason.into())
+fn refused(reason: impl Into<String>) -> Response {
+    Response::refuse(ResponseCode::NoPermission, reason.into())
 }
 
-fn name_in(subject: &str) -> Result<&str, Reply> {
+fn name_in(subject: &str) -> Result<&str, Response> {
     user_in(subject).ok_or_else(|| refused("the subject must be User:NAME"))
 }
 
@@ -33,7 +33,7 @@ pub(crate) fn change(
     broker: &Broker,
     connection: &Arc<Connection>,
     request: &Frame,
-) -> Result<Reply, Reply> {
+) -> Result<Response, Response> {
     let users = users_of(&broker.users)?;
     let code = request.request_code();
     let caller = Caller::of(&broker.acl, connection, request);
@@ -46,7 +46,7 @@ pub(crate) fn change(
     let user = || {
         // The error of the decoder could quote the password.
         let info = UserInfo::decode(request.body()).map_err(|_| refused("the body is no user"))?;
-        Ok::<_, Reply>(UserInfo { username: username.clone(), ..info })
+        Ok::<_, Response>(UserInfo { username: username.clone(), ..info })
     };
 
     let changed = match code {
@@ -72,14 +72,14 @@ pub(crate) fn change(
 
     changed.map_err(|error| match error {
         UserChangeError::Refused(reason) => refused(reason),
-        error => Reply::refuse(ResponseCode::SystemError, error.to_string()),
+        error => Response::refuse(ResponseCode::SystemError, error.to_string()),
     })?;
 
     let user = user_in(&header.subject).unwrap_or(&username);
     let by = caller.account;
     tracing::info!(request = code.name(), user, by, peer = %caller.peer, "the users are changed");
     confirm(broker)?;
-    Ok(Reply::success())
+    Ok(Response::success())
 }
 
 /// AUTH_GET_USER (3004) and AUTH_LIST_USER (3005). Only super users get the passwords of super users.
@@ -87,7 +87,7 @@ pub(crate) fn show(
     broker: &Broker,
     connection: &Arc<Connection>,
     request: &Frame,
-) -> Result<Reply, Reply> {
+) -> Result<Response, Response> {
     let users = users_of(&broker.users)?;
     let is_super = Caller::of(&broker.acl, connection, request).is_super();
     let info = |user: Arc<User>| {
@@ -111,7 +111,7 @@ pub(crate) fn policies(
     broker: &Broker,
     _: &Arc<Connection>,
     request: &Frame,
-) -> Result<Reply, Reply> {
+) -> Result<Response, Response> {
     let SubjectHeader { subject, .. } = request.header()?;
     let user = users_of(&broker.users)?.get(name_in(&subject)?);
     Ok(response_with(acl_of(&*user.ok_or_else(|| refused("The subject is not exist."))?, "")))
@@ -122,7 +122,7 @@ pub(crate) fn all_policies(
     broker: &Broker,
     _: &Arc<Connection>,
     request: &Frame,
-) -> Result<Reply, Reply> {
+) -> Result<Response, Response> {
     let ListAclsHeader { subject_filter, resource_filter } = request.header()?;
     let subject = subject_filter.unwrap_or_default();
     let resource = resource_filter.unwrap_or_default();
@@ -145,6 +145,6 @@ fn unless_empty<T>(list: Vec<T>) -> Option<Vec<T>> {
     if list.is_empty() { None } else { Some(list) }
 }
 
-fn response_with(body: Option<impl Body>) -> Reply {
-    body.map_or_else(Reply::success, |body| Reply::with_body(body.encode()))
+fn response_with(body: Option<impl Body>) -> Response {
+    body.map_or_else(Response::success, |body| Response::with_body(body.encode()))
 }

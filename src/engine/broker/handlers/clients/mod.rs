@@ -17,7 +17,7 @@ use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::groups::connections::ProducerTable;
 use rmq_protocol::bodies::groups::heartbeat::{CheckClientBody, HeartbeatData};
 use rmq_protocol::bodies::lists::ConsumerList;
-use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::frame::{Frame, Response};
 use rmq_protocol::headers::clients::{
     ConsumerGroupHeader, ProducerGroupHeader, UnregisterClientHeader,
 };
@@ -31,7 +31,7 @@ pub fn heartbeat(
     broker: &Broker,
     connection: &Arc<Connection>,
     request: &Frame,
-) -> Result<Reply, Reply> {
+) -> Result<Response, Response> {
     let data = HeartbeatData::decode(request.body())?;
     data.check_names()?;
     let member = Member {
@@ -43,7 +43,7 @@ pub fn heartbeat(
         last_seen: Instant::now(),
     };
     presence::join(broker, &member, data.consumer_data_set, &data.producer_data_set)?;
-    Ok(Reply::success())
+    Ok(Response::success())
 }
 
 /// UNREGISTER_CLIENT (35).
@@ -51,7 +51,7 @@ pub fn unregister(
     broker: &Broker,
     connection: &Arc<Connection>,
     request: &Frame,
-) -> Result<Reply, Reply> {
+) -> Result<Response, Response> {
     let header: UnregisterClientHeader = request.header()?;
     if let Some(group) = header.producer_group {
         broker.producers.unregister(&group, connection.id());
@@ -65,28 +65,32 @@ pub fn unregister(
             broker.filters.unregister(&group, TimestampMs::now());
         }
     }
-    Ok(Reply::success().and_fields(FieldList::default()))
+    Ok(Response::success().and_fields(FieldList::default()))
 }
 
 /// CHECK_CLIENT_CONFIG (46): checks whether the expression of a subscription is valid.
-pub fn check_config(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
+pub fn check_config(
+    broker: &Broker,
+    _: &Arc<Connection>,
+    request: &Frame,
+) -> Result<Response, Response> {
     if request.body().is_empty() {
-        return Ok(Reply::success());
+        return Ok(Response::success());
     }
     let subscription = CheckClientBody::decode(request.body())?.subscription_data;
     if subscription.is_tag() {
-        return Ok(Reply::success());
+        return Ok(Response::success());
     }
     let kind = &subscription.expression_type;
     if !broker.config().enable_property_filter {
         let remark = format!("The broker does not support consumer to filter message by {kind}");
-        return Err(Reply::refuse(ResponseCode::SystemError, remark));
+        return Err(Response::refuse(ResponseCode::SystemError, remark));
     }
     compile(kind, &subscription.sub_string).map_err(|error| {
         let remark = format!("Invalid MessageSelector. {error}");
-        Reply::refuse(ResponseCode::SubscriptionParseFailed, remark)
+        Response::refuse(ResponseCode::SubscriptionParseFailed, remark)
     })?;
-    Ok(Reply::success())
+    Ok(Response::success())
 }
 
 /// GET_CONSUMER_LIST_BY_GROUP (38).
@@ -94,7 +98,7 @@ pub fn consumer_list(
     broker: &Broker,
     _: &Arc<Connection>,
     request: &Frame,
-) -> Result<Reply, Reply> {
+) -> Result<Response, Response> {
     let ConsumerGroupHeader { consumer_group: group } = request.header()?;
     let mut consumer_id_list = broker.consumers.client_ids(&group);
     if let Some(place) = broker.group.get() {
@@ -104,9 +108,9 @@ pub fn consumer_list(
     let reply = if consumer_id_list.is_empty() {
         tracing::debug!(%group, "no consumer for this group");
         let remark = format!("no consumer for this group, {group}");
-        Reply::refuse(ResponseCode::SystemError, remark)
+        Response::refuse(ResponseCode::SystemError, remark)
     } else {
-        Reply::with_body(ConsumerList { consumer_id_list }.encode())
+        Response::with_body(ConsumerList { consumer_id_list }.encode())
     };
     Ok(reply.and_fields(FieldList::default()))
 }
@@ -116,13 +120,13 @@ pub fn consumer_connections(
     broker: &Broker,
     _: &Arc<Connection>,
     request: &Frame,
-) -> Result<Reply, Reply> {
+) -> Result<Response, Response> {
     let ConsumerGroupHeader { consumer_group: group } = request.header()?;
     let connections = broker.consumers.connections(&group).ok_or_else(|| {
         let remark = format!("the consumer group[{group}] not online");
-        Reply::refuse(ResponseCode::ConsumerNotOnline, remark)
+        Response::refuse(ResponseCode::ConsumerNotOnline, remark)
     })?;
-    Ok(Reply::with_body(connections.encode()))
+    Ok(Response::with_body(connections.encode()))
 }
 
 /// GET_PRODUCER_CONNECTION_LIST (204).
@@ -130,18 +134,20 @@ pub fn producer_connections(
     broker: &Broker,
     _: &Arc<Connection>,
     request: &Frame,
-) -> Result<Reply, Reply> {
+) -> Result<Response, Response> {
     let ProducerGroupHeader { producer_group: group } = request.header()?;
     let connections = broker.producers.connections(&group).ok_or_else(|| {
         let remark = format!("the producer group[{group}] not exist");
-        Reply::refuse(ResponseCode::SystemError, remark)
+        Response::refuse(ResponseCode::SystemError, remark)
     })?;
-    Ok(Reply::with_body(connections.encode()))
+    Ok(Response::with_body(connections.encode()))
 }
 
 /// GET_ALL_PRODUCER_INFO (328).
-pub fn all_producers(broker: &Broker, _: &Arc<Connection>, _: &Frame) -> Reply {
-    Reply::with_body(ProducerTable { data: broker.producers.all().into_iter().collect() }.encode())
+pub fn all_producers(broker: &Broker, _: &Arc<Connection>, _: &Frame) -> Response {
+    Response::with_body(
+        ProducerTable { data: broker.producers.all().into_iter().collect() }.encode(),
+    )
 }
 
 /// Removes a closed connection from all groups.

@@ -11,13 +11,13 @@ use crate::operations::blocking::run_blocking;
 use crate::operations::presence::record_mode;
 use crate::state::catalog::reading_modes::ReadingMode;
 use rmq_protocol::bodies::Body;
-use rmq_protocol::bodies::groups::lock_batch::{LockBatchBody, LockBatchReply};
-use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::bodies::groups::lock_batch::{LockBatchBody, LockBatchResponse};
+use rmq_protocol::frame::{Frame, Response};
 use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_remoting::connection::Connection;
 
-fn body(request: &Frame) -> Result<LockBatchBody, Reply> {
+fn body(request: &Frame) -> Result<LockBatchBody, Response> {
     let body = LockBatchBody::decode(request.body())?;
     body.check_names()?;
     Ok(body)
@@ -38,7 +38,7 @@ pub(crate) fn serve(broker: &Arc<Broker>, connection: &Arc<Connection>, request:
 
 /// LOCK_BATCH_MQ (41). In a failover group, blocks until a majority knows the new owner, so that the next leader
 /// gives the queue to no other client.
-pub fn lock(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
+pub fn lock(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Response, Response> {
     let LockBatchBody { client_id, consumer_group, mut mq_set } = body(request)?;
     let mut seen = HashSet::new();
     mq_set.retain(|queue| seen.insert(queue.clone()));
@@ -61,11 +61,11 @@ pub fn lock(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Rep
         group.changes.record_progress(|changed| changed.locks.insert(consumer_group));
         group.changes.confirm()?;
     }
-    Ok(Reply::with_body(LockBatchReply { lock_ok_mq_set: locked }.encode()))
+    Ok(Response::with_body(LockBatchResponse { lock_ok_mq_set: locked }.encode()))
 }
 
 /// UNLOCK_BATCH_MQ (42). In a group, blocks like [`lock`].
-pub fn unlock(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
+pub fn unlock(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Response, Response> {
     let LockBatchBody { client_id, consumer_group, mq_set } = body(request)?;
     check_leader(&broker.config())?;
     let held = broker.order_locks.count_held(&consumer_group, &client_id, &mq_set);
@@ -77,13 +77,13 @@ pub fn unlock(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<R
         group.changes.record_progress(|changed| changed.locks.insert(consumer_group));
         group.changes.confirm()?;
     }
-    Ok(Reply::success())
+    Ok(Response::success())
 }
 
-fn check_leader(config: &BrokerConfig) -> Result<(), Reply> {
+fn check_leader(config: &BrokerConfig) -> Result<(), Response> {
     if config.enable_dleger_commit_log && config.is_slave() {
         let remark = "queues are locked by the leader of the group, and none is known";
-        return Err(Reply::refuse(ResponseCode::ServiceNotAvailable, remark));
+        return Err(Response::refuse(ResponseCode::ServiceNotAvailable, remark));
     }
     Ok(())
 }

@@ -9,7 +9,7 @@ use crate::acl::Actions;
 use crate::operations::blocking::run_blocking;
 use crate::operations::caller::Caller;
 use crate::state::waiting::busy::{OVERLOAD, busy};
-use rmq_protocol::frame::{Frame, Reply, Request};
+use rmq_protocol::frame::{Frame, Request, Response};
 use rmq_protocol::headers::clients::{ConsumeMessageDirectlyHeader, ConsumerRunningInfoHeader};
 use rmq_protocol::message::record::parse_offset_message_id;
 use rmq_protocol::request::responses::ResponseCode;
@@ -45,14 +45,14 @@ fn forward_message(
     broker: &Broker,
     connection: &Arc<Connection>,
     request: &Frame,
-) -> Result<(), Reply> {
+) -> Result<(), Response> {
     let header: ConsumeMessageDirectlyHeader = request.header()?;
     let id = header.msg_id.as_deref().unwrap_or_default();
     let place = parse_offset_message_id(id);
     let message = place.and_then(|(_, offset)| broker.store.message_at(offset).ok().flatten());
     let message = message.ok_or_else(|| {
         let remark = format!("there is no message {id} on this broker");
-        Reply::refuse(ResponseCode::SystemError, remark)
+        Response::refuse(ResponseCode::SystemError, remark)
     })?;
     Caller::of(&broker.acl, connection, request).check_record(&message, Actions::SUB)?;
 
@@ -65,7 +65,7 @@ fn forward_message(
 }
 
 /// The request for the client, with all fields and the body of the original one.
-fn forwarded(request: &Frame) -> Result<Request, Reply> {
+fn forwarded(request: &Frame) -> Result<Request, Response> {
     Ok(Request { language: Language::Java, ..request_in(request)? })
 }
 
@@ -77,10 +77,10 @@ fn forward(
     group: &str,
     client: &str,
     outgoing: Request,
-) -> Result<(), Reply> {
+) -> Result<(), Response> {
     let member = broker.consumers.member(group, client).ok_or_else(|| {
         let remark = format!("The Consumer <{group}> <{client}> not online");
-        Reply::refuse(ResponseCode::SystemError, remark)
+        Response::refuse(ResponseCode::SystemError, remark)
     })?;
     // Limits the memory of all requests that wait for another client or broker.
     let reservation = broker.relayed.take(request.wire_len()).ok_or_else(|| busy(OVERLOAD))?;
@@ -92,11 +92,11 @@ fn forward(
             match error {
                 CallError::Timeout { .. } => {
                     let remark = format!("consumer <{group}> <{client}> Timeout: {error}");
-                    Reply::refuse(ResponseCode::ConsumeMsgTimeout, remark)
+                    Response::refuse(ResponseCode::ConsumeMsgTimeout, remark)
                 }
                 _ => {
                     let remark = format!("invoke consumer <{group}> <{client}> Exception: {error}");
-                    Reply::refuse(ResponseCode::SystemError, remark)
+                    Response::refuse(ResponseCode::SystemError, remark)
                 }
             }
         })

@@ -18,7 +18,7 @@ use crate::Broker;
 use crate::state::failover::GroupPlace;
 use crate::state::waiting::busy::{OVERLOAD, busy};
 use rmq_consensus::transport::{CLIENT_ADDRESS, CLIENT_REQUEST};
-use rmq_protocol::frame::{Frame, Reply, Request};
+use rmq_protocol::frame::{Frame, Request, Response};
 use rmq_protocol::headers::members::ChangeMembersHeader;
 use rmq_protocol::headers::messages::pop::PopMessageHeader;
 use rmq_protocol::request::codes::RequestCode;
@@ -114,7 +114,7 @@ impl GroupPlace {
         respond_with(connection, request, reservation, async {
             response.await.map_err(|error| {
                 let remark = format!("the leader of the group does not answer: {error}");
-                Reply::refuse(ResponseCode::ServiceNotAvailable, remark)
+                Response::refuse(ResponseCode::ServiceNotAvailable, remark)
             })
         });
     }

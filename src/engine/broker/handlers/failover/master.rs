@@ -11,7 +11,7 @@ use crate::state::failover::{GroupPlace, Master};
 use rmq_consensus::leader::Leadership;
 use rmq_consensus::transport::{CLIENT_ADDRESS, for_broker};
 use rmq_consensus::types::MemberId;
-use rmq_protocol::frame::{Frame, Reply, Request};
+use rmq_protocol::frame::{Frame, Request, Response};
 use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_remoting::connection::Connection;
@@ -121,12 +121,12 @@ pub fn handle_address_request(
     place: &GroupPlace,
     config: &BrokerConfig,
     request: &Frame,
-) -> Option<Reply> {
+) -> Option<Response> {
     if request.code != ASK_MASTER {
         return None;
     }
     if config.is_slave() {
-        return Some(Reply::refuse(
+        return Some(Response::refuse(
             ResponseCode::ServiceNotAvailable,
             "this member does not serve",
         ));
@@ -134,7 +134,7 @@ pub fn handle_address_request(
 
     // The requesting member may have restarted, and lost the progress that it kept in memory.
     place.changes.record_progress(|changed| changed.is_whole = true);
-    Some(Reply::with_body(config.broker_address()))
+    Some(Response::with_body(config.broker_address()))
 }
 
 /// Handles [`BEGIN_RELAY`].
@@ -142,8 +142,8 @@ pub fn begin_relay(
     place: &GroupPlace,
     connection: &Connection,
     request: &Frame,
-) -> Result<Reply, Reply> {
-    let refuse = |reason: String| Reply::refuse(ResponseCode::NoPermission, reason);
+) -> Result<Response, Response> {
+    let refuse = |reason: String| Response::refuse(ResponseCode::NoPermission, reason);
     place.addresses.admit(&place.keys, request, connection.peer().ip()).map_err(refuse)?;
 
     let client = request.fields().get(CLIENT_ADDRESS)?.and_then(|address| address.parse().ok());
@@ -152,5 +152,5 @@ pub fn begin_relay(
     if let Some(member) = request.fields().get(RELAYING_MEMBER)?.and_then(|id| id.parse().ok()) {
         place.cut_off.relays.lock().insert(connection.id(), member);
     }
-    Ok(Reply::success())
+    Ok(Response::success())
 }

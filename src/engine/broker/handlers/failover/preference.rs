@@ -7,7 +7,7 @@ use std::time::Duration;
 use crate::Broker;
 use crate::config::rules::member_id;
 use crate::state::failover::GroupPlace;
-use rmq_protocol::frame::Reply;
+use rmq_protocol::frame::Response;
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_store::Store;
 
@@ -48,9 +48,9 @@ fn obstacle(store: &Store) -> Option<String> {
 }
 
 /// Handles `fitness::ASK_FIT`: succeeds if this member is able to lead.
-pub fn handle_fitness_request(place: &GroupPlace, store: &Store) -> Reply {
+pub fn handle_fitness_request(place: &GroupPlace, store: &Store) -> Response {
     match obstacle(store).or_else(|| place.member.abstention()) {
-        Some(reason) => Reply::refuse(ResponseCode::ServiceNotAvailable, reason),
-        None => Reply::success(),
+        Some(reason) => Response::refuse(ResponseCode::ServiceNotAvailable, reason),
+        None => Response::success(),
     }
 }

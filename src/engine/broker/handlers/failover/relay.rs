@@ -28,14 +28,14 @@ use crate::operations::presence;
 use crate::state::failover::{GroupPlace, Master};
 use crate::state::waiting::busy::{OVERLOAD, busy};
 use rmq_consensus::transport::CLIENT_ADDRESS;
-use rmq_protocol::frame::{Frame, Reply, Request};
+use rmq_protocol::frame::{Frame, Request, Response};
 use rmq_protocol::headers::messages::pull::PullMessageHeader;
 use rmq_protocol::message::sys_flag::PULL_SUSPEND;
 use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_remoting::connection::{Connection, Router};
 use rmq_remoting::forwarding::upstream::{LastHeartbeat, Upstream, is_poll, refuse};
-use rmq_remoting::limits::memory::{Room, Taken};
+use rmq_remoting::limits::memory::{MemoryBudget, Taken};
 
 /// A connection that reaches no leader for this long is reset, so that the client tries another member.
 const NO_LEADER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -96,7 +96,7 @@ impl Client {
     }
 
     /// Queues `frames` for the relay, and charges them to `budget`. Returns false if this member serves them.
-    pub fn take(&self, budget: &Room, frames: &mut Vec<Frame>) -> bool {
+    pub fn take(&self, budget: &MemoryBudget, frames: &mut Vec<Frame>) -> bool {
         let mut inbox = self.inbox.lock();
         frames.iter().for_each(|frame| inbox.heartbeat.remember(frame));
         inbox.consumes |= frames.iter().any(is_poll);
@@ -107,7 +107,7 @@ impl Client {
         for frame in frames.drain(..) {
             match budget.take(frame.wire_len()) {
                 _ if matches!(frame.code, BEGIN_RELAY | END_RELAY | MOVE_RELAY) => {
-                    self.connection.reply(&frame, &Reply::not_supported(frame.code));
+                    self.connection.reply(&frame, &Response::not_supported(frame.code));
                 }
                 Some(_reservation) => inbox.requests.push(PendingRequest {
                     frame: frame.detached(),
@@ -453,7 +453,7 @@ impl Relay {
         let mut waiting = self.take_open();
         waiting.append(&mut self.client.inbox.lock().requests);
 
-        let moved = Reply::refuse(
+        let moved = Response::refuse(
             ResponseCode::FlowControl,
             "this member of the group does not serve any more",
         );

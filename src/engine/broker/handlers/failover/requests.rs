@@ -12,9 +12,10 @@ use crate::state::failover::GroupPlace;
 use crate::state::failover::keys::SigningDial;
 use rmq_consensus::members::Step;
 use rmq_consensus::peers::Dial;
-use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::frame::{Frame, Response};
 use rmq_protocol::headers::members::{
-    ChangeMembersHeader, ChangeMembersReply, TransferLeaderHeader, TransferLeaderReply,
+    ChangeMembersHeader, ChangeMembersResponseHeader, TransferLeaderHeader,
+    TransferLeaderResponseHeader,
 };
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_remoting::connection::Connection;
@@ -30,7 +31,7 @@ pub fn transfer(broker: &Arc<Broker>, connection: &Arc<Connection>, request: Fra
             let candidates = match group.fit_followers(|id| to.is_none_or(|to| to == id)).await {
                 (fit, _) if !fit.is_empty() => Some(fit),
                 (_, Some(reason)) => {
-                    return Err(Reply::refuse(ResponseCode::ServiceNotAvailable, reason));
+                    return Err(Response::refuse(ResponseCode::ServiceNotAvailable, reason));
                 }
                 // Either the leader itself is named, or `hand_over` returns the reason for the failure.
                 (_, None) => to.map(|to| vec![to]),
@@ -38,7 +39,7 @@ pub fn transfer(broker: &Arc<Broker>, connection: &Arc<Connection>, request: Fra
 
             let leader = group.member.hand_over(candidates.as_deref()).await;
             let leader = format!("n{}", leader.map_err(failed)?);
-            Ok(Reply::with_header(&TransferLeaderReply { leader }))
+            Ok(Response::with_header(&TransferLeaderResponseHeader { leader }))
         })
     });
 }
@@ -76,7 +77,7 @@ pub fn change_members(broker: &Arc<Broker>, connection: &Arc<Connection>, reques
                 Step::Moved => (false, None),
                 Step::Copying(behind) => (false, Some(behind)),
             };
-            Ok(Reply::with_header(&ChangeMembersReply { is_done, behind_bytes }))
+            Ok(Response::with_header(&ChangeMembersResponseHeader { is_done, behind_bytes }))
         })
     });
 }
@@ -87,13 +88,13 @@ fn respond_async<F>(
     broker: &Arc<Broker>,
     connection: &Arc<Connection>,
     request: Frame,
-    begin: impl FnOnce(GroupPlace, &Frame) -> Result<F, Reply>,
+    begin: impl FnOnce(GroupPlace, &Frame) -> Result<F, Response>,
 ) where
-    F: Future<Output = Result<Reply, Reply>> + Send + 'static,
+    F: Future<Output = Result<Response, Response>> + Send + 'static,
 {
     let Some(group) = broker.group.get().cloned() else {
         let remark = "this broker does not belong to a group (enableDLegerCommitLog=false)";
-        return connection.reply(&request, &Reply::refuse(ResponseCode::SystemError, remark));
+        return connection.reply(&request, &Response::refuse(ResponseCode::SystemError, remark));
     };
 
     let runtime = group.runtime.clone();
@@ -101,7 +102,7 @@ fn respond_async<F>(
         Err(refusal) => connection.reply(&request, &refusal),
         Ok(handling) => {
             let connection = connection.clone();
-            let request = request.for_answer();
+            let request = request.for_response();
             runtime.spawn(boxed(async move {
                 let (Ok(reply) | Err(reply)) = handling.await;
                 connection.reply(&request, &reply);
@@ -110,19 +111,19 @@ fn respond_async<F>(
     }
 }
 
-fn member(name: &str) -> Result<u64, Reply> {
+fn member(name: &str) -> Result<u64, Response> {
     member_id(name).ok_or_else(|| invalid(name))
 }
 
-fn invalid(found: &str) -> Reply {
+fn invalid(found: &str) -> Response {
     let remark = format!("a member is named n0, n1 and so on, found `{found}`");
-    Reply::refuse(ResponseCode::SystemError, remark)
+    Response::refuse(ResponseCode::SystemError, remark)
 }
 
-fn failed(error: io::Error) -> Reply {
+fn failed(error: io::Error) -> Response {
     let code = match error.kind() {
         io::ErrorKind::ResourceBusy => ResponseCode::ServiceNotAvailable,
         _ => ResponseCode::SystemError,
     };
-    Reply::refuse(code, error.to_string())
+    Response::refuse(code, error.to_string())
 }

@@ -23,7 +23,7 @@ use crate::state::failover::keys::MemberKeys;
 use crate::state::tables::entry::{Entry, Selection};
 use crate::state::tables::sharing::{SharedTables, Watcher};
 use rmq_consensus::local::{LocalSettings, Scope, Work};
-use rmq_protocol::frame::Reply;
+use rmq_protocol::frame::Response;
 use rmq_util::tasks::spawn_blocking;
 
 /// The settings of a broker, for its group.
@@ -131,13 +131,13 @@ impl LocalSettings for BrokerSettings {
 }
 
 /// Fails unless the settings that were changed are saved. In a group, waits until a majority has them.
-pub fn confirm(broker: &Broker) -> Result<(), Reply> {
+pub fn confirm(broker: &Broker) -> Result<(), Response> {
     broker.tables().check_saved()?;
     broker.group.get().map_or(Ok(()), |group| group.changes.confirm())
 }
 
 /// In a failover group: replicates the deletion that `add` records, and waits like [`confirm`].
-pub fn share<T>(broker: &Broker, add: impl FnOnce(&mut Changed) -> T) -> Result<(), Reply> {
+pub fn share<T>(broker: &Broker, add: impl FnOnce(&mut Changed) -> T) -> Result<(), Response> {
     if let Some(group) = broker.group.get() {
         group.changes.record(add);
     }

@@ -9,7 +9,7 @@ use crate::state::failover::GroupPlace;
 use crate::state::failover::cut_off::CutOff;
 use crate::state::online::consumers::Consumers;
 use rmq_consensus::transport::for_broker;
-use rmq_protocol::frame::{Frame, Reply, Request};
+use rmq_protocol::frame::{Frame, Request, Response};
 use rmq_protocol::names::{ClientId, GroupName};
 use rmq_protocol::request::codes::RequestCode;
 use rmq_util::tasks::spawn;
@@ -71,9 +71,9 @@ fn notify_other_members(place: &GroupPlace, batch: &[(GroupName, ClientId)]) {
 }
 
 /// Handles [`WAKE`].
-pub fn handle_wake_request(consumers: &Consumers, request: &Frame) -> Reply {
+pub fn handle_wake_request(consumers: &Consumers, request: &Frame) -> Response {
     let clients: Vec<(GroupName, ClientId)> =
         serde_json::from_slice(request.body()).unwrap_or_default();
     clients.iter().for_each(|(group, client)| consumers.notify(group, client));
-    Reply::success()
+    Response::success()
 }

@@ -24,7 +24,7 @@ use rmq_protocol::bodies::groups::heartbeat::{EXPRESSION_SQL92, SUBSCRIBE_ALL};
 use rmq_protocol::bodies::topic_config::PERM_READ;
 use rmq_protocol::grpc::calls::{ReceiveMessageRequest, ReceiveMessageResponse, Received};
 use rmq_protocol::grpc::shared::{Code, FilterType, Resource, Status};
-use rmq_protocol::headers::messages::pop::PopMessageReply;
+use rmq_protocol::headers::messages::pop::PopMessageResponseHeader;
 use rmq_protocol::message::received::ReceivedMessage;
 use rmq_protocol::message::record::Record;
 use rmq_protocol::version::version_number;
@@ -257,7 +257,7 @@ async fn receive_here(
 /// Messages that are delivered, with what their receipt handles have in common.
 #[derive(Default)]
 struct Batch {
-    delivery: PopMessageReply,
+    delivery: PopMessageResponseHeader,
     messages: Vec<receive::Message>,
 }
 
@@ -272,8 +272,12 @@ async fn receive_shared(
         let pop_time = receipt.popped;
         let invisible_time = receipt.invisible_ms;
         let revive_qid = receipt.source();
-        let delivery =
-            PopMessageReply { pop_time, invisible_time, revive_qid, ..PopMessageReply::default() };
+        let delivery = PopMessageResponseHeader {
+            pop_time,
+            invisible_time,
+            revive_qid,
+            ..PopMessageResponseHeader::default()
+        };
         Batch { delivery, messages: receipt.hand_over() }
     }))
 }
@@ -296,7 +300,11 @@ async fn receive_lite(
     Ok(received.map_err(refused)?.map(|mut receipt| {
         let pop_time = receipt.popped;
         let invisible_time = receipt.invisible_ms;
-        let delivery = PopMessageReply { pop_time, invisible_time, ..PopMessageReply::default() };
+        let delivery = PopMessageResponseHeader {
+            pop_time,
+            invisible_time,
+            ..PopMessageResponseHeader::default()
+        };
         Batch { delivery, messages: receipt.hand_over() }
     }))
 }
@@ -345,7 +353,7 @@ async fn delivered(
 async fn dead_letter_undecodable(
     call: &Call,
     names: &Names<'_>,
-    delivery: &PopMessageReply,
+    delivery: &PopMessageResponseHeader,
     record: &[u8],
 ) {
     let Ok(record) = Record::decode(record) else { return };

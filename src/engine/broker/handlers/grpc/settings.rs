@@ -22,7 +22,7 @@ use rmq_protocol::bodies::groups::heartbeat::{
 use rmq_protocol::bodies::groups::retry_policy::{GroupRetryPolicy, RetryPolicyType};
 use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
 use rmq_protocol::delay_level::DelayLevels;
-use rmq_protocol::frame::Reply;
+use rmq_protocol::frame::Response;
 use rmq_protocol::grpc::calls::{HeartbeatRequest, NotifyClientTerminationRequest, StatusResponse};
 use rmq_protocol::grpc::shared::{
     Backoff, ClientType, Code, CustomizedBackoff, ExponentialBackoff, FilterExpression, FilterType,
@@ -213,7 +213,7 @@ async fn groups_of(call: &Call, settings: &Settings) -> Result<HeartbeatData, St
         }
         None => {}
     }
-    data.check_names().map_err(|error| refused(Reply::from(error)))?;
+    data.check_names().map_err(|error| refused(Response::from(error)))?;
     Ok(data)
 }
 

@@ -2,7 +2,7 @@
 
 use crate::operations::caller::Refusal;
 use crate::operations::pop::acknowledge::NotAcknowledged;
-use rmq_protocol::frame::Reply;
+use rmq_protocol::frame::Response;
 use rmq_protocol::grpc::calls::{
     AckMessageResponse, ChangeInvisibleDurationResponse, QueryAssignmentResponse,
     QueryRouteResponse, RecallMessageResponse, ReceiveMessageResponse, Received,
@@ -89,12 +89,12 @@ pub fn refused(refusal: impl Into<Refusal>) -> Status {
 /// The status for a receipt handle that had no effect.
 pub fn not_acknowledged(error: NotAcknowledged) -> Status {
     let code = match error {
-        NotAcknowledged::NotServing => return refused(Reply::from(error)),
+        NotAcknowledged::NotServing => return refused(Response::from(error)),
         // Its broker is not in the route. The SDK must repeat the call, or the message would stay open.
         NotAcknowledged::Foreign => Code::ProxyTimeout,
         _ => Code::InvalidReceiptHandle,
     };
-    Status { code: code.into(), ..refused(Reply::from(error)) }
+    Status { code: code.into(), ..refused(Response::from(error)) }
 }
 
 /// The status for a response code.

@@ -18,7 +18,7 @@ use rmq_protocol::bodies::groups::running_info::{
     ConsumerRunningInfo, DirectConsumeOutcome, DirectConsumeResult, ProcessQueueInfo, property,
 };
 use rmq_protocol::bodies::json::queue_map::QueueMap;
-use rmq_protocol::frame::{Frame, HeaderForm, Reply};
+use rmq_protocol::frame::{Frame, HeaderForm, Response};
 use rmq_protocol::grpc::calls::{
     Command, PrintThreadStackTraceCommand, TelemetryCommand, VerifyMessageCommand,
 };
@@ -164,7 +164,7 @@ fn handle_response(call: &Call, TelemetryCommand { status, command }: TelemetryC
 fn respond(session: &Session, nonce: &str, body: &impl Body) {
     let Ok(opaque) = nonce.parse() else { return };
     let mut frame = Vec::new();
-    Reply::with_body(body.encode()).encode_for(HeaderForm::Json, opaque, &mut frame);
+    Response::with_body(body.encode()).encode_for(HeaderForm::Json, opaque, &mut frame);
     if let Ok(frame) = Frame::decode(Bytes::from(frame).slice(4..)) {
         session.complete(frame);
     }

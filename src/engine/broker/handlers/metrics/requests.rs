@@ -1,6 +1,6 @@
 //! The metrics about requests.
 
-use crate::state::waiting::workers::{BlockingLanes, Class};
+use crate::state::waiting::workers::{BlockingWorkers, Class};
 use crate::stats::requests::{BOUNDS_MS, Exchange, RequestTimes};
 use rmq_protocol::request::codes::{Execution, RequestCode};
 use rmq_protocol::request::responses::ResponseCode;
@@ -58,7 +58,7 @@ fn snake_case(name: &str) -> String {
     snake
 }
 
-pub fn queues(lanes: &BlockingLanes, metrics: &mut Metrics) {
+pub fn queues(lanes: &BlockingWorkers, metrics: &mut Metrics) {
     let classes = [
         ("send", Class::Send),
         ("pull", Class::Pull),

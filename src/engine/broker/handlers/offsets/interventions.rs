@@ -8,12 +8,12 @@ use crate::handlers::admin::check_master;
 use crate::operations::lifecycle;
 use crate::operations::lite::stuck;
 use crate::operations::progress::{first_selected, waiting_offsets};
-use crate::operations::retry::bury;
+use crate::operations::retry::move_to_dead_letters;
 use crate::operations::send::checks::group_not_exist;
 use crate::state::online::consumers::Consumers;
 use rmq_protocol::bodies::groups::offsets::ResetOffsetBody;
 use rmq_protocol::bodies::snapshots::LossCause;
-use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::frame::{Frame, Response};
 use rmq_protocol::headers::offsets::ResetOffsetHeader;
 use rmq_protocol::headers::rmq_only::{AcknowledgeLossesHeader, MessageOfGroupHeader};
 use rmq_protocol::names::{GroupName, MessageQueue, QueueOffset};
@@ -22,7 +22,11 @@ use rmq_remoting::connection::Connection;
 use rmq_util::clock::TimestampMs;
 
 /// ACKNOWLEDGE_LOSSES (51124).
-pub fn acknowledge(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
+pub fn acknowledge(
+    broker: &Broker,
+    _: &Arc<Connection>,
+    request: &Frame,
+) -> Result<Response, Response> {
     let AcknowledgeLossesHeader { group, until, topic, cause } = request.header()?;
     check_master(broker)?;
     broker.offsets.losses.acknowledge(&group, |loss_topic, loss| {
@@ -31,13 +35,17 @@ pub fn acknowledge(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Res
             && cause.as_deref().is_none_or(|cause| cause == loss.cause.name())
     });
     lifecycle::confirm_moves(broker, &group, &[])?;
-    Ok(Reply::success())
+    Ok(Response::success())
 }
 
 /// UNBLOCK_QUEUE (51125): dead-letters the oldest message that a consumer group has not finished.
 /// Earlier messages that the filter of the group rejects do not count. For a lite group, the message must
 /// be the oldest one of its lite topic.
-pub fn unblock(broker: &Arc<Broker>, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
+pub fn unblock(
+    broker: &Arc<Broker>,
+    _: &Arc<Connection>,
+    request: &Frame,
+) -> Result<Response, Response> {
     let MessageOfGroupHeader { group, topic, queue_id, offset } = request.header()?;
     check_master(broker)?;
 
@@ -45,7 +53,7 @@ pub fn unblock(broker: &Arc<Broker>, _: &Arc<Connection>, request: &Frame) -> Re
     let store = &broker.store;
     let place = (&*group, &*topic, queue_id);
     let settings = broker.groups.get(&group).ok_or_else(|| group_not_exist(&group))?;
-    let failed = |remark: String| Reply::refuse(ResponseCode::SystemError, remark);
+    let failed = |remark: String| Response::refuse(ResponseCode::SystemError, remark);
 
     let next = waiting_offsets(offsets, store, place).start;
     let lite_reading = broker.lite.get(&topic, &group);
@@ -62,11 +70,11 @@ pub fn unblock(broker: &Arc<Broker>, _: &Arc<Connection>, request: &Frame) -> Re
 
     if let Some(reading) = lite_reading {
         stuck::unblock(broker, &settings, &reading, &record)?;
-        return Ok(Reply::success());
+        return Ok(Response::success());
     }
 
     // Stores the dead letter before the offset moves past the message.
-    bury(broker, &settings, &record).map_err(|error| failed(error.to_string()))?;
+    move_to_dead_letters(broker, &settings, &record).map_err(|error| failed(error.to_string()))?;
     broker.loss_counter().count(place, LossCause::Unblocked, next..offset.plus(1));
     offsets.advance(&group, &topic, queue_id, offset.plus(1));
     if let Some(progress) = broker.pops.get(&topic, &group) {
@@ -81,7 +89,7 @@ pub fn unblock(broker: &Arc<Broker>, _: &Arc<Connection>, request: &Frame) -> Re
     let queue =
         MessageQueue { broker_name: broker.config().broker_name.as_str().into(), queue_id, topic };
     reset_queue_in_members(&broker.consumers, group, queue, offset.plus(1));
-    Ok(Reply::success())
+    Ok(Response::success())
 }
 
 /// Makes the member that pulls `queue` continue at `next`.

@@ -3,7 +3,7 @@
 use crate::Broker;
 use crate::operations::light::read::{OpenQueue, settings};
 use crate::state::catalog::light_offsets::Reader;
-use rmq_protocol::frame::Reply;
+use rmq_protocol::frame::Response;
 use rmq_protocol::names::QueueOffset;
 use rmq_protocol::request::responses::ResponseCode;
 
@@ -12,7 +12,7 @@ pub fn committed(
     broker: &Broker,
     reader: Reader<'_>,
     wants_default: bool,
-) -> Result<Option<QueueOffset>, Reply> {
+) -> Result<Option<QueueOffset>, Response> {
     settings(broker, reader.queue)?;
     let stored = broker.offsets.light.get(reader).filter(|offset| offset.0 >= 0);
 
@@ -23,8 +23,8 @@ pub fn committed(
     Ok((is_young || broker.offsets.file.is_lost()).then_some(QueueOffset(0)))
 }
 
-pub fn commit(broker: &Broker, reader: Reader<'_>, offset: QueueOffset) -> Result<(), Reply> {
+pub fn commit(broker: &Broker, reader: Reader<'_>, offset: QueueOffset) -> Result<(), Response> {
     settings(broker, reader.queue)?;
     let committed = broker.offsets.light.commit(reader, offset);
-    committed.map_err(|error| Reply::refuse(ResponseCode::SystemError, error.to_string()))
+    committed.map_err(|error| Response::refuse(ResponseCode::SystemError, error.to_string()))
 }

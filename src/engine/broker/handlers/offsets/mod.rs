@@ -15,9 +15,9 @@ use crate::state::catalog::light_offsets::Reader;
 use crate::state::online::consumers::Consumers;
 use rmq_protocol::bodies::snapshots::LossCause;
 use rmq_protocol::bodies::topic_config::TopicConfig;
-use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::frame::{Frame, Response};
 use rmq_protocol::headers::offsets::{
-    OffsetReply, QueryConsumerOffsetHeader, UpdateConsumerOffsetHeader,
+    OffsetResponseHeader, QueryConsumerOffsetHeader, UpdateConsumerOffsetHeader,
 };
 use rmq_protocol::headers::rmq_only::{IS_PROGRESS, SAVE_ALL, SAVE_LATER};
 use rmq_protocol::light::is_light_queue;
@@ -34,7 +34,7 @@ pub fn commit(
     topic: &str,
     queue: QueueId,
     offset: QueueOffset,
-) -> Result<(), Reply> {
+) -> Result<(), Response> {
     let offsets = &broker.offsets;
     let is_known = || {
         let has_queue = |topic: Arc<TopicConfig>| {
@@ -48,7 +48,7 @@ pub fn commit(
             "the broker does not know group [{group}] or queue {queue} of topic [{topic}], and has \
              no room for more offsets of unknown ones"
         );
-        return Err(Reply::refuse(ResponseCode::SystemError, remark));
+        return Err(Response::refuse(ResponseCode::SystemError, remark));
     }
 
     // A slave remembers the consumed range, and reports it to its master later. The range of a new
@@ -67,7 +67,7 @@ pub fn query(
     broker: &Broker,
     connection: &Arc<Connection>,
     request: &Frame,
-) -> Result<Reply, Reply> {
+) -> Result<Response, Response> {
     let header: QueryConsumerOffsetHeader = request.header()?;
     let QueryConsumerOffsetHeader { consumer_group, topic, queue_id } = header;
     let wants_default =
@@ -108,13 +108,13 @@ pub fn query(
     Err(not_found())
 }
 
-fn offset_reply(offset: QueueOffset) -> Reply {
-    Reply::with_header(&OffsetReply { offset: Some(offset) })
+fn offset_reply(offset: QueueOffset) -> Response {
+    Response::with_header(&OffsetResponseHeader { offset: Some(offset) })
 }
 
-fn not_found() -> Reply {
+fn not_found() -> Response {
     let remark = "Not found, V3_0_6_SNAPSHOT maybe this group consumer boot first";
-    Reply::refuse(ResponseCode::QueryNotFound, remark).and_fields(FieldList::default())
+    Response::refuse(ResponseCode::QueryNotFound, remark).and_fields(FieldList::default())
 }
 
 /// Whether the sender of a commit is a member of the consumer group.
@@ -189,13 +189,13 @@ pub fn update(
     broker: &Broker,
     connection: &Arc<Connection>,
     request: &Frame,
-) -> Result<Reply, Reply> {
+) -> Result<Response, Response> {
     let UpdateConsumerOffsetHeader { consumer_group, topic, queue_id, commit_offset } =
         request.header()?;
 
     if is_light_queue(&topic) {
         light::commit(broker, Reader { queue: &topic, group: &consumer_group }, commit_offset)?;
-        return Ok(Reply::success().and_fields(FieldList::default()));
+        return Ok(Response::success().and_fields(FieldList::default()));
     }
 
     let place = (&*consumer_group, &*topic, queue_id);
@@ -203,10 +203,12 @@ pub fn update(
     if request.is_oneway() || is_member(&broker.consumers, &consumer_group, connection) {
         match positions::check_commit(broker, connection, place, commit_offset) {
             CommitVerdict::Accept => {}
-            CommitVerdict::Ignore => return Ok(Reply::success().and_fields(FieldList::default())),
+            CommitVerdict::Ignore => {
+                return Ok(Response::success().and_fields(FieldList::default()));
+            }
             CommitVerdict::AdvanceTo(offset) => {
                 broker.offsets.advance(&consumer_group, &topic, queue_id, offset);
-                return Ok(Reply::success().and_fields(FieldList::default()));
+                return Ok(Response::success().and_fields(FieldList::default()));
             }
         }
     } else {
@@ -225,7 +227,7 @@ pub fn update(
             .is_some_and(|loss| loss.cause == LossCause::Unblocked)
     {
         // The member is still stuck on a message that has been dead-lettered.
-        return Ok(Reply::success().and_fields(FieldList::default()));
+        return Ok(Response::success().and_fields(FieldList::default()));
     }
 
     let committed = commit(broker, &consumer_group, &topic, queue_id, commit_offset);
@@ -238,6 +240,6 @@ pub fn update(
     {
         progress.move_to(&broker.offsets, queue_id, commit_offset.max(QueueOffset(0)));
     }
-    let reply = Reply::from(committed.map(|()| Reply::success()));
+    let reply = Response::from(committed.map(|()| Response::success()));
     Ok(reply.and_fields(FieldList::default()))
 }

@@ -20,7 +20,7 @@ use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::groups::heartbeat::ConsumeType;
 use rmq_protocol::bodies::groups::offsets::{ConsumerStatusBody, ResetOffsetBody};
 use rmq_protocol::bodies::json::queue_map::QueueMap;
-use rmq_protocol::frame::{Frame, Reply, Request};
+use rmq_protocol::frame::{Frame, Request, Response};
 use rmq_protocol::headers::clients::ConsumerStatusHeader;
 use rmq_protocol::headers::offsets::{ResetOffsetHeader, ResetQueueHeader};
 use rmq_protocol::light::is_light_queue;
@@ -39,18 +39,18 @@ const END_OF_QUEUE: TimestampMs = TimestampMs(-1);
 const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// INVOKE_BROKER_TO_RESET_OFFSET (222). Responds with the new offset of each queue.
-pub fn reset(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
+pub fn reset(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Response, Response> {
     let header: ResetOffsetHeader = request.header()?;
     if is_light_queue(&header.topic) {
         let remark = "a group cannot be reset in a light queue; let its client commit the offset";
-        return Err(Reply::refuse(ResponseCode::SystemError, remark));
+        return Err(Response::refuse(ResponseCode::SystemError, remark));
     }
     if broadcasts(&broker.consumers, &header) && has_pull_consumer(&broker.consumers, &header) {
         let remark = format!(
             "the group {} broadcasts to pull consumers, whose offsets only the application can change",
             header.group
         );
-        return Err(Reply::refuse(ResponseCode::SystemError, remark));
+        return Err(Response::refuse(ResponseCode::SystemError, remark));
     }
 
     // A request with a queue id, as from the tools of RocketMQ 5, is for the broker alone. The
@@ -65,7 +65,7 @@ pub fn reset(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Re
             "Consumer not online, so can not reset offset, Group: {} Topic: {} Timestamp: {}",
             header.group, header.topic, header.timestamp
         );
-        return Err(Reply::refuse(ResponseCode::ConsumerNotOnline, remark));
+        return Err(Response::refuse(ResponseCode::ConsumerNotOnline, remark));
     }
 
     let body = ResetOffsetBody { offset_table };
@@ -78,7 +78,7 @@ pub fn reset(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Re
     // Like Apache, forwards all fields except `isForce`.
     send_reset(&broker.consumers, &ResetOffsetHeader { is_force: false, ..header }, &body);
     // A success with the remark that Apache sends.
-    let mut reply = Reply::refuse(ResponseCode::Success, NO_REMARK);
+    let mut reply = Response::refuse(ResponseCode::Success, NO_REMARK);
     reply.body = body.encode().into();
     Ok(reply)
 }
@@ -99,7 +99,7 @@ fn move_group(
     header: &ResetOffsetHeader,
     body: &ResetOffsetBody,
     stage: Stage,
-) -> Result<(), Reply> {
+) -> Result<(), Response> {
     let ResetOffsetHeader { topic, group, .. } = header;
     if broadcasts(&broker.consumers, header) {
         broker.offsets.shortening.record_move(topic, group);
@@ -149,15 +149,16 @@ fn reset_in_broker(
     header: &ResetOffsetHeader,
     queue: QueueId,
     offset: Option<QueueOffset>,
-) -> Result<Reply, Reply> {
+) -> Result<Response, Response> {
     let ResetOffsetHeader { topic, group, .. } = header;
     let config = broker.config();
     if config.is_slave() {
-        return Err(Reply::refuse(ResponseCode::SystemError, "offsets are reset on the master"));
+        return Err(Response::refuse(ResponseCode::SystemError, "offsets are reset on the master"));
     }
 
-    let unknown =
-        |code, what: &str, name: &str| Reply::refuse(code, format!("{what} {name} does not exist"));
+    let unknown = |code, what: &str, name: &str| {
+        Response::refuse(code, format!("{what} {name} does not exist"))
+    };
     let settings = broker.topics.get(topic);
     let settings = settings.ok_or_else(|| unknown(ResponseCode::TopicNotExist, "Topic", topic))?;
     if broker.groups.get(group).is_none() {
@@ -183,7 +184,7 @@ fn reset_in_broker(
         // Each member has offsets of its own in every queue.
         send_reset(&broker.consumers, header, &body);
     }
-    Ok(Reply::with_body(body.encode()))
+    Ok(Response::with_body(body.encode()))
 }
 
 /// Checks `offset`, or finds the offset at the requested time.
@@ -192,7 +193,7 @@ fn target_in(
     ResetOffsetHeader { topic, timestamp, .. }: &ResetOffsetHeader,
     queue: QueueId,
     offset: Option<QueueOffset>,
-) -> Result<QueueOffset, Reply> {
+) -> Result<QueueOffset, Response> {
     let min = store.min_offset(topic, queue);
     let max = store.max_offset(topic, queue);
     match offset {
@@ -201,7 +202,7 @@ fn target_in(
         Some(offset) => {
             let remark =
                 format!("the offset {offset} is outside the queue, which has {min} to {max}");
-            Err(Reply::refuse(ResponseCode::SystemError, remark))
+            Err(Response::refuse(ResponseCode::SystemError, remark))
         }
         None if timestamp.0 < 0 => Ok(max),
         None => Ok(store.first_stored_since((topic, queue), *timestamp)?),
@@ -210,10 +211,10 @@ fn target_in(
 
 /// The offset from which the group must continue, for each queue: the one at the requested time.
 /// Without `isForce`, offsets only move back, never forward.
-fn targets(broker: &Broker, header: &ResetOffsetHeader) -> Result<QueueMap<QueueOffset>, Reply> {
+fn targets(broker: &Broker, header: &ResetOffsetHeader) -> Result<QueueMap<QueueOffset>, Response> {
     let topic = &header.topic;
     let group = &header.group;
-    let refuse = |remark| Reply::refuse(ResponseCode::SystemError, remark);
+    let refuse = |remark| Response::refuse(ResponseCode::SystemError, remark);
     let settings = broker.topics.get(topic).ok_or_else(|| {
         refuse(format!(
             "[reset-offset] reset offset failed, no topic in this broker. topic={topic}"
@@ -256,12 +257,12 @@ fn ask_members(
     broker: &Broker,
     connection: &Arc<Connection>,
     request: &Frame,
-) -> Result<(), Reply> {
+) -> Result<(), Response> {
     let header: ConsumerStatusHeader = request.header()?;
     let members = broker.consumers.members(&header.group);
     if members.is_empty() {
         let remark = format!("No Any Consumer online in the consumer group: [{}]", header.group);
-        return Err(Reply::refuse(ResponseCode::SystemError, remark));
+        return Err(Response::refuse(ResponseCode::SystemError, remark));
     }
 
     let only = header.client_addr.clone().filter(|client| !client.trim().is_empty());
@@ -285,13 +286,13 @@ fn ask_members(
     }
 
     let connection = connection.clone();
-    let request = request.for_answer();
+    let request = request.for_response();
     spawn(async move {
         let responses = calls.join_all().await;
         let consumer_table: BTreeMap<_, _> = responses.into_iter().flatten().collect();
         let body = ConsumerStatusBody { consumer_table, ..ConsumerStatusBody::default() };
         // A success with the remark that Apache sends.
-        let mut reply = Reply::refuse(ResponseCode::Success, NO_REMARK);
+        let mut reply = Response::refuse(ResponseCode::Success, NO_REMARK);
         reply.body = body.encode().into();
         connection.reply(&request, &reply);
     });

@@ -13,7 +13,7 @@ use crate::operations::state_logs;
 use crate::state::catalog::slave_progress::{Consumed, FirstPull};
 use crate::state::tables::returned::Returned;
 use rmq_protocol::bodies::Body;
-use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::frame::{Frame, Response};
 use rmq_protocol::names::QueueOffset;
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_remoting::connection::Connection;
@@ -71,7 +71,11 @@ impl Report {
 }
 
 /// Applies the report in `request` if a broker has sent it, and responds with the offsets. Blocks.
-pub fn handle(broker: &Broker, connection: &Connection, request: &Frame) -> Result<Reply, Reply> {
+pub fn handle(
+    broker: &Broker,
+    connection: &Connection,
+    request: &Frame,
+) -> Result<Response, Response> {
     let report = Report::decode(request.body())?;
     // Tools and the slaves of Apache send no report.
     let is_from_rmq = !request.body().is_empty();
@@ -93,15 +97,15 @@ pub fn handle(broker: &Broker, connection: &Connection, request: &Frame) -> Resu
         if broker.config().is_slave() {
             // The follower would replace the moves and losses of entries that this member lacks.
             let remark = "this member does not lead its group";
-            return Err(Reply::refuse(ResponseCode::ServiceNotAvailable, remark));
+            return Err(Response::refuse(ResponseCode::ServiceNotAvailable, remark));
         }
         if !report.first_pulls.is_empty() && is_member() {
             record_first_pulls(broker, connection, &report.first_pulls);
         }
-        return Ok(Reply::with_body(if is_from_rmq {
+        return Ok(Response::with_body(if is_from_rmq {
             broker.offsets.to_copy_for_member()
         } else {
-            broker.offsets.to_answer()
+            broker.offsets.to_response_body()
         }));
     }
 
@@ -115,10 +119,13 @@ pub fn handle(broker: &Broker, connection: &Connection, request: &Frame) -> Resu
 
     // The offsets are saved before the slave gets them, so a crash cannot take them from the master. If the
     // master later has a lower offset, the consumer group was moved back.
-    let offsets =
-        if is_from_rmq { broker.offsets.to_copy_for_slave() } else { broker.offsets.to_answer() };
+    let offsets = if is_from_rmq {
+        broker.offsets.to_copy_for_slave()
+    } else {
+        broker.offsets.to_response_body()
+    };
     broker.offsets.save_behind(&broker.store);
-    Ok(Reply::with_body(offsets))
+    Ok(Response::with_body(offsets))
 }
 
 fn record_first_pulls(broker: &Broker, slave: &Connection, pulls: &[FirstPull]) {
@@ -144,14 +151,14 @@ fn continue_after(broker: &Broker, slave: &Connection, mut consumed: Consumed) {
     }
 }
 
-fn restore(broker: &Broker, returned: Returned) -> Result<(), Reply> {
+fn restore(broker: &Broker, returned: Returned) -> Result<(), Response> {
     let has_lost_ledger = broker.offsets.file.is_lost();
     let restored = broker.tables().restore(returned);
     if has_lost_ledger {
         // The ledger of the slave can lack the latest losses.
         state_logs::reload_losses(broker);
     }
-    restored.map_err(|error| Reply::refuse(ResponseCode::SystemError, error.to_string()))?;
+    restored.map_err(|error| Response::refuse(ResponseCode::SystemError, error.to_string()))?;
     broker.registration.wake();
     broker.tables().check_saved()
 }

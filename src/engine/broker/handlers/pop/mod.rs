@@ -16,8 +16,10 @@ use crate::operations::policies::limits::account_of;
 use crate::operations::pop::receive::{Message, Receipt, ReceiveOptions, Subscription, receive};
 use crate::state::pop::cursor::Recipient;
 use crate::state::waiting::busy::{OVERLOAD, busy};
-use rmq_protocol::frame::{Frame, Head, Reply};
-use rmq_protocol::headers::messages::pop::{ALL_QUEUES, PopMessageHeader, PopMessageReply};
+use rmq_protocol::frame::{Frame, Head, Response};
+use rmq_protocol::headers::messages::pop::{
+    ALL_QUEUES, PopMessageHeader, PopMessageResponseHeader,
+};
 use rmq_protocol::names::{ClientId, RETRY_TOPIC_PREFIX};
 use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::ext::{FieldSink, Header, Spelling};
@@ -58,7 +60,7 @@ async fn deliver(
     broker: &Arc<Broker>,
     connection: &Arc<Connection>,
     request: &Frame,
-) -> Result<(), Reply> {
+) -> Result<(), Response> {
     let header: PopMessageHeader<'_> = request.header()?;
     let subscription = Subscription {
         topic: &header.topic,
@@ -84,11 +86,11 @@ async fn deliver(
 
     let received = receive(broker, subscription, options, connection).await?;
     let mut receipt = received.ok_or_else(|| {
-        Reply::refuse(ResponseCode::POLLING_TIMEOUT, "no message within the polling time")
+        Response::refuse(ResponseCode::POLLING_TIMEOUT, "no message within the polling time")
     })?;
     let messages = receipt.hand_over();
 
-    let header = PopMessageReply {
+    let header = PopMessageResponseHeader {
         rest_num: peek::unread(broker, subscription),
         ..reply_header(&receipt, &messages)
     };
@@ -103,7 +105,7 @@ async fn deliver(
     Ok(())
 }
 
-fn reply_header(receipt: &Receipt, messages: &[Message]) -> PopMessageReply {
+fn reply_header(receipt: &Receipt, messages: &[Message]) -> PopMessageResponseHeader {
     let retry = i32::from(receipt.topic().starts_with(RETRY_TOPIC_PREFIX));
     let mut starts = Vec::new();
     let mut offsets = Vec::new();
@@ -113,7 +115,7 @@ fn reply_header(receipt: &Receipt, messages: &[Message]) -> PopMessageReply {
         starts.push(format!("{retry} {id} {first}"));
         offsets.push(format!("{retry} {id} {}", all.join(",")));
     }
-    PopMessageReply {
+    PopMessageResponseHeader {
         pop_time: receipt.popped,
         invisible_time: receipt.invisible_ms,
         revive_qid: receipt.source(),

@@ -15,10 +15,10 @@ use crate::operations::read_checks::read_limits;
 use crate::state::catalog::Topics;
 use crate::state::catalog::offsets::Offsets;
 use crate::state::pop::Progress;
-use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::frame::{Frame, Response};
 use rmq_protocol::headers::messages::pop::{
-    ALL_QUEUES, NotificationHeader, NotificationReply, PeekMessageHeader, PollingInfoHeader,
-    PollingInfoReply, PopMessageReply,
+    ALL_QUEUES, NotificationHeader, NotificationResponseHeader, PeekMessageHeader,
+    PollingInfoHeader, PollingInfoResponseHeader, PopMessageResponseHeader,
 };
 use rmq_protocol::names::{QueueId, QueueOffset, retry_topic};
 use rmq_protocol::request::responses::ResponseCode;
@@ -43,7 +43,7 @@ pub async fn peek(
     broker: &Arc<Broker>,
     connection: &Connection,
     request: &Frame,
-) -> Result<Reply, Reply> {
+) -> Result<Response, Response> {
     let PeekMessageHeader { consumer_group, topic, queue_id, max_msg_nums } = request.header()?;
     let subscription = unfiltered_subscription(connection, &topic, &consumer_group, queue_id);
     admit(broker, subscription).await?;
@@ -56,13 +56,17 @@ pub async fn peek(
         spawn_blocking(move || Backlog::of(&broker, &progress).read(only, max, &broker.config()))
             .await;
     let (body, rest_num) =
-        read.map_err(|panic| Reply::refuse(ResponseCode::SystemError, panic.to_string()))?;
+        read.map_err(|panic| Response::refuse(ResponseCode::SystemError, panic.to_string()))?;
 
     if body.is_empty() {
-        return Err(Reply::refuse(ResponseCode::PullNotFound, "NO_MESSAGE_IN_QUEUE"));
+        return Err(Response::refuse(ResponseCode::PullNotFound, "NO_MESSAGE_IN_QUEUE"));
     }
-    let header = PopMessageReply { rest_num, ..PopMessageReply::default() };
-    Ok(Reply { body: body.into(), remark: Some("FOUND".into()), ..Reply::with_header(&header) })
+    let header = PopMessageResponseHeader { rest_num, ..PopMessageResponseHeader::default() };
+    Ok(Response {
+        body: body.into(),
+        remark: Some("FOUND".into()),
+        ..Response::with_header(&header)
+    })
 }
 
 /// The number of messages that the group has not received yet, in the queues where it has begun.
@@ -145,7 +149,7 @@ pub async fn notify(
     broker: &Arc<Broker>,
     connection: &Connection,
     request: &Frame,
-) -> Result<Reply, Reply> {
+) -> Result<Response, Response> {
     let NotificationHeader { consumer_group, topic, queue_id, poll_time } = request.header()?;
     let subscription = unfiltered_subscription(connection, &topic, &consumer_group, queue_id);
     let deadline = deadline(poll_time);
@@ -176,14 +180,21 @@ pub async fn notify(
         // A notification takes no message, so the wake-up is passed to a consumer that waits.
         progress_in_topic.wake();
     }
-    Ok(Reply::with_header(&NotificationReply { has_msg: found.is_some(), polling_full: false }))
+    Ok(Response::with_header(&NotificationResponseHeader {
+        has_msg: found.is_some(),
+        polling_full: false,
+    }))
 }
 
 /// POLLING_INFO (200055): how many requests wait for messages of the group.
-pub fn waiting(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
+pub fn waiting(
+    broker: &Broker,
+    _: &Arc<Connection>,
+    request: &Frame,
+) -> Result<Response, Response> {
     let PollingInfoHeader { consumer_group, topic, .. } = request.header()?;
     let progress = broker.pops.get(&topic, &consumer_group);
     let count = progress.map_or(0, |progress| progress.waiting.count());
     let polling_num = i32::try_from(count).unwrap_or(i32::MAX);
-    Ok(Reply::with_header(&PollingInfoReply { polling_num }))
+    Ok(Response::with_header(&PollingInfoResponseHeader { polling_num }))
 }

@@ -15,10 +15,10 @@ use crate::operations::pop::receive_modes;
 use crate::state::registration::routes::own_route;
 use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::groups::assignment::{
-    AssignmentReply, QueueAssignment, ReceiveMode, ReceiveModeBody,
+    AssignmentResponse, QueueAssignment, ReceiveMode, ReceiveModeBody,
 };
 use rmq_protocol::bodies::topic_config::{MAX_QUEUES, PERM_READ};
-use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::frame::{Frame, Response};
 use rmq_protocol::headers::messages::pop::ALL_QUEUES;
 use rmq_protocol::names::{ClientId, GroupName, MessageQueue, QueueId, TopicName};
 use rmq_protocol::request::responses::ResponseCode;
@@ -50,7 +50,7 @@ impl Body for Asked {}
 
 /// Responds with the queues of a topic that one client must consume. In POP mode, these are all
 /// queues of each broker. A broadcasting client gets every queue, and any other client its share.
-async fn assign(broker: &Arc<Broker>, request: &Frame) -> Result<Reply, Reply> {
+async fn assign(broker: &Arc<Broker>, request: &Frame) -> Result<Response, Response> {
     let query = Asked::decode(request.body())?;
     let group = broker.groups.get(&query.consumer_group);
     let topic = &query.topic;
@@ -60,7 +60,7 @@ async fn assign(broker: &Arc<Broker>, request: &Frame) -> Result<Reply, Reply> {
     let route = broker.announcer().known_route(topic, Some(Duration::ZERO)).await;
     let local_route = || Some(own_route(&broker.config(), &*broker.topics.get(topic)?).into());
     let unknown = || {
-        Reply::refuse(
+        Response::refuse(
             ResponseCode::TopicNotExist,
             format!("no route of the topic {topic} is known"),
         )
@@ -68,7 +68,7 @@ async fn assign(broker: &Arc<Broker>, request: &Frame) -> Result<Reply, Reply> {
     // If no name server responds, the request fails. A route with only this broker's queues would make the client
     // drop the queues of the other brokers.
     let unreachable =
-        |_| Reply::refuse(ResponseCode::ServiceNotAvailable, "no name server answers");
+        |_| Response::refuse(ResponseCode::ServiceNotAvailable, "no name server answers");
     let route = route.map_err(unreachable)?.or_else(local_route).ok_or_else(unknown)?;
 
     for data in route.queue_datas.iter().filter(|data| data.perm & PERM_READ != 0) {
@@ -88,7 +88,9 @@ async fn assign(broker: &Arc<Broker>, request: &Frame) -> Result<Reply, Reply> {
 
     let mode = if pops { ReceiveMode::Pop } else { ReceiveMode::Pull };
     let queues = queues.into_iter().map(|message_queue| QueueAssignment { message_queue, mode });
-    Ok(Reply::with_body(AssignmentReply { message_queue_assignments: queues.collect() }.encode()))
+    Ok(Response::with_body(
+        AssignmentResponse { message_queue_assignments: queues.collect() }.encode(),
+    ))
 }
 
 impl Asked {
@@ -97,14 +99,14 @@ impl Asked {
         &self,
         mut queues: Vec<MessageQueue>,
         mut members: Vec<&ClientId>,
-    ) -> Result<Vec<MessageQueue>, Reply> {
+    ) -> Result<Vec<MessageQueue>, Response> {
         queues.sort();
         members.sort();
         members.dedup();
 
         // After a refusal, a client keeps the queues that it has.
         let absent = || {
-            Reply::refuse(
+            Response::refuse(
                 ResponseCode::ConsumerNotOnline,
                 "the client has sent no heartbeat for this group",
             )
@@ -120,7 +122,7 @@ impl Asked {
         match &*self.strategy_name {
             "AVG" => Ok(queues[start(index)..start(index + 1)].to_vec()),
             "AVG_BY_CIRCLE" => Ok(queues.into_iter().skip(index).step_by(members.len()).collect()),
-            _ => Err(Reply::refuse(
+            _ => Err(Response::refuse(
                 ResponseCode::SystemError,
                 "a broker divides queues only by AVG and AVG_BY_CIRCLE",
             )),
@@ -129,10 +131,14 @@ impl Asked {
 }
 
 /// SET_MESSAGE_REQUEST_MODE (401).
-pub fn set(broker: &Broker, connection: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
+pub fn set(
+    broker: &Broker,
+    connection: &Arc<Connection>,
+    request: &Frame,
+) -> Result<Response, Response> {
     check_master(broker)?;
     let ReceiveModeBody { consumer_group, mode, topic } = ReceiveModeBody::decode(request.body())?;
-    let refuse = |remark: &'static str| Reply::refuse(ResponseCode::SystemError, remark);
+    let refuse = |remark: &'static str| Response::refuse(ResponseCode::SystemError, remark);
 
     let group = broker.groups.get_or_create(&broker.config(), &consumer_group);
     let mut group = (*group.ok_or_else(|| refuse("the group does not exist"))?).clone();
@@ -148,10 +154,10 @@ pub fn set(broker: &Broker, connection: &Arc<Connection>, request: &Frame) -> Re
     broker.groups.put(group);
     receive_modes::hand_over(&broker.groups, &broker.config());
     confirm(broker)?;
-    Ok(Reply::success())
+    Ok(Response::success())
 }
 
 /// GET_ALL_MESSAGE_REQUEST_MODE (402).
-pub fn all(broker: &Broker, _: &Arc<Connection>, _: &Frame) -> Reply {
-    Reply::with_body(broker.groups.receive_modes().encode())
+pub fn all(broker: &Broker, _: &Arc<Connection>, _: &Frame) -> Response {
+    Response::with_body(broker.groups.receive_modes().encode())
 }

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use rmq_protocol::frame::Reply;
+use rmq_protocol::frame::Response;
 use rmq_protocol::headers::messages::query::QueryMessageHeader;
 use rmq_protocol::message::properties::{property, property_value};
 use rmq_protocol::message::record::Record;
@@ -22,8 +22,8 @@ pub fn with_tag(
     query: &QueryMessageHeader,
     queues: i32,
     limit: usize,
-) -> Result<Vec<Bytes>, Reply> {
-    let refuse = |remark: String| Reply::refuse(ResponseCode::SystemError, remark);
+) -> Result<Vec<Bytes>, Response> {
+    let refuse = |remark: String| Response::refuse(ResponseCode::SystemError, remark);
     let topic = &*query.topic;
     let code = tags_hash(Some(&query.key));
     let mut found = Vec::new();

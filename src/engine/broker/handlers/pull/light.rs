@@ -19,8 +19,8 @@ use crate::state::catalog::light_offsets::Reader;
 use crate::stats::counter::Count;
 use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
 use rmq_protocol::bodies::topic_config::TopicConfig;
-use rmq_protocol::frame::{Frame, HeaderForm, Reply};
-use rmq_protocol::headers::messages::pull::{PullMessageHeader, PullMessageReply};
+use rmq_protocol::frame::{Frame, HeaderForm, Response};
+use rmq_protocol::headers::messages::pull::{PullMessageHeader, PullMessageResponseHeader};
 use rmq_protocol::message::sys_flag;
 use rmq_protocol::names::QueueOffset;
 use rmq_protocol::request::responses::ResponseCode;
@@ -65,7 +65,7 @@ impl LightPull<'_> {
             let committed =
                 broker.offsets.light.advance(reader, header.commit_offset.min(queue.end()));
             committed
-                .map_err(|error| Reply::refuse(ResponseCode::SystemError, error.to_string()))?;
+                .map_err(|error| Response::refuse(ResponseCode::SystemError, error.to_string()))?;
         }
 
         let meter = for_pulling(broker, topic, group, account_of(broker, frame).as_deref());
@@ -98,7 +98,7 @@ impl LightPull<'_> {
             return Ok(Outcome::Held);
         }
 
-        let header = PullMessageReply {
+        let header = PullMessageResponseHeader {
             suggest_which_broker_id: 0,
             next_begin_offset: read.next_offset,
             min_offset: read.min_offset,

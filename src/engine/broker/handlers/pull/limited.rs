@@ -11,7 +11,7 @@ use crate::state::limiters::LONGEST_HOLD;
 use crate::state::waiting::busy::{OVERLOAD, busy};
 use crate::state::waiting::long_poll::HeldPull;
 use rmq_protocol::bodies::policy::RATE_LIMIT;
-use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::frame::{Frame, Response};
 use rmq_protocol::headers::messages::pull::PullMessageHeader;
 use rmq_protocol::message::sys_flag;
 use rmq_protocol::names::QueueOffset;
@@ -32,7 +32,7 @@ pub fn hold(
     header: &PullMessageHeader<'_>,
     filter: MessageFilter,
     debt: Duration,
-) -> Result<(), Reply> {
+) -> Result<(), Response> {
     let topic = &*header.topic;
     let queue = header.queue_id;
     let now = Instant::now();

@@ -34,8 +34,8 @@ use crate::stats::reads::LastPull;
 use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
 use rmq_protocol::bodies::route::MASTER_ID;
 use rmq_protocol::bodies::topic_config::{PERM_WRITE, TopicConfig};
-use rmq_protocol::frame::{Frame, Head, HeaderForm, Reply};
-use rmq_protocol::headers::messages::pull::{PullMessageHeader, PullMessageReply};
+use rmq_protocol::frame::{Frame, Head, HeaderForm, Response};
+use rmq_protocol::headers::messages::pull::{PullMessageHeader, PullMessageResponseHeader};
 use rmq_protocol::light::is_light_queue;
 use rmq_protocol::message::sys_flag;
 use rmq_protocol::names::QueueOffset;
@@ -108,7 +108,7 @@ fn create_group_and_serve(
 ) {
     run_blocking(broker, connection, frame, move |broker, connection, frame| {
         let created =
-            frame.header::<PullMessageHeader<'_>>().map_err(Reply::from).and_then(|header| {
+            frame.header::<PullMessageHeader<'_>>().map_err(Response::from).and_then(|header| {
                 create_group(&broker.groups, &broker.config(), &header.consumer_group)
             });
         match created {
@@ -126,7 +126,7 @@ enum Outcome {
 struct PullResponse {
     form: HeaderForm,
     code: ResponseCode,
-    header: PullMessageReply,
+    header: PullMessageResponseHeader,
     read: ReadResult,
 }
 
@@ -247,8 +247,8 @@ fn reply_header(
     config: &BrokerConfig,
     group: &SubscriptionGroupConfig,
     read: &ReadResult,
-) -> PullMessageReply {
-    PullMessageReply {
+) -> PullMessageResponseHeader {
+    PullMessageResponseHeader {
         suggest_which_broker_id: suggested_broker(config, group, read),
         next_begin_offset: read.next_offset,
         min_offset: read.min_offset,
@@ -360,14 +360,14 @@ fn check_position(
     connection: &Connection,
     header: &PullMessageHeader<'_>,
     is_first: bool,
-) -> Result<(), Reply> {
+) -> Result<(), Response> {
     match positions::check_pull(broker, connection, header, !is_first) {
         Some(target) => Err(redirect(broker, header, target)),
         None => Ok(()),
     }
 }
 
-fn redirect(broker: &Broker, header: &PullMessageHeader<'_>, target: Redirect) -> Reply {
+fn redirect(broker: &Broker, header: &PullMessageHeader<'_>, target: Redirect) -> Response {
     let min = broker.store.min_offset(&header.topic, header.queue_id);
     let max = broker.store.max_offset(&header.topic, header.queue_id);
     redirect_reply(target, min..max)
@@ -378,7 +378,7 @@ fn record_suggested_slave(
     broker: &Broker,
     connection: &Connection,
     header: &PullMessageHeader<'_>,
-    reply: &PullMessageReply,
+    reply: &PullMessageResponseHeader,
 ) {
     if reply.suggest_which_broker_id != MASTER_ID && !broker.config().is_slave() {
         let place = (&*header.consumer_group, &*header.topic, header.queue_id);
@@ -388,18 +388,18 @@ fn record_suggested_slave(
 
 /// A response without messages, which moves the consumer to another offset. `queue` has the offsets of
 /// the queue.
-fn redirect_reply(redirect: Redirect, queue: Range<QueueOffset>) -> Reply {
+fn redirect_reply(redirect: Redirect, queue: Range<QueueOffset>) -> Response {
     let (code, next) = match redirect {
         Redirect::Restart(next) => (ResponseCode::PullOffsetMoved, next),
         Redirect::Continue(next) => (ResponseCode::PullRetryImmediately, next),
     };
-    let header = PullMessageReply {
+    let header = PullMessageResponseHeader {
         suggest_which_broker_id: 0,
         next_begin_offset: next,
         min_offset: queue.start,
         max_offset: queue.end,
     };
-    Reply { code, ..Reply::with_header(&header) }
+    Response { code, ..Response::with_header(&header) }
 }
 
 /// Makes the consumer continue at the `requested` offset if that is out of range. Used on slaves
@@ -443,7 +443,7 @@ fn hold(
     frame: &Frame,
     header: &PullMessageHeader<'_>,
     filter: MessageFilter,
-) -> Result<(), Reply> {
+) -> Result<(), Response> {
     let wait_ms = if config.long_polling_enable {
         header.suspend_timeout_millis
     } else {

@@ -18,12 +18,12 @@ use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::consume_queue::{ConsumeQueueBody, ConsumeQueueData};
 use rmq_protocol::bodies::policy::PURGED;
 use rmq_protocol::bodies::policy::PURGED_TO;
-use rmq_protocol::frame::{Frame, MAX_FRAME_LEN, Reply};
+use rmq_protocol::frame::{Frame, MAX_FRAME_LEN, Response};
 use rmq_protocol::headers::messages::query::{
-    QueryConsumeQueueHeader, QueryMessageHeader, QueryMessageReply, ViewMessageHeader,
+    QueryConsumeQueueHeader, QueryMessageHeader, QueryMessageResponseHeader, ViewMessageHeader,
 };
 use rmq_protocol::headers::offsets::{
-    EarliestStoreTimeReply, OffsetReply, SearchOffsetHeader, TopicQueueHeader,
+    EarliestStoreTimeResponseHeader, OffsetResponseHeader, SearchOffsetHeader, TopicQueueHeader,
 };
 use rmq_protocol::headers::rmq_only::HAS_MORE;
 use rmq_protocol::light::is_light_queue;
@@ -47,7 +47,7 @@ const MAX_FOR_TOOLS: i32 = 10_000;
 const HEADER_RESERVE: usize = 64 * 1024;
 
 /// QUERY_MESSAGE (12). With `indexType=T`, the key is a tag.
-pub fn by_key(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
+pub fn by_key(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Response, Response> {
     let header: QueryMessageHeader = request.header()?;
     let config = broker.config();
     // A query by unique key ignores the number in the request.
@@ -83,12 +83,12 @@ pub fn by_key(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<R
     let has_more = body.len() < found.records.iter().map(Bytes::len).sum();
     let reply = if body.is_empty() {
         let remark = "can not find message, maybe time range not correct";
-        Reply::refuse(ResponseCode::QueryNotFound, remark)
+        Response::refuse(ResponseCode::QueryNotFound, remark)
     } else {
-        Reply::with_body(body)
+        Response::with_body(body)
     };
 
-    let fields = QueryMessageReply {
+    let fields = QueryMessageResponseHeader {
         index_last_update_timestamp: found.last_update_timestamp,
         index_last_update_physical_offset: found.last_update_offset,
     };
@@ -119,12 +119,12 @@ pub fn by_id(
     broker: &Broker,
     connection: &Arc<Connection>,
     request: &Frame,
-) -> Result<Reply, Reply> {
+) -> Result<Response, Response> {
     let ViewMessageHeader { offset } = request.header()?;
     let record = match broker.store.record_at(offset, None) {
         Ok(Some(record)) if is_unavailable(&broker.store, &record) => {
             let remark = format!("can not find message by the offset, {offset}: {PURGED}");
-            return Err(Reply::refuse(ResponseCode::SystemError, remark));
+            return Err(Response::refuse(ResponseCode::SystemError, remark));
         }
         Ok(Some(record)) => record,
         Err(error @ (StoreError::Io { .. } | StoreError::Unavailable { .. })) => {
@@ -136,7 +136,7 @@ pub fn by_id(
                 tracing::debug!(%offset, %error, "no record starts there");
             }
             let remark = format!("can not find message by the offset, {offset}");
-            return Err(Reply::refuse(ResponseCode::SystemError, remark));
+            return Err(Response::refuse(ResponseCode::SystemError, remark));
         }
     };
 
@@ -144,7 +144,7 @@ pub fn by_id(
     Caller::of(&broker.acl, connection, request)
         .check_record(&record, Actions::SUB.or(Actions::GET))?;
     // Apache responds with a JSON header, even if that of the request was binary.
-    Ok(Reply::with_body(record).in_json())
+    Ok(Response::with_body(record).in_json())
 }
 
 /// Whether a message is purged, or waits for a topic that was deleted.
@@ -163,19 +163,19 @@ pub fn consume_queue(
     broker: &Broker,
     _: &Arc<Connection>,
     request: &Frame,
-) -> Result<Reply, Reply> {
+) -> Result<Response, Response> {
     let header: QueryConsumeQueueHeader = request.header()?;
     let QueryConsumeQueueHeader { topic, queue_id, index, count, consumer_group } = header;
     let Some(queue) = broker.store.find_queue(&topic, queue_id) else {
         let remark = format!("{queue_id}@{topic} is not exist!");
-        return Err(Reply::refuse(ResponseCode::SystemError, remark));
+        return Err(Response::refuse(ResponseCode::SystemError, remark));
     };
 
     let limit = usize::try_from(count).unwrap_or(0).min(MAX_UNITS);
     let units = broker.store.units(&topic, queue_id, index, limit)?;
     if units.is_empty() {
         let remark = format!("Index {index} of {queue_id}@{topic} is not exist!");
-        return Ok(Reply::refuse(ResponseCode::Success, remark));
+        return Ok(Response::refuse(ResponseCode::Success, remark));
     }
 
     let data = |unit: Unit| ConsumeQueueData {
@@ -201,7 +201,7 @@ pub fn consume_queue(
     }
 
     // A success with the remark that Apache sends.
-    let mut reply = Reply::refuse(ResponseCode::Success, NO_REMARK);
+    let mut reply = Response::refuse(ResponseCode::Success, NO_REMARK);
     reply.body = body.encode().into();
     Ok(reply)
 }
@@ -211,7 +211,7 @@ pub fn search_offset(
     broker: &Broker,
     connection: &Arc<Connection>,
     request: &Frame,
-) -> Result<Reply, Reply> {
+) -> Result<Response, Response> {
     let SearchOffsetHeader { topic, queue_id, timestamp } = request.header()?;
     record_lookup(broker, connection, &topic, queue_id);
     let light = if is_light_queue(&topic) { Some(OpenQueue::open(broker, &topic)?) } else { None };
@@ -246,7 +246,7 @@ pub fn max_offset(
     broker: &Broker,
     connection: &Arc<Connection>,
     request: &Frame,
-) -> Result<Reply, Reply> {
+) -> Result<Response, Response> {
     let header: TopicQueueHeader = request.header()?;
     await_dispatch(&broker.store);
     let end = if is_light_queue(&header.topic) {
@@ -271,7 +271,11 @@ pub(crate) fn serve_min_offset(broker: &Arc<Broker>, connection: &Arc<Connection
 }
 
 /// GET_MIN_OFFSET (31).
-pub fn min_offset(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
+pub fn min_offset(
+    broker: &Broker,
+    _: &Arc<Connection>,
+    request: &Frame,
+) -> Result<Response, Response> {
     let header: TopicQueueHeader = request.header()?;
     if is_light_queue(&header.topic) {
         return Ok(offset_reply(OpenQueue::open(broker, &header.topic)?.start()?));
@@ -290,7 +294,7 @@ pub fn earliest_store_time(
     broker: &Broker,
     _: &Arc<Connection>,
     request: &Frame,
-) -> Result<Reply, Reply> {
+) -> Result<Response, Response> {
     let TopicQueueHeader { topic, queue_id } = request.header()?;
     let first = if is_light_queue(&topic) {
         OpenQueue::open(broker, &topic)?.store_time(QueueOffset(0))?
@@ -298,9 +302,9 @@ pub fn earliest_store_time(
         broker.store.earliest_store_time_of(&topic, queue_id)
     };
     let timestamp = first.unwrap_or(TimestampMs(-1));
-    Ok(Reply::with_header(&EarliestStoreTimeReply { timestamp }))
+    Ok(Response::with_header(&EarliestStoreTimeResponseHeader { timestamp }))
 }
 
-fn offset_reply(offset: QueueOffset) -> Reply {
-    Reply::with_header(&OffsetReply { offset: Some(offset) })
+fn offset_reply(offset: QueueOffset) -> Response {
+    Response::with_header(&OffsetResponseHeader { offset: Some(offset) })
 }

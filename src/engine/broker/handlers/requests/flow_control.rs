@@ -13,7 +13,7 @@ use tokio::sync::watch;
 
 use crate::Broker;
 use crate::config::keys::BrokerConfig;
-use crate::state::waiting::workers::{BlockingLanes, Class};
+use crate::state::waiting::workers::{BlockingWorkers, Class};
 use rmq_store::{FlowRules, Store};
 
 /// Shortest pause between two checks. Apache checks every 10 ms.
@@ -35,7 +35,7 @@ pub async fn run(broker: Arc<Broker>, mut stop: watch::Receiver<bool>) {
 /// Rejects requests that have waited too long, and returns the pause until the next check.
 fn reject_overdue_requests(
     store: &Store,
-    lanes: &BlockingLanes,
+    lanes: &BlockingWorkers,
     config: &BrokerConfig,
 ) -> Duration {
     let now = Instant::now();

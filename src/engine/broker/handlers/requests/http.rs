@@ -8,7 +8,7 @@ use hyper::{Method, Request};
 use crate::Broker;
 use crate::handlers::grpc;
 use crate::handlers::grpc::Sessions;
-use rmq_remoting::http::{Answering, HttpService, boxed};
+use rmq_remoting::http::{HttpService, PendingResponse, boxed};
 use rmq_util::addresses::Ends;
 use rmq_util::monitor::Monitor;
 
@@ -26,7 +26,7 @@ impl BrokerHttp {
 }
 
 impl HttpService for BrokerHttp {
-    fn answer(&self, request: Request<Incoming>, ends: Ends) -> Answering {
+    fn answer(&self, request: Request<Incoming>, ends: Ends) -> PendingResponse {
         // Pages are requested with GET or HEAD.
         if request.method() == Method::POST {
             return grpc::handle(&self.sessions, ends, request);

@@ -3,7 +3,7 @@
 use std::net::{Ipv4Addr, SocketAddr};
 
 use crate::acl::Acl;
-use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::frame::{Frame, Response};
 use rmq_protocol::request::signature::ACCESS_KEY;
 use rmq_remoting::connection::Connection;
 use rmq_remoting::forwarding::upstream::{BEGIN_PROXY, PROXIED_CLIENT};
@@ -24,6 +24,6 @@ pub fn begin(acl: Option<&Acl>, connection: &Connection, request: &Frame) -> boo
         let client = if is_trusted { field(PROXIED_CLIENT).parse().ok() } else { None };
         connection.relay_for(client.unwrap_or(SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0))));
     }
-    connection.reply(request, &Reply::success());
+    connection.reply(request, &Response::success());
     true
 }

@@ -26,7 +26,7 @@ use crate::state::audit::{Audit, is_change};
 use crate::state::failover::GroupPlace;
 use crate::state::failover::fitness::ASK_FIT;
 use crate::stats::requests::{Exchange, RequestTimes};
-use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::frame::{Frame, Response};
 use rmq_protocol::request::codes::{Execution, RequestCode, for_each_request};
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_protocol::request::signature::ACCESS_KEY;
@@ -55,7 +55,7 @@ pub struct BrokerRouter {
     http: Option<Arc<dyn HttpService>>,
 }
 
-type Handler = fn(&Arc<Broker>, &Arc<Connection>, &Frame) -> Reply;
+type Handler = fn(&Arc<Broker>, &Arc<Connection>, &Frame) -> Response;
 
 /// Runs the handler of a row in the request table. Its column `execution` determines where the
 /// handler runs and what it receives.
@@ -107,7 +107,7 @@ fn run_on_thread(
 }
 
 fn refuse_unknown(connection: &Connection, request: &Frame) {
-    connection.reply(request, &Reply::not_supported(request.code));
+    connection.reply(request, &Response::not_supported(request.code));
 }
 
 impl BrokerRouter {
@@ -202,11 +202,11 @@ impl BrokerRouter {
             // cut-off.
             (Port::Main, MOVE_RELAY) if connection.is_relayed() => {
                 group.cut_off.relays.lock().remove(&connection.id());
-                Some(Reply::success())
+                Some(Response::success())
             }
             (Port::Main, END_RELAY) if connection.is_relayed() => {
                 presence::leave(broker, connection);
-                Some(Reply::success())
+                Some(Response::success())
             }
             _ => {
                 let code = request.request_code();

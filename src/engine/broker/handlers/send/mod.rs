@@ -20,7 +20,7 @@ use crate::operations::send::{Pace, Sends, Terms};
 use crate::state::limiters::{LONGEST_HOLD, REFUSAL_PAUSE};
 use crate::state::waiting::busy::busy;
 use crate::stats::requests::Exchange;
-use rmq_protocol::frame::{FLAG_RESPONSE, Frame, Head, HeaderForm, Reply};
+use rmq_protocol::frame::{FLAG_RESPONSE, Frame, Head, HeaderForm, Response};
 use rmq_protocol::headers::messages::send::SendMessageHeader;
 use rmq_protocol::message::properties::{property, property_value};
 use rmq_protocol::message::record::OffsetMessageIds;
@@ -60,7 +60,7 @@ pub struct SendGroup<'b> {
     /// Sends that need a new topic or group.
     unprepared: Vec<Frame>,
     /// Sends that exceed a rate limit, each with its response.
-    refused: Vec<(Frame, Reply)>,
+    refused: Vec<(Frame, Response)>,
     /// When the first of the sends has arrived.
     arrived: Option<Instant>,
 }
@@ -82,7 +82,7 @@ pub fn add(group: &mut SendGroup<'_>, request: Frame) {
 }
 
 /// Decodes a send request.
-pub fn outgoing<'f>(connection: &Connection, request: &'f Frame) -> Result<Outgoing<'f>, Reply> {
+pub fn outgoing<'f>(connection: &Connection, request: &'f Frame) -> Result<Outgoing<'f>, Response> {
     let header: SendMessageHeader<'f> = request.header()?;
     let code = request.request_code();
     let is_single = matches!(code, RequestCode::SendMessage | RequestCode::SendMessageV2);
@@ -107,7 +107,7 @@ fn prepare_and_send(broker: &Arc<Broker>, connection: &Arc<Connection>, requests
             Err(NotAccepted::Refused(refusal)) => connection.reply(&request, &refusal),
             Err(NotAccepted::Unprepared) => {
                 let remark = "the topic was deleted while it was being created";
-                connection.reply(&request, &Reply::refuse(ResponseCode::TopicNotExist, remark));
+                connection.reply(&request, &Response::refuse(ResponseCode::TopicNotExist, remark));
             }
         }
     }
@@ -170,11 +170,11 @@ impl<'b> SendGroup<'b> {
 
         match self.sends.add(send, context, terms)? {
             Pace::Exceeded(limit) if is_oneway => {
-                let header: SendMessageHeader<'_> = request.header().map_err(Reply::from)?;
+                let header: SendMessageHeader<'_> = request.header().map_err(Response::from)?;
                 oneway::hold(self.broker, self.connection, &header.topic, request, limit);
             }
             Pace::Exceeded(limit) => {
-                self.refused.push((request.for_answer(), busy(limit.refuse())))
+                self.refused.push((request.for_response(), busy(limit.refuse())))
             }
             // A slowed send is stored at once, and only its response is delayed.
             Pace::Slowed(_) | Pace::Free => {}

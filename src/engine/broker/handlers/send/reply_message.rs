@@ -15,7 +15,7 @@ use crate::operations::send::checks::{
 use crate::state::appends::{Appender, NotPut};
 use crate::state::online::producers::Producers;
 use crate::state::waiting::busy::{OVERLOAD, busy};
-use rmq_protocol::frame::{Frame, Reply, Request};
+use rmq_protocol::frame::{Frame, Request, Response};
 use rmq_protocol::headers::messages::reply_message::ReplyMessageHeader;
 use rmq_protocol::message::properties::{property, property_value, with_properties};
 use rmq_protocol::message::record::{Record, body_crc, offset_message_id};
@@ -74,7 +74,8 @@ async fn forward(broker: Arc<Broker>, connection: Arc<Connection>, request: Fram
         Err(NotAccepted::Refused(refusal)) => return connection.reply(&request, &refusal),
         Err(NotAccepted::Unprepared) => {
             let remark = "the topic was deleted meanwhile";
-            return connection.reply(&request, &Reply::refuse(ResponseCode::TopicNotExist, remark));
+            return connection
+                .reply(&request, &Response::refuse(ResponseCode::TopicNotExist, remark));
         }
     };
 
@@ -89,11 +90,11 @@ async fn forward(broker: Arc<Broker>, connection: Arc<Connection>, request: Fram
         Ok(()) => {
             // Placeholders, which are replaced below if the reply is stored.
             put_fields("0".to_owned(), QueueOffset(0));
-            Reply::success()
+            Response::success()
         }
         Err(remark) => {
             tracing::warn!(remark, "a reply is not passed on");
-            Reply::refuse(ResponseCode::SystemError, remark)
+            Response::refuse(ResponseCode::SystemError, remark)
         }
     };
 

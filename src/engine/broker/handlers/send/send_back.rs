@@ -18,7 +18,7 @@ use crate::state::catalog::SYS_FLAG_UNIT_SUB;
 use crate::state::registration::announcer::Announcer;
 use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
 use rmq_protocol::bodies::topic_config::{PERM_WRITE, TopicConfig};
-use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::frame::{Frame, Response};
 use rmq_protocol::headers::messages::send_back::SendMessageBackHeader;
 use rmq_protocol::message::record::Record;
 use rmq_protocol::names::{GroupName, QueueId, TopicName, retry_topic};
@@ -46,7 +46,7 @@ pub fn serve(broker: &Arc<Broker>, connection: &Arc<Connection>, request: Frame)
             Ok(Submitted { outcome, group, topic }) => {
                 let broker = broker.clone();
                 let connection = connection.clone();
-                let request = request.for_answer();
+                let request = request.for_response();
                 spawn(async move {
                     let response = match outcome.first().await {
                         Ok(_) => {
@@ -54,7 +54,7 @@ pub fn serve(broker: &Arc<Broker>, connection: &Arc<Connection>, request: Frame)
                             if broker.topics.get(&topic).is_some() {
                                 broker.stats.sent_back(&group, &topic);
                             }
-                            Reply::success()
+                            Response::success()
                         }
                         Err(error) => refuse_unstored(error),
                     };
@@ -71,7 +71,7 @@ fn send_back(
     broker: &Arc<Broker>,
     connection: &Connection,
     request: &Frame,
-) -> Result<Submitted, Reply> {
+) -> Result<Submitted, Response> {
     let header: SendMessageBackHeader = request.header()?;
     let config = broker.config();
     let group = Some(&header.group).filter(|group| !group.is_empty());
@@ -80,14 +80,14 @@ fn send_back(
 
     if config.broker_permission & PERM_WRITE == 0 {
         let remark = format!("the broker[{}] sending message is forbidden", config.broker_ip1);
-        return Err(Reply::refuse(ResponseCode::NoPermission, remark));
+        return Err(Response::refuse(ResponseCode::NoPermission, remark));
     }
     // As in Apache, a group without retry queues drops the message.
     if group.retry_queue_nums <= 0 {
-        return Err(Reply::success());
+        return Err(Response::success());
     }
     if config.is_slave() {
-        return Err(Reply::refuse(ResponseCode::SystemError, "SERVICE_NOT_AVAILABLE"));
+        return Err(Response::refuse(ResponseCode::SystemError, "SERVICE_NOT_AVAILABLE"));
     }
     let retries = retries(broker.announcer(), &group, header.unit_mode)?;
 
@@ -98,11 +98,11 @@ fn send_back(
     let record = bytes.as_ref().and_then(|bytes| Record::decode(bytes).ok());
     let Some(record) = record else {
         let remark = format!("look message by offset failed, {}", header.offset);
-        return Err(Reply::refuse(ResponseCode::SystemError, remark));
+        return Err(Response::refuse(ResponseCode::SystemError, remark));
     };
     // The message was purged. After a refusal, the consumer would send it again by itself.
     if is_withdrawn(broker, &record) {
-        return Err(Reply::success());
+        return Err(Response::success());
     }
 
     // The version of the client decides whether its own retry limit counts instead of the group's.
@@ -146,7 +146,7 @@ fn put_dead_letter(
     broker: &Broker,
     group: &SubscriptionGroupConfig,
     record: &Record<'_>,
-) -> Result<Outcome, Reply> {
+) -> Result<Outcome, Response> {
     let topic = broker.announcer().dead_letters(&group.group_name);
     let topic = topic.ok_or_else(|| cannot_create("%DLQ%", group))?;
     put_again(broker, record, (&topic.topic_name, DEAD_LETTER_QUEUE), 0).map_err(refuse_unstored)
@@ -157,7 +157,7 @@ fn retries(
     announcer: Announcer<'_>,
     group: &SubscriptionGroupConfig,
     unit_mode: bool,
-) -> Result<Arc<TopicConfig>, Reply> {
+) -> Result<Arc<TopicConfig>, Response> {
     let name = retry_topic(&group.group_name);
     let flag = if unit_mode { SYS_FLAG_UNIT_SUB } else { 0 };
     let queues = group.retry_queue_nums;
@@ -165,17 +165,17 @@ fn retries(
     let topic = topic.ok_or_else(|| cannot_create("%RETRY%", group))?;
     if topic.perm & PERM_WRITE == 0 {
         let remark = format!("the topic[{name}] sending message is forbidden");
-        return Err(Reply::refuse(ResponseCode::NoPermission, remark));
+        return Err(Response::refuse(ResponseCode::NoPermission, remark));
     }
     Ok(topic)
 }
 
-fn cannot_create(prefix: &str, group: &SubscriptionGroupConfig) -> Reply {
+fn cannot_create(prefix: &str, group: &SubscriptionGroupConfig) -> Response {
     let remark = format!("topic[{prefix}{}] not exist", group.group_name);
-    Reply::refuse(ResponseCode::SystemError, remark)
+    Response::refuse(ResponseCode::SystemError, remark)
 }
 
-fn refuse_unstored(error: NotPut) -> Reply {
+fn refuse_unstored(error: NotPut) -> Response {
     tracing::warn!(%error, "a message sent back is not stored");
-    Reply::refuse(ResponseCode::SystemError, error.apache_name())
+    Response::refuse(ResponseCode::SystemError, error.apache_name())
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::Broker;
 use crate::operations::timers::apache;
 use rmq_protocol::bodies::Body;
-use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::frame::{Frame, Response};
 use rmq_remoting::connection::Connection;
 use rmq_util::tasks::spawn_blocking;
 
@@ -41,6 +41,6 @@ pub async fn keep_saved(broker: Arc<Broker>) {
 }
 
 /// GET_ALL_DELAY_OFFSET (45).
-pub fn all(broker: &Broker, _: &Arc<Connection>, _: &Frame) -> Reply {
-    Reply::with_body(broker.delay.to_table().encode())
+pub fn all(broker: &Broker, _: &Arc<Connection>, _: &Frame) -> Response {
+    Response::with_body(broker.delay.to_table().encode())
 }

@@ -9,12 +9,12 @@ use crate::handlers::admin::pending_counts;
 use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::data_version::DataVersion;
 use rmq_protocol::bodies::five::timers::{TimerCount, TimerMetrics};
-use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::frame::{Frame, Response};
 use rmq_remoting::connection::Connection;
 
 /// GET_TIMER_CHECK_POINT (60): up to which time and offset the timer messages are delivered. A slave of
 /// Apache continues there when it becomes a master.
-pub(crate) fn checkpoint(broker: &Broker, _: &Arc<Connection>, _: &Frame) -> Reply {
+pub(crate) fn checkpoint(broker: &Broker, _: &Arc<Connection>, _: &Frame) -> Response {
     let progress = broker.delay.timer_progress();
     let slot = i64::from(broker.config().timer_precision_ms.max(1));
     let time = progress.until.0 / slot * slot;
@@ -24,11 +24,11 @@ pub(crate) fn checkpoint(broker: &Broker, _: &Arc<Connection>, _: &Frame) -> Rep
     for number in [time, 0, next, next, 0, time, next] {
         body.put_i64(number);
     }
-    Reply::with_body(body)
+    Response::with_body(body)
 }
 
 /// GET_TIMER_METRICS (61): the waiting timer messages of each topic.
-pub(crate) fn counts(broker: &Broker, _: &Arc<Connection>, _: &Frame) -> Reply {
+pub(crate) fn counts(broker: &Broker, _: &Arc<Connection>, _: &Frame) -> Response {
     let now = broker.store.now();
     let counts = pending_counts::timers(broker).by_topic;
     let counts = counts.into_iter().filter(|(_, count)| *count > 0);
@@ -38,5 +38,5 @@ pub(crate) fn counts(broker: &Broker, _: &Arc<Connection>, _: &Frame) -> Reply {
         data_version: DataVersion { counter: 0, timestamp: now },
         timing_count: counts.map(|(topic, waiting)| (topic, count(waiting))).collect(),
     };
-    Reply::with_body(metrics.encode())
+    Response::with_body(metrics.encode())
 }

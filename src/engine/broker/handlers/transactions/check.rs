@@ -32,7 +32,7 @@ use crate::state::online::members::Member;
 use crate::state::online::producers::Producers;
 use crate::state::timers::state::NotDelivered;
 use crate::state::transactions::{Half, Ledger, Standing};
-use rmq_protocol::frame::{Frame, Reply, Request};
+use rmq_protocol::frame::{Frame, Request, Response};
 use rmq_protocol::headers::messages::transaction::{
     CheckTransactionStateHeader, ResumeCheckHalfMessageHeader,
 };
@@ -454,8 +454,12 @@ fn ask_producer(producer: &Connection, half: &Record<'_>) {
 
 /// RESUME_CHECK_HALF_MESSAGE (323): puts a half message that was discarded back into the half topic,
 /// so that it is checked again.
-pub fn resume(broker: &Arc<Broker>, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
-    let refuse = |remark: &'static str| Reply::refuse(ResponseCode::SystemError, remark);
+pub fn resume(
+    broker: &Arc<Broker>,
+    _: &Arc<Connection>,
+    request: &Frame,
+) -> Result<Response, Response> {
+    let refuse = |remark: &'static str| Response::refuse(ResponseCode::SystemError, remark);
     let header: ResumeCheckHalfMessageHeader = request.header()?;
     let place = header.msg_id.as_deref().and_then(parse_offset_message_id);
     let bytes = place.and_then(|(_, offset)| broker.store.message_at(offset).ok().flatten());
@@ -485,5 +489,5 @@ pub fn resume(broker: &Arc<Broker>, _: &Arc<Connection>, request: &Frame) -> Res
         tracing::warn!(%error, "a half message is not put back");
         refuse("Put message back to RMQ_SYS_TRANS_HALF_TOPIC failed.")
     })?;
-    Ok(Reply::success())
+    Ok(Response::success())
 }

@@ -10,7 +10,7 @@ use crate::operations::blocking::run_blocking;
 use crate::operations::caller::{Caller, Refusal};
 use crate::operations::transactions::{Submitted, decide, decide_at_once};
 use crate::state::transactions::Decision;
-use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::frame::{Frame, Response};
 use rmq_protocol::headers::messages::transaction::EndTransactionHeader;
 use rmq_protocol::message::sys_flag;
 use rmq_protocol::request::responses::{NO_REMARK, ResponseCode};
@@ -23,7 +23,7 @@ pub fn end(broker: &Arc<Broker>, connection: &Arc<Connection>, request: Frame) {
         Ok((header, Some(decision))) => (header, decision),
         Ok(_) if broker.config().is_slave() => {
             return connection
-                .reply(&request, &Reply::refuse(ResponseCode::SlaveNotAvailable, NO_REMARK));
+                .reply(&request, &Response::refuse(ResponseCode::SlaveNotAvailable, NO_REMARK));
         }
         Ok(_) => return,
         Err(refusal) => return connection.reply(&request, &refusal),
@@ -48,10 +48,10 @@ fn respond(
         Ok(None) => connection.reply(request, &ended(decision)),
         Ok(Some(submitted)) => {
             let connection = connection.clone();
-            let request = request.for_answer();
+            let request = request.for_response();
             spawn(async move {
                 let response =
-                    submitted.stored().await.map_or_else(Reply::from, |()| ended(decision));
+                    submitted.stored().await.map_or_else(Response::from, |()| ended(decision));
                 connection.reply(&request, &response);
             });
         }
@@ -59,7 +59,7 @@ fn respond(
 }
 
 /// A request without the field for the decision is an error, not an open decision.
-fn decode(request: &Frame) -> Result<(EndTransactionHeader, Option<Decision>), Reply> {
+fn decode(request: &Frame) -> Result<(EndTransactionHeader, Option<Decision>), Response> {
     const FIELD: &str = "commitOrRollback";
     let header: EndTransactionHeader = request.header()?;
     let decision = match header.commit_or_rollback {
@@ -68,15 +68,15 @@ fn decode(request: &Frame) -> Result<(EndTransactionHeader, Option<Decision>), R
         _ if request.fields().get(FIELD)?.is_some() => None,
         _ => {
             let remark = format!("the custom field <{FIELD}> is null");
-            return Err(Reply::refuse(ResponseCode::SystemError, remark));
+            return Err(Response::refuse(ResponseCode::SystemError, remark));
         }
     };
     Ok((header, decision))
 }
 
-fn ended(decision: Decision) -> Reply {
+fn ended(decision: Decision) -> Response {
     match decision {
-        Decision::Commit => Reply::success(),
-        Decision::Rollback => Reply::refuse(ResponseCode::Success, NO_REMARK),
+        Decision::Commit => Response::success(),
+        Decision::Rollback => Response::refuse(ResponseCode::Success, NO_REMARK),
     }
 }

@@ -13,7 +13,7 @@ use crate::Broker;
 use crate::operations::policies::purge;
 use crate::operations::state_logs;
 use crate::state::catalog::losses::GroupQueue;
-use rmq_protocol::frame::Reply;
+use rmq_protocol::frame::Response;
 use rmq_protocol::names::{GroupName, QueueOffset, TopicName};
 use rmq_protocol::request::responses::ResponseCode;
 
@@ -85,7 +85,7 @@ pub fn confirm_moves(
     broker: &Broker,
     group: &GroupName,
     topics: &[TopicName],
-) -> Result<(), Reply> {
+) -> Result<(), Response> {
     if is_lite_group(broker, group) {
         // Messages that the group has consumed from Apache may be due again.
         broker.offsets.light.retain(|reader| *reader.group != **group);
@@ -102,7 +102,7 @@ pub fn confirm_progress(
     broker: &Broker,
     group: &GroupName,
     topics: &[TopicName],
-) -> Result<(), Reply> {
+) -> Result<(), Response> {
     broker.offsets.touch();
     let has_cursors_saved = save_moves(broker);
     if let Some(place) = broker.group.get()
@@ -119,7 +119,7 @@ pub fn confirm_progress(
     if has_cursors && !has_cursors_saved {
         let remark =
             "the broker cannot save the progress of the group, so a restart may undo the move";
-        return Err(Reply::refuse(ResponseCode::ServiceNotAvailable, remark));
+        return Err(Response::refuse(ResponseCode::ServiceNotAvailable, remark));
     }
     broker.tables().check_saved()
 }

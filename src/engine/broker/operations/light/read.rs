@@ -8,7 +8,7 @@ use crate::filter::message_filter::MessageFilter;
 use crate::operations::lite::find;
 use crate::state::catalog::system_topics::plain_topic;
 use rmq_protocol::bodies::topic_config::{PERM_READ, TopicConfig};
-use rmq_protocol::frame::Reply;
+use rmq_protocol::frame::Response;
 use rmq_protocol::light::{self, LightName};
 use rmq_protocol::name_rules::LIGHT_QUEUE_PREFIX;
 use rmq_protocol::names::{PhysicalOffset, QueueOffset};
@@ -20,8 +20,8 @@ use rmq_util::clock::TimestampMs;
 const INDEX_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The settings that apply to the readers of `queue`, with the name under which they are counted.
-pub fn settings(broker: &Broker, queue: &str) -> Result<Arc<TopicConfig>, Reply> {
-    let missing = |why: String| Reply::refuse(ResponseCode::TopicNotExist, why);
+pub fn settings(broker: &Broker, queue: &str) -> Result<Arc<TopicConfig>, Response> {
+    let missing = |why: String| Response::refuse(ResponseCode::TopicNotExist, why);
     match light::lite_parent(queue) {
         Some(parent) => match broker.topics.get(parent).filter(|topic| topic.is_lite()) {
             Some(topic) => Ok(Arc::new(TopicConfig { read_queue_nums: 1, ..(*topic).clone() })),
@@ -51,7 +51,7 @@ pub struct OpenQueue<'b> {
 impl<'b> OpenQueue<'b> {
     /// Includes every message that consumers of its topic can have seen, because they tell others to pull.
     /// Blocks.
-    pub fn open(broker: &'b Broker, name: &'b str) -> Result<Self, Reply> {
+    pub fn open(broker: &'b Broker, name: &'b str) -> Result<Self, Response> {
         settings(broker, name)?;
         let end = await_index(broker);
         let queue = broker.store.light().queue(light_name(name), end)?;

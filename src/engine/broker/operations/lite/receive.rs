@@ -20,7 +20,7 @@ use crate::operations::pop::receive::{
     Subscription, admit, not_serving,
 };
 use crate::operations::read_checks::read_limits;
-use crate::operations::retry::bury;
+use crate::operations::retry::move_to_dead_letters;
 use crate::state::lite::Reading;
 use crate::state::lite::backlog::{Batch, Name, in_cursor};
 use crate::state::lite::members::{Client, Member};
@@ -28,7 +28,7 @@ use crate::state::pop::cursor::{Delivery, MAX_ATTEMPT_ID_LEN, Recipient};
 use crate::stats::counter::Count;
 use rmq_protocol::bodies::five::lite_settings::Sharing;
 use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
-use rmq_protocol::frame::Reply;
+use rmq_protocol::frame::Response;
 use rmq_protocol::light::Digest;
 use rmq_protocol::names::{PhysicalOffset, TopicName};
 use rmq_store::StoreError;
@@ -80,7 +80,7 @@ pub async fn receive(
     subscription: Subscription<'_>,
     options: ReceiveOptions,
     client: Client,
-) -> Result<Option<LiteReceipt>, Reply> {
+) -> Result<Option<LiteReceipt>, Response> {
     let deadline = options.deadline;
     let request = admitted(broker, subscription, options, client).await?;
     search_until(&request, deadline, || request.search()).await
@@ -92,7 +92,7 @@ pub async fn until_deliverable(
     subscription: Subscription<'_>,
     options: ReceiveOptions,
     client: Client,
-) -> Result<Option<()>, Reply> {
+) -> Result<Option<()>, Response> {
     let deadline = options.deadline;
     let request = admitted(broker, subscription, options, client).await?;
     let search = || async {
@@ -111,7 +111,7 @@ async fn admitted(
     subscription: Subscription<'_>,
     options: ReceiveOptions,
     client: Client,
-) -> Result<Arc<Request>, Reply> {
+) -> Result<Arc<Request>, Response> {
     let (group, _) = admit(broker, subscription).await?;
     let attempt = options.recipient.attempt.filter(|attempt| attempt.len() <= MAX_ATTEMPT_ID_LEN);
     let request = Arc::new(Request {
@@ -137,7 +137,7 @@ async fn search_until<T, F: Future<Output = SearchResult<T>>>(
     request: &Request,
     deadline: Instant,
     search: impl Fn() -> F,
-) -> Result<Option<T>, Reply> {
+) -> Result<Option<T>, Response> {
     let mut is_ready = request.broker.pops.is_ready.subscribe();
     loop {
         if !*is_ready.borrow() {
@@ -414,7 +414,11 @@ impl Request {
             return outcome;
         }
 
-        match bury(&self.broker, &self.group, &counted(dead, name.deliveries).counted_record()) {
+        match move_to_dead_letters(
+            &self.broker,
+            &self.group,
+            &counted(dead, name.deliveries).counted_record(),
+        ) {
             Ok(()) => {
                 let open = LiteDeliveries { broker: &self.broker, reading };
                 // If this comes too late, the message becomes a dead letter twice.

@@ -4,12 +4,12 @@ use super::find::{ReadBudget, find, read};
 use crate::Broker;
 use crate::operations::lifecycle::confirm_progress;
 use crate::operations::pop::receive::not_serving;
-use crate::operations::retry::bury;
+use crate::operations::retry::move_to_dead_letters;
 use crate::state::lite::Reading;
 use crate::state::lite::backlog::{HeldFront, Name};
 use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
 use rmq_protocol::bodies::snapshots::{HeldLiteTopic, LossCause, StallCause};
-use rmq_protocol::frame::Reply;
+use rmq_protocol::frame::Response;
 use rmq_protocol::light::lite_place;
 use rmq_protocol::message::properties::{property, property_value};
 use rmq_protocol::message::record::Record;
@@ -66,8 +66,8 @@ pub fn unblock(
     group: &SubscriptionGroupConfig,
     reading: &Reading,
     bytes: &[u8],
-) -> Result<(), Reply> {
-    let failed = |remark: String| Reply::refuse(ResponseCode::SystemError, remark);
+) -> Result<(), Response> {
+    let failed = |remark: String| Response::refuse(ResponseCode::SystemError, remark);
     let not_first =
         || failed("the message is not the first unfinished one of a lite topic".to_owned());
     if !*broker.pops.is_ready.borrow() {
@@ -82,7 +82,7 @@ pub fn unblock(
         return Err(not_first());
     }
 
-    bury(broker, group, bytes).map_err(|error| failed(error.to_string()))?;
+    move_to_dead_letters(broker, group, bytes).map_err(|error| failed(error.to_string()))?;
 
     let mut backlog = reading.live_backlog().ok_or_else(not_serving)?;
     let Some(name) = backlog.name(light.digest).filter(|name| name.from == seen.from) else {

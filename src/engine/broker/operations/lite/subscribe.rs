@@ -15,7 +15,7 @@ use crate::state::waiting::busy::busy;
 use rmq_protocol::bodies::five::lite_settings::{Rewind, Sharing};
 use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
 use rmq_protocol::bodies::snapshots::LossCause;
-use rmq_protocol::frame::Reply;
+use rmq_protocol::frame::Response;
 use rmq_protocol::light::{Digest, LightName};
 use rmq_protocol::names::{ClientId, QueueOffset, TopicName};
 use rmq_protocol::request::responses::ResponseCode;
@@ -38,7 +38,7 @@ pub enum Start {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Change {
+pub enum SubscriptionChange {
     /// With a start, the whole group moves there.
     Add(Option<Start>),
     Remove,
@@ -58,7 +58,7 @@ pub struct Subscriber<'a> {
 impl Subscriber<'_> {
     /// Applies `change` to the member's subscriptions of the lite topics `names`, and saves them. If
     /// the broker cannot save, a part of the change may be in force despite the error.
-    pub fn change(&self, change: Change, names: &[String]) -> Result<(), Reply> {
+    pub fn change(&self, change: SubscriptionChange, names: &[String]) -> Result<(), Response> {
         if !*self.broker.pops.is_ready.borrow() {
             return Err(not_serving());
         }
@@ -74,16 +74,18 @@ impl Subscriber<'_> {
         let names: NameSet =
             names.iter().map(|name| (digest(name), name.as_str().into())).collect();
         match (change, self.group.lite_sharing()) {
-            (Change::Leave, _) => self.with_members(|members, client_id| members.leave(client_id)),
-            (Change::Add(_), Sharing::Wildcard) => {
+            (SubscriptionChange::Leave, _) => {
+                self.with_members(|members, client_id| members.leave(client_id))
+            }
+            (SubscriptionChange::Add(_), Sharing::Wildcard) => {
                 let remark =
                     "the members of a wildcard group get all lite topics, and cannot choose";
-                return Err(Reply::refuse(ResponseCode::NoPermission, remark));
+                return Err(Response::refuse(ResponseCode::NoPermission, remark));
             }
             (_, Sharing::Wildcard) => {}
-            (Change::Add(start), _) => self.add(&reading, names, start)?,
-            (Change::Remove, _) => self.remove(&reading, &names)?,
-            (Change::Replace, _) => self.replace(names)?,
+            (SubscriptionChange::Add(start), _) => self.add(&reading, names, start)?,
+            (SubscriptionChange::Remove, _) => self.remove(&reading, &names)?,
+            (SubscriptionChange::Replace, _) => self.replace(names)?,
         }
 
         // The next leader must know the change, but consumers must be able to drain a full disk.
@@ -115,8 +117,8 @@ impl Subscriber<'_> {
     }
 
     /// Refuses a member that has `before` names, and would have `after`.
-    fn check_quota(&self, before: usize, after: usize) -> Result<(), Reply> {
-        let refuse = |remark| Err(Reply::refuse(ResponseCode::LITE_SUBSCRIPTION_QUOTA, remark));
+    fn check_quota(&self, before: usize, after: usize) -> Result<(), Response> {
+        let refuse = |remark| Err(Response::refuse(ResponseCode::LITE_SUBSCRIPTION_QUOTA, remark));
         let quota = self.group.lite_quota();
         let limit = self.broker.config().max_lite_subscription_count;
         if after <= before {
@@ -154,7 +156,7 @@ impl Subscriber<'_> {
     /// Subscribes the member to `names`. With `start`, first moves the whole group there in each
     /// name. In an exclusive group, takes the names from their other subscribers and notifies
     /// those.
-    fn add(&self, reading: &Reading, names: NameSet, start: Option<Start>) -> Result<(), Reply> {
+    fn add(&self, reading: &Reading, names: NameSet, start: Option<Start>) -> Result<(), Response> {
         let subscribed = self.subscribed_names();
         let new = names.keys().filter(|digest| subscribed.binary_search(digest).is_err()).count();
         self.check_quota(subscribed.len(), subscribed.len() + new)?;
@@ -188,7 +190,7 @@ impl Subscriber<'_> {
         Ok(())
     }
 
-    fn remove(&self, reading: &Reading, names: &NameSet) -> Result<(), Reply> {
+    fn remove(&self, reading: &Reading, names: &NameSet) -> Result<(), Response> {
         let removed = self.with_members(|members, client_id| {
             Vec::from_iter(
                 names.keys().copied().filter(|digest| members.unsubscribe(client_id, *digest)),
@@ -202,7 +204,7 @@ impl Subscriber<'_> {
 
     /// A name that another member has taken stays with that member, because this client may not
     /// know of the takeover yet.
-    fn replace(&self, names: NameSet) -> Result<(), Reply> {
+    fn replace(&self, names: NameSet) -> Result<(), Response> {
         let before = self.subscribed_names();
         self.check_quota(before.len(), names.len())?;
         self.with_members(|members, client_id| {
@@ -226,7 +228,7 @@ impl Subscriber<'_> {
     }
 
     /// Moves the consumer group to a new position in each name, and saves the move.
-    fn move_all(&self, reading: &Reading, starts: Vec<(Digest, Start)>) -> Result<(), Reply> {
+    fn move_all(&self, reading: &Reading, starts: Vec<(Digest, Start)>) -> Result<(), Response> {
         if starts.is_empty() {
             return Ok(());
         }

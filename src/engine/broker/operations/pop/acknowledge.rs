@@ -8,7 +8,7 @@ use crate::config::live::LiveConfig;
 use crate::state::catalog::offsets::Offsets;
 use crate::state::pop::cursor::{Cursor, Delivery, Stale};
 use crate::state::pop::{Pops, Progress};
-use rmq_protocol::frame::Reply;
+use rmq_protocol::frame::Response;
 use rmq_protocol::message::receipt_handle::ReceiptHandle;
 use rmq_protocol::names::{QueueId, pop_retry_topics, retry_topic, topic_of_pop_retries};
 use rmq_protocol::request::responses::ResponseCode;
@@ -23,7 +23,7 @@ pub enum NotAcknowledged {
     NotServing,
 }
 
-impl From<NotAcknowledged> for Reply {
+impl From<NotAcknowledged> for Response {
     fn from(error: NotAcknowledged) -> Self {
         let remark = match error {
             NotAcknowledged::Stale => "the message is delivered again, or was given back",

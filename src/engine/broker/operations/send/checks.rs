@@ -12,7 +12,7 @@ use crate::state::catalog::groups::Groups;
 use crate::state::registration::announcer::Announcer;
 use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
 use rmq_protocol::bodies::topic_config::{PERM_WRITE, TopicConfig, TopicFilterType};
-use rmq_protocol::frame::Reply;
+use rmq_protocol::frame::Response;
 use rmq_protocol::headers::messages::send::SendMessageHeader;
 use rmq_protocol::message::properties::{property, property_values, with_properties};
 use rmq_protocol::message::record::MAX_PROPERTIES_LEN;
@@ -80,13 +80,13 @@ pub struct Accepted<'f> {
 /// Why a send is not accepted at once.
 pub enum NotAccepted {
     /// The send is refused with this response.
-    Refused(Reply),
+    Refused(Response),
     /// A topic or group that the send needs does not exist. Creating it writes a file, which needs
     /// a blocking thread ([`prepare`]).
     Unprepared,
 }
 
-impl<R: Into<Reply>> From<R> for NotAccepted {
+impl<R: Into<Response>> From<R> for NotAccepted {
     fn from(refusal: R) -> Self {
         Self::Refused(refusal.into())
     }
@@ -127,7 +127,7 @@ fn check<'f>(
     check_accepting(config)?;
     check_master(config)?;
 
-    let illegal = |code| move |why: NameError| Reply::refuse(code, why.to_string());
+    let illegal = |code| move |why: NameError| Response::refuse(code, why.to_string());
     check_topic(&header.topic).map_err(illegal(ResponseCode::SystemError))?;
     check_open_to_send(&header.topic).map_err(illegal(ResponseCode::NoPermission))?;
     let mut topic = topics.get(&header.topic).ok_or(NotAccepted::Unprepared)?;
@@ -206,7 +206,7 @@ pub fn prepare(
     announcer: Announcer<'_>,
     groups: &Groups,
     send: &Outgoing<'_>,
-) -> Result<(), Reply> {
+) -> Result<(), Response> {
     let config = announcer.config.current();
     let header = &send.header;
     // The topic was not created by `create_topics`. On a disk that ignores letter case, the cause
@@ -217,7 +217,7 @@ pub fn prepare(
             Some(Err(shared)) => shared.to_string(),
             _ => format!("topic[{topic}] not exist, apply first please!{FAQ}"),
         };
-        let refusal = Reply::refuse(ResponseCode::TopicNotExist, remark);
+        let refusal = Response::refuse(ResponseCode::TopicNotExist, remark);
         return Err(refusal.and_fields(common_fields(&config)));
     }
 
@@ -234,43 +234,43 @@ pub fn prepare(
 
 /// Code 26 (SUBSCRIPTION_GROUP_NOT_EXIST), the response to messages for the retry topic of an unknown
 /// group.
-pub fn group_not_exist(group: &str) -> Reply {
+pub fn group_not_exist(group: &str) -> Response {
     let remark = format!("subscription group not exist, {group} {FAQ}");
-    Reply::refuse(ResponseCode::SubscriptionGroupNotExist, remark)
+    Response::refuse(ResponseCode::SubscriptionGroupNotExist, remark)
 }
 
 /// Code 13 (MESSAGE_ILLEGAL), with the remark of Apache's `SendMessageProcessor`.
-pub fn message_illegal(config: &BrokerConfig) -> Reply {
+pub fn message_illegal(config: &BrokerConfig) -> Response {
     let remark = format!(
         "the message is illegal, maybe msg body or properties length not matched. \
          msg body length limit {}B, msg properties length limit 32KB.",
         config.longest_body()
     );
-    Reply::refuse(ResponseCode::MessageIllegal, remark)
+    Response::refuse(ResponseCode::MessageIllegal, remark)
 }
 
-fn check_accepting(config: &BrokerConfig) -> Result<(), Reply> {
+fn check_accepting(config: &BrokerConfig) -> Result<(), Response> {
     let start = config.start_accept_send_request_time_stamp;
     if start > 0 && TimestampMs::now().0 < start {
         let start = TimestampMs(start).local_text("%Y-%m-%d %H:%M:%S,%3f");
         let remark = format!("broker unable to service, until {start}");
-        return Err(Reply::refuse(ResponseCode::SystemError, remark));
+        return Err(Response::refuse(ResponseCode::SystemError, remark));
     }
     Ok(())
 }
 
-fn check_master(config: &BrokerConfig) -> Result<(), Reply> {
+fn check_master(config: &BrokerConfig) -> Result<(), Response> {
     if config.is_slave() {
         let remark = "service not available now: a slave takes no messages from producers";
-        return Err(Reply::refuse(ResponseCode::ServiceNotAvailable, remark));
+        return Err(Response::refuse(ResponseCode::ServiceNotAvailable, remark));
     }
     Ok(())
 }
 
-fn check_order_topic(config: &BrokerConfig, topic: &TopicConfig) -> Result<(), Reply> {
+fn check_order_topic(config: &BrokerConfig, topic: &TopicConfig) -> Result<(), Response> {
     if topic.order && config.broker_permission & PERM_WRITE == 0 {
         let remark = format!("the broker[{}] sending message is forbidden", config.broker_ip1);
-        return Err(Reply::refuse(ResponseCode::NoPermission, remark));
+        return Err(Response::refuse(ResponseCode::NoPermission, remark));
     }
     Ok(())
 }
@@ -297,14 +297,14 @@ fn choose_queue(
     topic: &TopicConfig,
     wanted: QueueId,
     producer: SocketAddr,
-) -> Result<QueueId, Reply> {
+) -> Result<QueueId, Response> {
     if wanted.0 < 0 {
         let queues = topic.write_queue_nums.max(1);
         return Ok(QueueId(rand::rng().random_range(0..queues)));
     }
     if wanted.0 >= topic.write_queue_nums.max(topic.read_queue_nums) {
         let remark = format!("request queueId[{wanted}] is illegal, {topic} Producer: {producer}");
-        return Err(Reply::refuse(ResponseCode::SystemError, remark));
+        return Err(Response::refuse(ResponseCode::SystemError, remark));
     }
     Ok(wanted)
 }

@@ -3,7 +3,7 @@
 use crate::Broker;
 use crate::state::waiting::busy::busy;
 use rmq_protocol::bodies::topic_config::TopicConfig;
-use rmq_protocol::frame::Reply;
+use rmq_protocol::frame::Response;
 use rmq_protocol::light::{self, LightName, check_lite_name, has_light_queues, lite_queue};
 use rmq_protocol::message::properties::{property, property_value};
 use rmq_protocol::message::sys_flag;
@@ -12,12 +12,12 @@ use rmq_protocol::request::responses::ResponseCode;
 
 const CATCHING_UP: &str = "the index of the light queues is catching up with the commit log";
 
-fn illegal(remark: impl Into<String>) -> Reply {
-    Reply::refuse(ResponseCode::MessageIllegal, remark.into())
+fn illegal(remark: impl Into<String>) -> Response {
+    Response::refuse(ResponseCode::MessageIllegal, remark.into())
 }
 
 /// The refusal of a lite message that would have to be redirected to an internal topic.
-pub fn refuse_redirect() -> Reply {
+pub fn refuse_redirect() -> Response {
     illegal("a message for a lite topic has no delay and no transaction")
 }
 
@@ -27,7 +27,7 @@ pub fn in_lite_topic(
     parent: &TopicConfig,
     properties: &str,
     flags: i32,
-) -> Result<String, Reply> {
+) -> Result<String, Response> {
     let parent = &parent.topic_name;
     let Some(name) = property_value(properties, property::LITE_TOPIC) else {
         return Err(illegal(format!(
@@ -50,7 +50,7 @@ pub fn in_lite_topic(
 
 /// The `properties` of a message for an ordinary topic, with its places in the light queues that they list.
 /// Offsets from the producer are dropped, because they could end a queue.
-pub fn in_listed_queues(broker: &Broker, properties: &str) -> Result<String, Reply> {
+pub fn in_listed_queues(broker: &Broker, properties: &str) -> Result<String, Response> {
     let config = broker.config();
     if !config.enable_multi_dispatch {
         return Ok(light::with_places(properties, &[]));
@@ -71,7 +71,7 @@ pub fn in_listed_queues(broker: &Broker, properties: &str) -> Result<String, Rep
 
 /// Refuses a message while the index of light queues is catching up, or if its queue would exceed
 /// the limit.
-fn check_capacity(broker: &Broker, name: LightName<'_>) -> Result<(), Reply> {
+fn check_capacity(broker: &Broker, name: LightName<'_>) -> Result<(), Response> {
     let index = broker.store.light();
     if !index.is_current() {
         return Err(busy(CATCHING_UP));
@@ -79,14 +79,14 @@ fn check_capacity(broker: &Broker, name: LightName<'_>) -> Result<(), Reply> {
     let (key, limit) = broker.config().light_queue_limit();
     if index.would_exceed(name, limit) {
         let remark = format!("the broker has {limit} light queues and lite topics ({key})");
-        return Err(Reply::refuse(ResponseCode::LIGHT_QUEUE_QUOTA, remark));
+        return Err(Response::refuse(ResponseCode::LIGHT_QUEUE_QUOTA, remark));
     }
     Ok(())
 }
 
 /// Checks a message that names a lite topic although `topic` is no parent. Only retries and dead
 /// letters may.
-pub fn check_copy(broker: &Broker, topic: &str) -> Result<(), Reply> {
+pub fn check_copy(broker: &Broker, topic: &str) -> Result<(), Response> {
     let retried = topic.strip_prefix(RETRY_TOPIC_PREFIX);
     let lite_group = retried
         .and_then(|group| broker.groups.get(group))

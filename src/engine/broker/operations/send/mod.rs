@@ -19,12 +19,12 @@ use super::transactions::half_messages;
 use crate::Broker;
 use crate::config::keys::BrokerConfig;
 use crate::operations::policies::limits;
-use crate::state::appends::hidden_messages::{Detour, transaction_field};
+use crate::state::appends::hidden_messages::{Redirect, transaction_field};
 use crate::state::limiters::{Exceeded, LONGEST_HOLD};
 use crate::state::timers;
 use crate::state::waiting::busy::busy_for;
 use crate::state::waiting::workers::Class;
-use rmq_protocol::frame::Reply;
+use rmq_protocol::frame::Response;
 use rmq_protocol::light::has_light_queues;
 use rmq_protocol::message::batch::decode_batch;
 use rmq_protocol::message::properties::{
@@ -165,7 +165,7 @@ impl<'b, R> Sends<'b, R> {
         let queue = entries.first().map(|entry| self.entries.queue(entry));
         // A delayed or half message is stored in an internal topic, and is counted there.
         let topic = match queue.map(|queue| queue.topic()) {
-            Some(detour) if *detour != send.topic.topic_name => detour.clone(),
+            Some(redirect) if *redirect != send.topic.topic_name => redirect.clone(),
             _ => send.topic.topic_name.clone(),
         };
 
@@ -217,7 +217,7 @@ impl<'b, R> Sends<'b, R> {
 
     /// Encodes a send with one message. Adds the broker's properties, and redirects a half, delayed
     /// or timer message to its internal topic.
-    fn encode_single(&mut self, send: &Accepted<'_>) -> Result<(), Reply> {
+    fn encode_single(&mut self, send: &Accepted<'_>) -> Result<(), Response> {
         let mut known = KnownProperties::default();
         let text = send.header.properties.as_deref().unwrap_or_default();
         self.text.clear();
@@ -239,9 +239,9 @@ impl<'b, R> Sends<'b, R> {
 
         let part = MessagePart { body: send.body, flag: send.header.flag, joined: false };
         if (known.is_half() || known.delay_level() > 0 || known.is_timed)
-            && let Some(detour) = self.detour(send, text, &known)?
+            && let Some(redirect) = self.redirect(send, text, &known)?
         {
-            return self.push_redirected(send, &part, detour, known.waits);
+            return self.push_redirected(send, &part, redirect, known.waits);
         }
         self.push(&Place::of(send), send, &part, known)
     }
@@ -257,12 +257,12 @@ impl<'b, R> Sends<'b, R> {
 
     /// Where to store a half message or a delayed message until consumers may see it. `None` if the
     /// message goes to its own topic.
-    fn detour(
+    fn redirect(
         &self,
         send: &Accepted<'_>,
         sent: &str,
         known: &KnownProperties,
-    ) -> Result<Option<Detour>, Reply> {
+    ) -> Result<Option<Redirect>, Response> {
         if send.topic.is_lite() {
             return Err(light::refuse_redirect());
         }
@@ -293,41 +293,41 @@ impl<'b, R> Sends<'b, R> {
         if known.is_timed && known.delay_level() <= 0 {
             if !self.config.timer_wheel_enable {
                 let remark = "messages with a time are refused: timerWheelEnable is false";
-                return Err(Reply::refuse(ResponseCode::SystemError, remark));
+                return Err(Response::refuse(ResponseCode::SystemError, remark));
             }
             timers::check_time(&text, now, self.config.timer_max_delay_sec)?;
         }
 
         if known.is_half() {
-            return half_messages::detour(&self.config, real_place, &text).map(Some);
+            return half_messages::redirect(&self.config, real_place, &text).map(Some);
         }
         // A record with the flag of a prepared or rolled-back transaction gets no place in a queue,
         // so it cannot be delayed.
         if !Kind::of_sys_flag(send.sys_flag).is_queued() {
             return Ok(None);
         }
-        if let Some(detour) = self.broker.delay.detour(known.delay_level(), real_place, &text) {
-            return Ok(Some(detour));
+        if let Some(redirect) = self.broker.delay.redirect(known.delay_level(), real_place, &text) {
+            return Ok(Some(redirect));
         }
 
-        let timed = timers::detour(real_place, &text, now).ok().flatten();
+        let timed = timers::redirect(real_place, &text, now).ok().flatten();
         if timed.is_some() {
             self.broker.timers.check_disk_budget()?;
         }
         Ok(timed)
     }
 
-    /// Like [`Self::push`], for the internal topic and the properties of `detour`. `waits` is the
+    /// Like [`Self::push`], for the internal topic and the properties of `redirect`. `waits` is the
     /// producer's property `WAIT`.
     fn push_redirected(
         &mut self,
         send: &Accepted<'_>,
         part: &MessagePart<'_>,
-        detour: Detour,
+        redirect: Redirect,
         waits: Option<bool>,
-    ) -> Result<(), Reply> {
-        let topic = TopicName::from(detour.topic);
-        let text = detour.properties;
+    ) -> Result<(), Response> {
+        let topic = TopicName::from(redirect.topic);
+        let text = redirect.properties;
         let known = KnownProperties {
             tag: Some(self.broker.store.unit_tag(&topic, &text)),
             key_hashes: key_hashes(&topic, &text),
@@ -343,7 +343,7 @@ impl<'b, R> Sends<'b, R> {
             send.sys_flag
         };
         self.text = text;
-        let place = Place { topic: &topic, queue_id: detour.queue_id, sys_flag };
+        let place = Place { topic: &topic, queue_id: redirect.queue_id, sys_flag };
         let before = self.records.len();
         self.push(&place, send, part, known)?;
         // The message must also fit into a log file when it is stored in its own topic.
@@ -357,7 +357,7 @@ impl<'b, R> Sends<'b, R> {
     /// Encodes the messages of a batch, which are stored all or none. Refuses an empty batch and
     /// half messages. Delayed messages are allowed only with the property `OWN_DELAYS`, and then
     /// every message must have a delay.
-    fn encode_batch(&mut self, send: &Accepted<'_>) -> Result<(), Reply> {
+    fn encode_batch(&mut self, send: &Accepted<'_>) -> Result<(), Response> {
         let mut shared = String::new();
         let mut shared_known = KnownProperties::default();
         let mut waits = true;
@@ -409,14 +409,14 @@ impl<'b, R> Sends<'b, R> {
             if has_own_delays {
                 // The response has the offset of the first message only, so all must wait in one
                 // queue.
-                let detour = self.detour(send, &self.text, &known)?.filter(|redirect| {
+                let redirect = self.redirect(send, &self.text, &known)?.filter(|redirect| {
                     let queue = (redirect.topic, redirect.queue_id);
                     *hidden_in.get_or_insert(queue) == queue
                 });
                 self.push_redirected(
                     send,
                     &part,
-                    detour.ok_or_else(|| message_illegal(&self.config))?,
+                    redirect.ok_or_else(|| message_illegal(&self.config))?,
                     known.waits,
                 )?;
             } else {
@@ -438,12 +438,12 @@ impl<'b, R> Sends<'b, R> {
         send: &Accepted<'_>,
         part: &MessagePart<'_>,
         known: KnownProperties,
-    ) -> Result<(), Reply> {
+    ) -> Result<(), Response> {
         // Recovery would take a whole sector of zeros for a torn write, and cut the log there.
         if resembles_lost_sector(&self.text) {
             let remark =
                 "a property has 512 or more NUL characters in a row; put binary data into the body";
-            return Err(Reply::refuse(ResponseCode::MessageIllegal, remark));
+            return Err(Response::refuse(ResponseCode::MessageIllegal, remark));
         }
 
         let is_light = self.add_light_places(send, &known)?;
@@ -497,7 +497,7 @@ impl<'b, R> Sends<'b, R> {
         &mut self,
         send: &Accepted<'_>,
         known: &KnownProperties,
-    ) -> Result<bool, Reply> {
+    ) -> Result<bool, Response> {
         if send.topic.is_lite() {
             self.text = light::in_lite_topic(self.broker, &send.topic, &self.text, send.sys_flag)?;
             return Ok(true);
@@ -528,7 +528,7 @@ impl<'b, R> Sends<'b, R> {
         let requests = self.waiting.len();
         let ticket = Ticket {
             since,
-            patience: Class::Send.queue_timeout(&self.config),
+            timeout: Class::Send.queue_timeout(&self.config),
             requests,
             uses_reserve: self.uses_reserve,
         };

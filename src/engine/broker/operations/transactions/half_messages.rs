@@ -7,10 +7,10 @@ use std::ops::DerefMut;
 
 use crate::Broker;
 use crate::config::keys::BrokerConfig;
-use crate::state::appends::hidden_messages::{Detour, units_from};
+use crate::state::appends::hidden_messages::{Redirect, units_from};
 use crate::state::catalog::offsets::Offsets;
 use crate::state::transactions::{Half, Ledger};
-use rmq_protocol::frame::Reply;
+use rmq_protocol::frame::Response;
 use rmq_protocol::message::properties::{property, property_value, with_properties};
 use rmq_protocol::message::record::Record;
 use rmq_protocol::name_rules::{HALF_TOPIC, OP_HALF_TOPIC};
@@ -24,19 +24,19 @@ pub const HALF_QUEUE: QueueId = QueueId(0);
 pub const DONE_TAG: &str = "d";
 
 /// Where to store a half message, or the refusal if `rejectTransactionMessage` is on.
-pub fn detour(
+pub fn redirect(
     config: &BrokerConfig,
     real_place: (&str, QueueId),
     properties: &str,
-) -> Result<Detour, Reply> {
+) -> Result<Redirect, Response> {
     if config.reject_transaction_message {
         let ip = &config.broker_ip1;
         let remark = format!("the broker[{ip}] sending transaction message is forbidden");
-        return Err(Reply::refuse(ResponseCode::NoPermission, remark));
+        return Err(Response::refuse(ResponseCode::NoPermission, remark));
     }
     // Otherwise the checks would apply the state record of another transaction to this one.
     let properties = with_properties(properties, &[(property::PREPARED_QUEUE_OFFSET, None)]);
-    Ok(Detour::new((HALF_TOPIC, HALF_QUEUE), real_place, &properties))
+    Ok(Redirect::new((HALF_TOPIC, HALF_QUEUE), real_place, &properties))
 }
 
 /// The group whose offsets are the progress of the checks.

@@ -23,7 +23,7 @@ use crate::state::timers::levels::Delay;
 use crate::state::transactions::{Decision, DecisionResult, Half, Ledger, Standing};
 use crate::state::waiting::busy::busy_for;
 use crate::state::waiting::workers::Class;
-use rmq_protocol::frame::Reply;
+use rmq_protocol::frame::Response;
 use rmq_protocol::headers::messages::transaction::EndTransactionHeader;
 use rmq_protocol::message::properties::{property, property_value, push_property, with_properties};
 use rmq_protocol::message::record::{Record, RecordLimit};
@@ -96,9 +96,9 @@ fn is_surely_missing(error: &NotPut) -> bool {
 
 /// The response if the result of a transaction is not stored, as in
 /// `EndTransactionProcessor.sendFinalMessage`.
-fn not_ended(config: &BrokerConfig, error: &NotPut) -> Reply {
+fn not_ended(config: &BrokerConfig, error: &NotPut) -> Response {
     tracing::warn!(%error, "the end of a transaction is not stored");
-    let refuse = |code, remark| Reply::refuse(code, remark);
+    let refuse = |code, remark| Response::refuse(code, remark);
     match error {
         NotPut::Refused(reason) if busy_for(*reason).is_some() => {
             refuse(ResponseCode::SystemError, "OS page cache busy, please try another machine")
@@ -263,11 +263,11 @@ fn add_commit(
 
     // Like Apache, only changes the properties if the message is delayed.
     let undelayed = with_properties(half.properties, &[(property::TRANSACTION_PREPARED, None)]);
-    let detour = delay.detour(level, (topic, queue_id), &undelayed);
-    let timed = || timers::detour((topic, queue_id), &undelayed, now).ok().flatten();
-    let detour = detour.or_else(timed);
-    let (topic, queue_id, properties) = match &detour {
-        Some(detour) => (detour.topic, detour.queue_id, detour.properties.as_str()),
+    let redirect = delay.redirect(level, (topic, queue_id), &undelayed);
+    let timed = || timers::redirect((topic, queue_id), &undelayed, now).ok().flatten();
+    let redirect = redirect.or_else(timed);
+    let (topic, queue_id, properties) = match &redirect {
+        Some(redirect) => (redirect.topic, redirect.queue_id, redirect.properties.as_str()),
         None => (topic, queue_id, half.properties),
     };
     puts.add(&Record {

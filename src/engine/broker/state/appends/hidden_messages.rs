@@ -85,13 +85,13 @@ pub(crate) fn units_from<'s>(
 }
 
 /// Topic, queue and properties with which a hidden message is stored.
-pub struct Detour {
+pub struct Redirect {
     pub topic: &'static str,
     pub queue_id: QueueId,
     pub properties: String,
 }
 
-impl Detour {
+impl Redirect {
     /// Stores a message for the topic and queue `real_place` in `hidden_place` instead.
     pub fn new(
         hidden_place: (&'static str, QueueId),

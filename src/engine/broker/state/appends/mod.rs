@@ -214,7 +214,7 @@ impl Puts<'_> {
             entries.map(|entry| (self.entries.queue(entry).clone(), entry.len)).collect();
         let stats = self.appender.stats.clone();
         let ticket =
-            Ticket { patience: self.timeout, uses_reserve: self.uses_reserve, ..Ticket::own() };
+            Ticket { timeout: self.timeout, uses_reserve: self.uses_reserve, ..Ticket::own() };
         let sink = OutcomeSink { stats, stored_in, since: ticket.since, sender: Some(sender) };
 
         let records = self.records;

@@ -467,11 +467,11 @@ impl Offsets {
     /// Slaves request it every 10 s and keep offsets that it does not contain. If the table is too
     /// large for one frame, the response contains only a part of it, which starts at a random entry.
     /// Over time, slaves receive all parts.
-    pub fn to_answer(&self) -> Vec<u8> {
+    pub fn to_response_body(&self) -> Vec<u8> {
         self.marked(self.light.part()).into_response()
     }
 
-    /// Like [`Offsets::to_answer`], with the state that a member of a failover group needs to take
+    /// Like [`Offsets::to_response_body`], with the state that a member of a failover group needs to take
     /// over.
     pub(crate) fn to_copy_for_member(&self) -> Vec<u8> {
         self.copy().into_response()

@@ -10,7 +10,7 @@ use tokio::sync::mpsc::UnboundedSender;
 use rmq_consensus::local::{Scope, Work};
 use rmq_consensus::types::timing::Timing;
 use rmq_protocol::bodies::groups::connections::ConsumerConnection;
-use rmq_protocol::frame::Reply;
+use rmq_protocol::frame::Response;
 use rmq_protocol::names::{GroupName, TopicName};
 use rmq_protocol::request::responses::ResponseCode;
 
@@ -127,7 +127,7 @@ impl Changes {
     }
 
     /// Blocks until a majority has the changes.
-    pub fn confirm(&self) -> Result<(), Reply> {
+    pub fn confirm(&self) -> Result<(), Response> {
         let (sender, confirmed) = sync_channel(1);
         // After the timeout, nobody receives the confirmation, so sending may fail.
         let report = Box::new(move || {
@@ -136,7 +136,7 @@ impl Changes {
         drop(self.work.send(Work::Confirm(report)));
         confirmed.recv_timeout(self.timing.scaled(CONFIRM_TIMEOUT)).map_err(|_| {
             let remark = "the group has not confirmed the change: whether it is made is unknown";
-            Reply::refuse(ResponseCode::ServiceNotAvailable, remark)
+            Response::refuse(ResponseCode::ServiceNotAvailable, remark)
         })
     }
 }

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 
 use crate::config::keys::BrokerConfig;
 use crate::state::registration::name_lookup::{look_up, one_for_each_server};
-use rmq_protocol::bodies::pair::{self, ANNOUNCE, Announcement, AnnouncementReply};
+use rmq_protocol::bodies::pair::{self, ANNOUNCE, Announcement, AnnouncementResponse};
 use rmq_protocol::frame::Request;
 use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
@@ -35,7 +35,7 @@ pub struct Controllers {
 pub struct ControllerResponse {
     pub controller: String,
     pub ip: IpAddr,
-    pub bulletin: AnnouncementReply,
+    pub bulletin: AnnouncementResponse,
 }
 
 impl Controllers {

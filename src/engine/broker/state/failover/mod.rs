@@ -100,7 +100,7 @@ impl GroupPlace {
     }
 
     /// Statistics about the group, for GET_BROKER_RUNTIME_INFO (28).
-    pub fn figures(&self) -> [(String, String); 4] {
+    pub fn statistics(&self) -> [(String, String); 4] {
         let names = |members: Vec<u64>| {
             let names: Vec<String> = members.iter().map(|id| format!("n{id}")).collect();
             names.join(",")

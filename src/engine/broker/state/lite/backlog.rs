@@ -18,7 +18,7 @@ use std::time::Instant;
 use serde::{Deserialize, Serialize};
 
 use crate::state::pop::cursor::{
-    Change, Cursor, Delivery, PlanRequest, Recipient, Selection, Stale,
+    Cursor, CursorChange, Delivery, PlanRequest, Recipient, Selection, Stale,
 };
 use rmq_protocol::light::Digest;
 use rmq_protocol::names::{ClientId, PhysicalOffset, QueueId, QueueOffset};
@@ -78,7 +78,7 @@ impl Name {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct SavedName {
     pub name: Name,
-    pub cursor: Vec<Change>,
+    pub cursor: Vec<CursorChange>,
     /// The open messages that are acknowledged, and wait for an earlier one.
     pub acknowledged: Vec<QueueOffset>,
 }

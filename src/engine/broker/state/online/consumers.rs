@@ -29,7 +29,7 @@ use rmq_protocol::names::{ClientId, GroupName, TopicName};
 use rmq_protocol::request::codes::RequestCode;
 use rmq_remoting::connection::Connection;
 use rmq_remoting::limits;
-use rmq_remoting::limits::memory::{EXPRESSION_FACTOR, Room, Taken};
+use rmq_remoting::limits::memory::{EXPRESSION_FACTOR, MemoryBudget, Taken};
 use rmq_util::clock::TimestampMs;
 
 /// Approximate memory of a subscription without its texts, in bytes.
@@ -73,7 +73,7 @@ struct Group {
 pub struct Consumers {
     groups: RwLock<HashMap<GroupName, Group>>,
     /// Memory for their subscriptions.
-    memory: Room,
+    memory: MemoryBudget,
     /// The owners of messages that are online.
     present: Mutex<HashMap<ClientId, Weak<()>>>,
     /// Groups whose members or subscriptions have changed since [`Consumers::take_changed`].
@@ -99,7 +99,7 @@ impl Consumers {
     /// With `merges_clients`, a client that is connected several times is listed once.
     pub(crate) fn new(merges_clients: bool) -> Self {
         let groups = RwLock::default();
-        let memory = Room::new(limits::SUBSCRIPTIONS);
+        let memory = MemoryBudget::new(limits::SUBSCRIPTIONS);
         Self {
             groups,
             memory,

@@ -29,7 +29,7 @@ pub const RENEWAL_MS: i64 = 15_000;
 const LONGEST_RENEWAL_MS: i64 = 3 * 60 * 60 * 1000;
 /// Maximum length of the attempt id of a request. A longer id is not remembered.
 pub const MAX_ATTEMPT_ID_LEN: usize = 256;
-/// Maximum number of open messages in one [`Change`], so that it fits into a small record.
+/// Maximum number of open messages in one [`CursorChange`], so that it fits into a small record.
 const OPEN_IN_CHANGE: usize = 64;
 
 /// A message that was delivered and not acknowledged, or that was read and postponed.
@@ -172,7 +172,7 @@ impl Plan {
 
 /// A difference between two states of a cursor, as it is saved.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Change {
+pub struct CursorChange {
     /// Whether the change starts from an empty cursor.
     pub is_whole: bool,
     pub next: QueueOffset,
@@ -567,7 +567,7 @@ impl Cursor {
 
     /// Returns the changes since the last call, in parts. After any number of the parts, a
     /// loaded cursor repeats messages at worst.
-    pub fn take_changes(&mut self) -> Vec<Change> {
+    pub fn take_changes(&mut self) -> Vec<CursorChange> {
         let saved = self.saved.replace(self.next);
         let unsaved = std::mem::take(&mut self.unsaved);
         if saved == Some(self.next) && unsaved.is_empty() {
@@ -594,14 +594,18 @@ impl Cursor {
             let next = later.first().map_or(self.next, |(offset, _)| *offset);
             let next = saved.map_or(next, |saved| next.max(saved));
             let is_whole = saved.is_none() && parts.is_empty();
-            parts.push(Change { is_whole, next, open: part.to_vec(), closed: Vec::new() });
+            parts.push(CursorChange { is_whole, next, open: part.to_vec(), closed: Vec::new() });
             rest = later;
         }
 
         // A closed message is only an offset, so a part can list more of them than of open
         // messages.
         let closing = closed.chunks(16 * OPEN_IN_CHANGE).map(<[_]>::to_vec);
-        parts.extend(closing.map(|closed| Change { next: self.next, closed, ..Change::default() }));
+        parts.extend(closing.map(|closed| CursorChange {
+            next: self.next,
+            closed,
+            ..CursorChange::default()
+        }));
         parts
     }
 
@@ -617,7 +621,7 @@ impl Cursor {
     }
 
     /// Applies a saved change. `now` is the time of loading.
-    pub fn apply(&mut self, change: Change, now: TimestampMs) {
+    pub fn apply(&mut self, change: CursorChange, now: TimestampMs) {
         self.next = self.next.max(change.next);
         for (offset, mut open) in change.open.into_iter().filter(|(at, _)| *at < change.next) {
             // The clock was set back, or the clock of the previous master was ahead.

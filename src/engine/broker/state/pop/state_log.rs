@@ -9,7 +9,7 @@ use std::hash::Hash;
 
 use serde::{Deserialize, Serialize};
 
-use super::cursor::{Change, Cursor, Open};
+use super::cursor::{Cursor, CursorChange, Open};
 use rmq_protocol::names::{GroupName, PhysicalOffset, QueueId, QueueOffset, TopicName, check_len};
 use rmq_util::clock::TimestampMs;
 
@@ -39,7 +39,7 @@ pub struct CursorKey {
 }
 
 /// A change of a cursor; `None` deletes the cursor.
-pub type Update = (CursorKey, Option<Change>);
+pub type Update = (CursorKey, Option<CursorChange>);
 
 /// The body of one message in the topic.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -103,7 +103,7 @@ impl StateRecord {
                 let key = CursorKey { topic, group, queue };
                 let next = cursor.next;
                 let open = cursor.open.into_iter().collect();
-                let change = Change { is_whole: true, next, open, closed: Vec::new() };
+                let change = CursorChange { is_whole: true, next, open, closed: Vec::new() };
                 Self { read_from, updates: vec![(key, Some(change))], is_format_1: true }
             }
         };
@@ -117,8 +117,9 @@ fn approximate_len(update: &Update) -> usize {
     let of_open = |(_, open): &(_, Open)| {
         OPEN_LEN + open.recipient.owner.as_ref().map_or(0, |owner| owner.len())
     };
-    let of_change =
-        |change: &Change| change.open.iter().map(of_open).sum::<usize>() + 8 * change.closed.len();
+    let of_change = |change: &CursorChange| {
+        change.open.iter().map(of_open).sum::<usize>() + 8 * change.closed.len()
+    };
     key.topic.len() + key.group.len() + OPEN_LEN + change.as_ref().map_or(0, of_change)
 }
 
@@ -160,7 +161,7 @@ impl Replay {
 
 #[cfg(test)]
 mod tests {
-    use super::{Change, CursorKey, Replay, StateRecord};
+    use super::{CursorChange, CursorKey, Replay, StateRecord};
     use rmq_protocol::names::{PhysicalOffset, QueueId, QueueOffset};
     use rmq_util::clock::TimestampMs;
 
@@ -174,10 +175,10 @@ mod tests {
     }
 
     fn record(change: Option<(bool, i64)>) -> Vec<u8> {
-        let change = change.map(|(is_whole, next)| Change {
+        let change = change.map(|(is_whole, next)| CursorChange {
             is_whole,
             next: QueueOffset(next),
-            ..Change::default()
+            ..CursorChange::default()
         });
         StateRecord::pack(vec![(key(), change)], 1000)[0].encode()
     }

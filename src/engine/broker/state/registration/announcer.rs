@@ -23,7 +23,7 @@ use rmq_protocol::bodies::data_version::DataVersion;
 use rmq_protocol::bodies::lists::KvTable;
 use rmq_protocol::bodies::topic_config::{PERM_WRITE, TopicConfig, TopicConfigTable};
 use rmq_protocol::frame::{Frame, Request};
-use rmq_protocol::headers::register::RegisterBrokerReply;
+use rmq_protocol::headers::register::RegisterBrokerResponseHeader;
 use rmq_protocol::names::dead_letter_topic;
 use rmq_util::clock::TimestampMs;
 use rmq_util::tasks::boxed;
@@ -219,7 +219,7 @@ impl Announcer<'_> {
     /// Applies the response to a registration: the addresses of a slave's master, and which topics
     /// are ordered.
     fn take_over(&self, config: &BrokerConfig, response: &Frame) {
-        if let Ok(reply) = response.header::<RegisterBrokerReply>()
+        if let Ok(reply) = response.header::<RegisterBrokerResponseHeader>()
             && config.is_slave()
         {
             self.registration.follow(config, reply);

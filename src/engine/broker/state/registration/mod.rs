@@ -33,10 +33,10 @@ use rmq_protocol::bodies::data_version::DataVersion;
 use rmq_protocol::bodies::pair::REGISTERED_GROUP_FIELD;
 use rmq_protocol::bodies::register_broker::RegisterBrokerBody;
 use rmq_protocol::bodies::topic_config::{PERM_WRITE, TopicConfig, TopicConfigTable};
-use rmq_protocol::frame::{Frame, Reply, Request};
+use rmq_protocol::frame::{Frame, Request, Response};
 use rmq_protocol::headers::register::{
-    BrokerIdentityHeader, IS_GROUP_ADDRESS, QueryDataVersionReply, RegisterBrokerHeader,
-    RegisterBrokerReply,
+    BrokerIdentityHeader, IS_GROUP_ADDRESS, QueryDataVersionResponseHeader, RegisterBrokerHeader,
+    RegisterBrokerResponseHeader,
 };
 use rmq_protocol::message::record::body_crc;
 use rmq_protocol::names::{BrokerName, ClusterName, TopicName};
@@ -60,7 +60,7 @@ struct NameServerEnd(Wake);
 impl Router for NameServerEnd {
     fn handle(&self, connection: &Arc<Connection>, frames: &mut Vec<Frame>) {
         for frame in frames.drain(..) {
-            connection.reply(&frame, &Reply::not_supported(frame.code));
+            connection.reply(&frame, &Response::not_supported(frame.code));
         }
     }
 
@@ -238,7 +238,7 @@ impl Registration {
 
     /// Updates the addresses of a slave's master. If the name servers no longer report a
     /// replication address, the slave keeps the last one, because the master may return there.
-    fn follow(&self, config: &BrokerConfig, reply: RegisterBrokerReply) {
+    fn follow(&self, config: &BrokerConfig, reply: RegisterBrokerResponseHeader) {
         let non_empty = |address: Option<String>| address.filter(|address| !address.is_empty());
         let update = |known: &watch::Sender<Option<String>>, address: Option<String>| {
             known.send_if_modified(|known| {
@@ -340,7 +340,7 @@ async fn knows_version(
     let request = Request::with_header(RequestCode::QueryDataVersion, &identity(config));
     let request = request.with_body(version.encode());
     let response = accepted(connection.call(&request, timeout_of(config)).await?)?;
-    Ok(response.header::<QueryDataVersionReply>().is_ok_and(|reply| !reply.changed))
+    Ok(response.header::<QueryDataVersionResponseHeader>().is_ok_and(|reply| !reply.changed))
 }
 
 fn accepted(response: Frame) -> Result<Frame, RegisterError> {

@@ -4,7 +4,7 @@ use std::io;
 
 use super::{Kind, Presence, Table, Tables};
 use crate::state::catalog::table_file::TableFile;
-use rmq_protocol::frame::Reply;
+use rmq_protocol::frame::Response;
 use rmq_protocol::request::responses::ResponseCode;
 
 impl<'b> Tables<'b> {
@@ -84,7 +84,7 @@ impl<'b> Tables<'b> {
     }
 
     /// Fails if a confirmed table has a change only in memory.
-    pub fn check_saved(self) -> Result<(), Reply> {
+    pub fn check_saved(self) -> Result<(), Response> {
         let unsaved = || self.confirmed().rev().map(Table::file).find(|file| !file.is_saved());
         if unsaved().is_some() {
             self.retry();
@@ -94,6 +94,6 @@ impl<'b> Tables<'b> {
             "the broker cannot save {}, so a restart may undo the change; its log has the cause",
             file.name()
         );
-        Err(Reply::refuse(ResponseCode::ServiceNotAvailable, remark))
+        Err(Response::refuse(ResponseCode::ServiceNotAvailable, remark))
     }
 }

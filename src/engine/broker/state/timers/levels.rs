@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use crate::config::keys::BrokerConfig;
-use crate::state::appends::hidden_messages::Detour;
+use crate::state::appends::hidden_messages::Redirect;
 use crate::state::catalog::table_file::{TableFile, TableFolder};
 use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::groups::offsets::{DelayOffsetTable, TimerProgress};
@@ -75,15 +75,15 @@ impl Delay {
 
     /// Where to store a message with delay `level`, and with which properties. `None` if the level
     /// means no delay.
-    pub fn detour(
+    pub fn redirect(
         &self,
         level: i32,
         real_place: (&str, QueueId),
         properties: &str,
-    ) -> Option<Detour> {
+    ) -> Option<Redirect> {
         let level = self.levels.clamp(level)?;
         let text = with_properties(properties, &[(property::DELAY, Some(&*level.to_string()))]);
-        Some(Detour::new((SCHEDULE_TOPIC, queue_of(level)), real_place, &text))
+        Some(Redirect::new((SCHEDULE_TOPIC, queue_of(level)), real_place, &text))
     }
 
     /// Offset at which the delivery of `level` continues: the saved one, or the start of the queue if

@@ -20,8 +20,8 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::timers::state::{QUEUE, State};
-use crate::state::appends::hidden_messages::Detour;
-use rmq_protocol::frame::Reply;
+use crate::state::appends::hidden_messages::Redirect;
+use rmq_protocol::frame::Response;
 use rmq_protocol::message::properties::{property, property_values, with_properties};
 use rmq_protocol::name_rules::TIMER_TOPIC;
 use rmq_protocol::names::{PhysicalOffset, QueueId, QueueOffset};
@@ -131,14 +131,14 @@ impl Timers {
     }
 
     /// Refuses a new timer message if the waiting ones have reached their share of the disk.
-    pub(crate) fn check_disk_budget(&self) -> Result<(), Reply> {
+    pub(crate) fn check_disk_budget(&self) -> Result<(), Response> {
         if !self.is_full.load(Ordering::Relaxed) {
             return Ok(());
         }
         let remark = format!(
             "messages with a time are refused: those that wait take {DISK_PERCENT}% of the disk"
         );
-        Err(Reply::refuse(ResponseCode::ServiceNotAvailable, remark))
+        Err(Response::refuse(ResponseCode::ServiceNotAvailable, remark))
     }
 
     /// Wakes the delivery if one of `arrivals` is a timer message.
@@ -183,8 +183,8 @@ pub(crate) fn check_time(
     properties: &str,
     now: TimestampMs,
     longest_seconds: Option<i32>,
-) -> Result<(), Reply> {
-    let illegal = |remark| Reply::refuse(ResponseCode::MessageIllegal, remark);
+) -> Result<(), Response> {
+    let illegal = |remark| Response::refuse(ResponseCode::MessageIllegal, remark);
     match (due(properties, now).map_err(|error| illegal(error.to_string()))?, longest_seconds) {
         (Some(due), Some(longest)) if due.since(now) > i64::from(longest) * 1000 => {
             Err(illegal(format!("the message is due in more than {longest} s (timerMaxDelaySec)")))
@@ -194,18 +194,18 @@ pub(crate) fn check_time(
 }
 
 /// Where to store a message until it is due. `None` if it has no time, or this time has passed.
-pub fn detour(
+pub fn redirect(
     real_place: (&str, QueueId),
     properties: &str,
     now: TimestampMs,
-) -> Result<Option<Detour>, IllegalTime> {
+) -> Result<Option<Redirect>, IllegalTime> {
     let due = due(properties, now)?.filter(|due| *due > now);
     Ok(due.map(|due| {
         // A message that Apache has delivered keeps the number of its rolls, and can be sent again.
         let changes =
             [(property::TIMER_OUT_MS, Some(&*due.to_string())), (property::TIMER_ROLL_TIMES, None)];
         let text = with_properties(properties, &changes);
-        Detour::new((TIMER_TOPIC, QUEUE), real_place, &text)
+        Redirect::new((TIMER_TOPIC, QUEUE), real_place, &text)
     }))
 }
 

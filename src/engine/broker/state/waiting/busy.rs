@@ -3,7 +3,7 @@
 use std::fmt::Display;
 use std::time::Duration;
 
-use rmq_protocol::frame::Reply;
+use rmq_protocol::frame::Response;
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_store::{RefusedReason, Waited};
 
@@ -13,16 +13,16 @@ pub const OVERLOAD: &str = "[OVERLOAD]system busy, start flow control for a whil
 const REJECT_REQUEST: &str = "[REJECTREQUEST]system busy, start flow control for a while";
 
 /// Builds a SYSTEM_BUSY response. Its header is always JSON, as in Apache's remoting framework.
-pub fn busy(remark: impl Into<String>) -> Reply {
-    Reply::refuse(ResponseCode::SystemBusy, remark.into()).in_json()
+pub fn busy(remark: impl Into<String>) -> Response {
+    Response::refuse(ResponseCode::SystemBusy, remark.into()).in_json()
 }
 
 /// The response to a request that waited too long; `left` requests still waited behind it.
-pub fn timeout_clean_queue(waited: Duration, left: usize) -> Reply {
+pub fn timeout_clean_queue(waited: Duration, left: usize) -> Response {
     cleaned("TIMEOUT_CLEAN_QUEUE", waited.as_millis(), left)
 }
 
-fn cleaned(mark: &str, waited_ms: impl Display, left: impl Display) -> Reply {
+fn cleaned(mark: &str, waited_ms: impl Display, left: impl Display) -> Response {
     busy(format!(
         "[{mark}]broker busy, start flow control for a while, period in queue: {waited_ms}ms, \
          size of queue: {left}"
@@ -31,7 +31,7 @@ fn cleaned(mark: &str, waited_ms: impl Display, left: impl Display) -> Reply {
 
 /// The response to a request whose messages the store refused because of overload. `None` for other
 /// reasons.
-pub fn busy_for(reason: RefusedReason) -> Option<Reply> {
+pub fn busy_for(reason: RefusedReason) -> Option<Response> {
     match reason {
         RefusedReason::TooManyWaiting => Some(busy(OVERLOAD)),
         RefusedReason::Stuck => Some(busy(REJECT_REQUEST)),

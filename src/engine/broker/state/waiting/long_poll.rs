@@ -18,12 +18,12 @@ use tokio::sync::mpsc::error::SendError;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 use crate::filter::message_filter::MessageFilter;
-use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::frame::{Frame, Response};
 use rmq_protocol::names::{QueueId, QueueOffset, TopicName};
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_remoting::connection::Connection;
 use rmq_remoting::limits;
-use rmq_remoting::limits::memory::{EXPRESSION_FACTOR, Room, STEP, Taken};
+use rmq_remoting::limits::memory::{EXPRESSION_FACTOR, MemoryBudget, STEP, Taken};
 use rmq_store::{Arrival, Arrivals};
 
 /// A pull that found no message and waits for one.
@@ -39,7 +39,7 @@ pub struct HeldPull {
 
 /// The held pulls of every queue.
 pub struct LongPolls {
-    room: Room,
+    room: MemoryBudget,
     /// Number of held pulls. If it is 0, arrivals are handled without locking `queues`.
     held: AtomicUsize,
     queues: Mutex<Queues>,
@@ -55,7 +55,7 @@ struct Queues {
 impl Default for LongPolls {
     fn default() -> Self {
         Self {
-            room: Room::new(limits::HELD_PULLS),
+            room: MemoryBudget::new(limits::HELD_PULLS),
             held: AtomicUsize::new(0),
             queues: Mutex::default(),
             is_closed: AtomicBool::new(false),
@@ -71,7 +71,7 @@ impl LongPolls {
     }
 
     /// Registers a pull, or refuses it if the broker is stopping.
-    pub fn hold(&self, topic: &str, queue: QueueId, pull: HeldPull) -> Result<(), Reply> {
+    pub fn hold(&self, topic: &str, queue: QueueId, pull: HeldPull) -> Result<(), Response> {
         let mut queues = self.queues.lock();
         self.check_open()?;
         self.held.fetch_add(1, Ordering::SeqCst);
@@ -92,7 +92,7 @@ impl LongPolls {
     }
 
     /// Refuses a pull if the broker is stopping.
-    pub fn check_open(&self) -> Result<(), Reply> {
+    pub fn check_open(&self) -> Result<(), Response> {
         if self.is_closed.load(Ordering::Relaxed) { Err(stopping()) } else { Ok(()) }
     }
 
@@ -228,12 +228,12 @@ pub fn refuse_all(pulls: Vec<HeldPull>) {
     }
 }
 
-fn stopping() -> Reply {
-    Reply::refuse(ResponseCode::ServiceNotAvailable, "the broker is stopping")
+fn stopping() -> Response {
+    Response::refuse(ResponseCode::ServiceNotAvailable, "the broker is stopping")
 }
 
 /// Responds to a pull with `refusal`.
-pub fn refuse(connection: &Connection, frame: &Frame, refusal: Reply) {
+pub fn refuse(connection: &Connection, frame: &Frame, refusal: Response) {
     let fields = Some(refusal.fields.unwrap_or_default());
-    connection.reply(frame, &Reply { fields, ..refusal });
+    connection.reply(frame, &Response { fields, ..refusal });
 }

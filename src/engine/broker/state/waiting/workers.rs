@@ -15,7 +15,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::busy::{OVERLOAD, busy, timeout_clean_queue};
 use crate::config::keys::BrokerConfig;
-use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::frame::{Frame, Response};
 use rmq_protocol::request::codes::{Execution, RequestCode};
 use rmq_remoting::connection::Connection;
 use rmq_util::tasks::spawn_blocking;
@@ -105,7 +105,7 @@ struct Waiting {
 }
 
 impl Waiting {
-    fn refuse(&self, refusal: &Reply) {
+    fn refuse(&self, refusal: &Response) {
         for request in &self.requests {
             self.connection.reply(request, refusal);
         }
@@ -120,14 +120,14 @@ struct ClassQueue {
 
 /// The waiting requests of all classes.
 #[derive(Clone)]
-pub struct BlockingLanes {
+pub struct BlockingWorkers {
     queues: Arc<[Mutex<ClassQueue>; CLASSES.len()]>,
     budget: Arc<Semaphore>,
-    /// The threads for [`BlockingLanes::call`].
+    /// The threads for [`BlockingWorkers::call`].
     calls: Arc<Semaphore>,
 }
 
-impl BlockingLanes {
+impl BlockingWorkers {
     pub(crate) fn new() -> Self {
         let limit = |permits| Arc::new(Semaphore::new(permits));
         Self { queues: Arc::default(), budget: limit(MAX_BLOCKING), calls: limit(2 * MAX_THREADS) }
@@ -255,7 +255,7 @@ impl BlockingLanes {
 
 /// Drop guard that starts a new thread if the current one panics.
 struct WorkerThread {
-    queues: BlockingLanes,
+    queues: BlockingWorkers,
     class: Class,
 }
 

@@ -11,7 +11,7 @@ use super::process_queue::ProcessQueue;
 use crate::error::{Result, unreadable_body};
 use crate::session::Session;
 use rmq_protocol::bodies::Body;
-use rmq_protocol::bodies::groups::lock_batch::{LockBatchBody, LockBatchReply};
+use rmq_protocol::bodies::groups::lock_batch::{LockBatchBody, LockBatchResponse};
 use rmq_protocol::frame::Request;
 use rmq_protocol::names::{BrokerName, GroupName, MessageQueue};
 use rmq_protocol::request::codes::RequestCode;
@@ -95,7 +95,7 @@ impl QueueLocks {
             return Ok(BTreeSet::new());
         }
         let reply =
-            LockBatchReply::decode(response.body()).map_err(unreadable_body(code, &address))?;
+            LockBatchResponse::decode(response.body()).map_err(unreadable_body(code, &address))?;
         Ok(reply.lock_ok_mq_set.into_iter().collect())
     }
 }

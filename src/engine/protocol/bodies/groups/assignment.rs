@@ -42,7 +42,7 @@ pub struct QueueAssignment {
 /// Body of the response to QUERY_ASSIGNMENT.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub struct AssignmentReply {
+pub struct AssignmentResponse {
     /// The queues of the client.
     pub message_queue_assignments: Vec<QueueAssignment>,
 }
@@ -67,4 +67,4 @@ pub struct ReceiveModes {
     pub message_request_mode_map: BTreeMap<TopicName, BTreeMap<GroupName, ReceiveModeBody>>,
 }
 
-impl_body!(ReceiveModes, QueryAssignmentBody, AssignmentReply, ReceiveModeBody);
+impl_body!(ReceiveModes, QueryAssignmentBody, AssignmentResponse, ReceiveModeBody);

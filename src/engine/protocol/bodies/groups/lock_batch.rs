@@ -31,10 +31,10 @@ impl LockBatchBody {
 /// Body of the response to LOCK_BATCH_MQ.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct LockBatchReply {
+pub struct LockBatchResponse {
     /// The queues that are now locked for the client.
     #[serde(rename = "lockOKMQSet")]
     pub lock_ok_mq_set: Vec<MessageQueue>,
 }
 
-impl_body!(LockBatchBody, LockBatchReply);
+impl_body!(LockBatchBody, LockBatchResponse);

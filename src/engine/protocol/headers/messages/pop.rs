@@ -47,7 +47,7 @@ header! {
 
 header! {
     /// Response to POP_MESSAGE. The body consists of records, as in the response to a pull.
-    PopMessageReply {
+    PopMessageResponseHeader {
         /// When the messages were delivered. Part of their receipt handles.
         pop_time: TimestampMs = "popTime",
         /// Milliseconds for which the messages are invisible.
@@ -63,7 +63,7 @@ header! {
     }
 }
 
-impl PopMessageReply {
+impl PopMessageResponseHeader {
     /// The receipt handle of a message in this response.
     pub fn handle_of(&self, message: &ReceivedMessage, broker_name: &str) -> ReceiptHandle {
         ReceiptHandle {
@@ -117,7 +117,7 @@ header! {
 
 header! {
     /// Response to CHANGE_MESSAGE_INVISIBLETIME: the parts of the new receipt handle.
-    ChangeInvisibleTimeReply {
+    ChangeInvisibleTimeResponseHeader {
         /// When the time was changed.
         pop_time: TimestampMs = "popTime",
         /// Milliseconds from then until the message is delivered again.
@@ -157,7 +157,7 @@ header! {
 
 header! {
     /// Response to NOTIFICATION.
-    NotificationReply {
+    NotificationResponseHeader {
         /// Whether there is a message for the group.
         has_msg: bool = "hasMsg",
         /// Whether too many requests wait already.
@@ -179,7 +179,7 @@ header! {
 
 header! {
     /// Response to POLLING_INFO.
-    PollingInfoReply {
+    PollingInfoResponseHeader {
         /// Number of requests that wait for messages.
         polling_num: i32 = "pollingNum",
     }

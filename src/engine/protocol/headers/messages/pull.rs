@@ -35,7 +35,7 @@ header! {
 
 header! {
     /// Response to PULL_MESSAGE.
-    PullMessageReply {
+    PullMessageResponseHeader {
         /// Id of the broker to pull from next.
         suggest_which_broker_id: i64 = "suggestWhichBrokerId",
         /// Offset for the next pull.

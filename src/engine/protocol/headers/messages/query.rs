@@ -24,7 +24,7 @@ header! {
 
 header! {
     /// Response to QUERY_MESSAGE.
-    QueryMessageReply {
+    QueryMessageResponseHeader {
         /// Store time of the newest indexed message.
         index_last_update_timestamp: TimestampMs = "indexLastUpdateTimestamp",
         /// Commit log offset of the newest indexed message.

@@ -18,7 +18,7 @@ header! {
 
 header! {
     /// Response to RECALL_MESSAGE.
-    RecallMessageReply {
+    RecallMessageResponseHeader {
         /// Unique id of the recalled message.
         msg_id: String = "msgId",
     }

@@ -43,7 +43,7 @@ header! {
 
 header! {
     /// Response to every send.
-    SendMessageReply {
+    SendMessageResponseHeader {
         /// Offset message id. For a batch: the ids of all messages, separated by commas.
         msg_id: String = "msgId",
         /// Queue of the message.

@@ -7,14 +7,14 @@ use crate::operations::caller::Caller;
 use rmq_protocol::bodies::policy::{
     self, Attributes, Owner, OwnerKind, RETENTION, is_policy, parse_retention,
 };
-use rmq_protocol::frame::Reply;
+use rmq_protocol::frame::Response;
 use rmq_protocol::request::responses::ResponseCode;
 
 /// An attribute with its new value; `None` removes it.
-pub(super) type Change<'a> = (&'a str, Option<&'a str>);
+pub(super) type AttributeChange<'a> = (&'a str, Option<&'a str>);
 
-pub(super) fn invalid(remark: String) -> Reply {
-    Reply::refuse(ResponseCode::SystemError, remark)
+pub(super) fn invalid(remark: String) -> Response {
+    Response::refuse(ResponseCode::SystemError, remark)
 }
 
 /// Checks the policies that differ between the attributes `old` and `new`.
@@ -24,7 +24,7 @@ pub fn check_changes(
     kind: OwnerKind,
     old: &Attributes,
     new: &Attributes,
-) -> Result<(), Reply> {
+) -> Result<(), Response> {
     let mut changed = old
         .keys()
         .chain(new.keys())
@@ -38,9 +38,9 @@ pub fn check_deletion(
     caller: &Caller,
     owner: &Owner,
     attributes: &Attributes,
-) -> Result<(), Reply> {
+) -> Result<(), Response> {
     match attributes.keys().find(|name| is_policy(name)) {
-        Some(policy) if !caller.is_super() => Err(Reply::refuse(
+        Some(policy) if !caller.is_super() => Err(Response::refuse(
             ResponseCode::NoPermission,
             format!(
                 "only administrators and super users may delete the {owner}, because it has {policy}"
@@ -54,11 +54,11 @@ pub(super) fn check(
     broker: &Broker,
     caller: &Caller,
     kind: OwnerKind,
-    (name, value): Change<'_>,
-) -> Result<(), Reply> {
+    (name, value): AttributeChange<'_>,
+) -> Result<(), Response> {
     // Otherwise a team could lift its own limits, or fill the disk that all teams share.
     if !caller.is_super() {
-        return Err(Reply::refuse(
+        return Err(Response::refuse(
             ResponseCode::NoPermission,
             format!("only administrators and super users may change {name}"),
         ));

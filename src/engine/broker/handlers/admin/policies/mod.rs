@@ -5,7 +5,7 @@ pub mod space;
 
 use std::sync::Arc;
 
-use self::checks::{Change, check, invalid};
+use self::checks::{AttributeChange, check, invalid};
 use super::check_master;
 use super::snapshots::page_of;
 use crate::Broker;
@@ -21,12 +21,12 @@ use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
 use rmq_protocol::bodies::policy::{
     ACCOUNT_LIMITS, Attributes, OwnerKind, PoliciesOnBroker, RETENTION, Rate, is_policy,
 };
-use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::frame::{Frame, Response};
 use rmq_protocol::headers::rmq_only::SetPolicyHeader;
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_remoting::connection::Connection;
 
-fn parse(change: &str) -> Result<Change<'_>, Reply> {
+fn parse(change: &str) -> Result<AttributeChange<'_>, Response> {
     let parsed = match change.strip_prefix('+') {
         Some(assignment) => assignment.split_once('=').map(|(name, value)| (name, Some(value))),
         None => change.strip_prefix('-').map(|name| (name, None)),
@@ -38,11 +38,16 @@ fn parse(change: &str) -> Result<Change<'_>, Reply> {
 
 /// SET_POLICY (51131): sets or removes policies of one topic, group or account. In a failover
 /// group, responds when a majority has the change.
-pub fn set(broker: &Broker, connection: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
+pub fn set(
+    broker: &Broker,
+    connection: &Arc<Connection>,
+    request: &Frame,
+) -> Result<Response, Response> {
     let SetPolicyHeader { kind, name, changes } = request.header()?;
     check_master(broker)?;
     let kind: OwnerKind = kind.parse().map_err(invalid)?;
-    let changes: Vec<Change<'_>> = changes.split(',').map(parse).collect::<Result<_, _>>()?;
+    let changes: Vec<AttributeChange<'_>> =
+        changes.split(',').map(parse).collect::<Result<_, _>>()?;
     let caller = Caller::of(&broker.acl, connection, request);
     changes.iter().try_for_each(|change| check(broker, &caller, kind, *change))?;
 
@@ -78,10 +83,10 @@ pub fn set(broker: &Broker, connection: &Arc<Connection>, request: &Frame) -> Re
     if changes.iter().any(|(name, _)| *name == RETENTION) {
         retention::expire(broker);
     }
-    Ok(Reply::success())
+    Ok(Response::success())
 }
 
-fn edit_topic(broker: &Broker, name: &str, edit: &dyn Fn(&mut Attributes)) -> Result<(), Reply> {
+fn edit_topic(broker: &Broker, name: &str, edit: &dyn Fn(&mut Attributes)) -> Result<(), Response> {
     super::topics::check_name(&broker.topics, name)?;
     let exists = broker.topics.table().change(|topics| {
         let Some(topic) = topics.get_mut(name) else { return false };
@@ -90,12 +95,12 @@ fn edit_topic(broker: &Broker, name: &str, edit: &dyn Fn(&mut Attributes)) -> Re
     });
     if !exists {
         let remark = format!("the topic {name} does not exist");
-        return Err(Reply::refuse(ResponseCode::TopicNotExist, remark));
+        return Err(Response::refuse(ResponseCode::TopicNotExist, remark));
     }
     Ok(())
 }
 
-fn edit_group(broker: &Broker, name: &str, edit: &dyn Fn(&mut Attributes)) -> Result<(), Reply> {
+fn edit_group(broker: &Broker, name: &str, edit: &dyn Fn(&mut Attributes)) -> Result<(), Response> {
     // The group is created if necessary, because its members may have used only other brokers so far.
     let exists = broker.groups.get_or_create(&broker.config(), name).is_some()
         && is_of_users(&broker.groups, name)
@@ -107,7 +112,7 @@ fn edit_group(broker: &Broker, name: &str, edit: &dyn Fn(&mut Attributes)) -> Re
     if exists { Ok(()) } else { Err(group_not_exist(name)) }
 }
 
-fn check_account(broker: &Broker, name: &str) -> Result<(), Reply> {
+fn check_account(broker: &Broker, name: &str) -> Result<(), Response> {
     match &broker.acl {
         Some(acl) if acl.knows(name) => Ok(()),
         Some(_) => Err(invalid(format!("there is no account or user {name:?}"))),
@@ -132,7 +137,7 @@ fn edit_accounts(broker: &Broker, edit: &dyn Fn(&mut Attributes)) {
 }
 
 /// SURVEY_POLICIES (51132).
-pub fn survey(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
+pub fn survey(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Response, Response> {
     let all = all_policies(broker).into_iter();
     let kept = kept_topics(broker);
     page_of(

@@ -16,14 +16,14 @@ use crate::operations::policies::purge;
 use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::policy::RETENTION;
 use rmq_protocol::bodies::policy::space::TopicSpace;
-use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::frame::{Frame, Response};
 use rmq_protocol::headers::rmq_only::PurgeHeader;
 use rmq_protocol::names::TopicName;
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_remoting::connection::Connection;
 
 /// Decodes and validates the header of a purge or its preview.
-fn purge_header(broker: &Broker, request: &Frame) -> Result<PurgeHeader, Reply> {
+fn purge_header(broker: &Broker, request: &Frame) -> Result<PurgeHeader, Response> {
     let header: PurgeHeader = request.header()?;
     check_master(broker)?;
     check_name(&broker.topics, &header.topic)?;
@@ -35,15 +35,22 @@ fn purge_header(broker: &Broker, request: &Frame) -> Result<PurgeHeader, Reply> 
         ("timestamp", header.timestamp.is_some()),
     ] {
         if !is_read && request.fields().get(name)?.is_some() {
-            return Err(Reply::refuse(ResponseCode::SystemError, format!("{name} is no number")));
+            return Err(Response::refuse(
+                ResponseCode::SystemError,
+                format!("{name} is no number"),
+            ));
         }
     }
     Ok(header)
 }
 
 /// PREVIEW_PURGE (51130).
-pub fn preview(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
-    Ok(Reply::with_body(purge::preview(broker, &purge_header(broker, request)?)?.encode()))
+pub fn preview(
+    broker: &Broker,
+    _: &Arc<Connection>,
+    request: &Frame,
+) -> Result<Response, Response> {
+    Ok(Response::with_body(purge::preview(broker, &purge_header(broker, request)?)?.encode()))
 }
 
 /// PURGE_TOPIC (51129).
@@ -51,17 +58,17 @@ pub fn purge(
     broker: &Broker,
     connection: &Arc<Connection>,
     request: &Frame,
-) -> Result<Reply, Reply> {
+) -> Result<Response, Response> {
     let header = purge_header(broker, request)?;
     let effect = purge::purge(broker, &header)?;
     tracing::info!(topic = %header.topic, messages = effect.purged, waiting = effect.waiting, from = %connection.peer(), "topic purged");
     confirm(broker)?;
     await_slave(broker)?;
-    Ok(Reply::with_body(effect.encode()))
+    Ok(Response::with_body(effect.encode()))
 }
 
 /// On a `SYNC_MASTER`, waits until a slave has the whole log.
-fn await_slave(broker: &Broker) -> Result<(), Reply> {
+fn await_slave(broker: &Broker) -> Result<(), Response> {
     let config = broker.config();
     if config.broker_role != BrokerRole::SyncMaster || broker.group.get().is_some() {
         return Ok(());
@@ -79,14 +86,14 @@ fn await_slave(broker: &Broker) -> Result<(), Reply> {
     if receiver.recv_timeout(timeout).is_ok() && broker.acknowledged.furthest() >= end {
         return Ok(());
     }
-    Err(Reply::refuse(
+    Err(Response::refuse(
         ResponseCode::SlaveNotAvailable,
         "the master has purged the messages, but no slave has yet",
     ))
 }
 
 /// SURVEY_SPACE (51133). With the field `topic`, only for that topic.
-pub fn survey(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
+pub fn survey(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Response, Response> {
     await_dispatch(&broker.store);
     let topics: Vec<TopicName> = match request.fields().get("topic")? {
         Some(only) => {
@@ -100,7 +107,7 @@ pub fn survey(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<R
     })
 }
 
-fn space_of(broker: &Broker, kept: &Kept, topic: TopicName) -> Result<TopicSpace, Reply> {
+fn space_of(broker: &Broker, kept: &Kept, topic: TopicName) -> Result<TopicSpace, Response> {
     let store = &broker.store;
     let file_end = store.min_physical_offset().plus(store.log_file_size() as i64);
     let mut bytes = 0;

@@ -97,7 +97,7 @@ mod tests {
     use super::{
         Announcement, Awaited, Candidate, ControllerResponse, Rank, Standing, Step, next_step,
     };
-    use rmq_protocol::bodies::pair::{AnnouncementReply, WitnessOf};
+    use rmq_protocol::bodies::pair::{AnnouncementResponse, WitnessOf};
 
     fn rank(epoch: i32, log_end: i64) -> Option<Rank> {
         Some(Rank { epoch, log_end, ..Rank::default() })
@@ -111,7 +111,8 @@ mod tests {
     }
 
     fn response(others: Vec<Announcement>, witness: Option<WitnessOf>) -> [ControllerResponse; 1] {
-        let bulletin = AnnouncementReply { others, witness, wish: None, controllers: Vec::new() };
+        let bulletin =
+            AnnouncementResponse { others, witness, wish: None, controllers: Vec::new() };
         [ControllerResponse { controller: "c".into(), ip: [127, 0, 0, 1].into(), bulletin }]
     }
 

@@ -16,7 +16,7 @@ use rmq_consensus::types::MemberId;
 use rmq_protocol::bodies::pair::{
     self, Caller, INTRODUCE, Introduction, MAX_MEMBERS, Welcome, is_recovery_of,
 };
-use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::frame::{Frame, Response as FrameResponse};
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_remoting::connection::{Connection, Router};
 use rmq_util::tasks::spawn;
@@ -38,7 +38,7 @@ impl Router for WithIntroductions {
             let connection = connection.clone();
             spawn(async move {
                 let welcome = handle_introduction(&broker, connection.peer().ip(), &request).await;
-                let reply = welcome.map(|welcome| Reply::with_body(pair::encode(&welcome)));
+                let reply = welcome.map(|welcome| FrameResponse::with_body(pair::encode(&welcome)));
                 connection.reply(&request, &reply.into());
             });
         }
@@ -52,9 +52,9 @@ async fn handle_introduction(
     broker: &Broker,
     peer: IpAddr,
     request: &Frame,
-) -> Result<Welcome, Reply> {
+) -> Result<Welcome, FrameResponse> {
     let place = broker.group.get().ok_or_else(|| retry_later("this member is starting"))?;
-    let pair = place.pair.as_deref().ok_or_else(|| Reply::not_supported(request.code))?;
+    let pair = place.pair.as_deref().ok_or_else(|| FrameResponse::not_supported(request.code))?;
 
     let is_listed =
         broker.config().slave_allow_list.as_ref().is_none_or(|list| list.contains(peer));
@@ -63,7 +63,7 @@ async fn handle_introduction(
     } else {
         Err(format!("{peer} is not in slaveAllowList"))
     };
-    allowed.map_err(|reason| Reply::refuse(ResponseCode::NoPermission, reason))?;
+    allowed.map_err(|reason| FrameResponse::refuse(ResponseCode::NoPermission, reason))?;
 
     let introduction: Introduction = pair::decode(request.body())?;
     let identity = pair.identity();
@@ -126,7 +126,7 @@ impl IntroductionHandler<'_> {
         former_number: Option<u64>,
         epoch: i32,
         log_end: i64,
-    ) -> Result<Welcome, Reply> {
+    ) -> Result<Welcome, FrameResponse> {
         let member = &self.place.member;
         let address = &self.introduction.address;
 
@@ -168,7 +168,7 @@ impl IntroductionHandler<'_> {
     }
 
     /// Fails if the caller wants to vote, and the group has all of its voters.
-    fn check_voter_limit(&self) -> Result<(), Reply> {
+    fn check_voter_limit(&self) -> Result<(), FrameResponse> {
         let member = &self.place.member;
         let count = member.voters().len();
         if self.introduction.most_voters.is_none_or(|most| count < most) {
@@ -183,7 +183,7 @@ impl IntroductionHandler<'_> {
     }
 
     /// Records the caller's address for the member `id`, unless that member still runs at its former address.
-    async fn update_address(&self, id: MemberId) -> Result<(), Reply> {
+    async fn update_address(&self, id: MemberId) -> Result<(), FrameResponse> {
         let member = &self.place.member;
         let address = &self.introduction.address;
 
@@ -210,7 +210,7 @@ impl IntroductionHandler<'_> {
         Ok(())
     }
 
-    async fn promote_to_voter(&self, id: MemberId) -> Result<(), Reply> {
+    async fn promote_to_voter(&self, id: MemberId) -> Result<(), FrameResponse> {
         let member = &self.place.member;
         let is_due = || {
             self.introduction.most_voters.is_some()
@@ -232,10 +232,10 @@ impl IntroductionHandler<'_> {
     }
 }
 
-fn retry_later(remark: impl Into<String>) -> Reply {
-    Reply::refuse(ResponseCode::ServiceNotAvailable, remark.into())
+fn retry_later(remark: impl Into<String>) -> FrameResponse {
+    FrameResponse::refuse(ResponseCode::ServiceNotAvailable, remark.into())
 }
 
-fn refused(remark: impl Into<String>) -> Reply {
-    Reply::refuse(ResponseCode::SystemError, remark.into())
+fn refused(remark: impl Into<String>) -> FrameResponse {
+    FrameResponse::refuse(ResponseCode::SystemError, remark.into())
 }

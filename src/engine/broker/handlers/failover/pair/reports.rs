@@ -7,7 +7,7 @@ use rmq_consensus::pair::Contact;
 use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::five::controller::{Epoch, Epochs};
 use rmq_protocol::bodies::health::{Alone, PairHealth};
-use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::frame::{Frame, Response};
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_remoting::connection::Connection;
 use rmq_util::monitor::Metrics;
@@ -72,14 +72,14 @@ pub fn metrics(broker: &Broker, metrics: &mut Metrics) {
 }
 
 /// GET_BROKER_EPOCH_CACHE (1007). Each term of the group is an epoch, after those of Apache.
-pub fn epochs(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
+pub fn epochs(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Response, Response> {
     let place = broker.group.get();
     let Some((place, pair)) = place.and_then(|place| Some((place, place.pair.as_ref()?))) else {
-        return Err(Reply::not_supported(request.code));
+        return Err(Response::not_supported(request.code));
     };
     let terms = place.member.storage.raft_log.lock().term_starts(MAX_TERMS);
     let terms =
-        terms.map_err(|error| Reply::refuse(ResponseCode::SystemError, error.to_string()))?;
+        terms.map_err(|error| Response::refuse(ResponseCode::SystemError, error.to_string()))?;
 
     let max_offset = broker.store.max_physical_offset().0;
     let mut epoch_list = pair.identity().epochs.clone();
@@ -105,5 +105,5 @@ pub fn epochs(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<R
         epoch_list,
         max_offset,
     };
-    Ok(Reply::with_body(epochs.encode()))
+    Ok(Response::with_body(epochs.encode()))
 }

@@ -16,12 +16,12 @@ use crate::config::start_error::{listen_address, not_bound};
 use crate::state::registration::name_lookup::NameLookup;
 use crate::state::registration::name_server_list::NameServerList;
 use rmq_protocol::bodies::pair::{self, WaitingBroker};
-use rmq_protocol::frame::{Frame, Reply, Request};
+use rmq_protocol::frame::{Frame, Request, Response};
 use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_remoting::client::Client;
 use rmq_remoting::connection::{Connection, Router};
-use rmq_remoting::http::{self, Answering, HttpService};
+use rmq_remoting::http::{self, HttpService, PendingResponse};
 use rmq_remoting::server::Server;
 use rmq_util::addresses::Ends;
 use rmq_util::monitor::{Labels, Metrics, Monitor, Monitored};
@@ -109,7 +109,7 @@ struct Refusals(Arc<Reason>);
 
 impl Router for Refusals {
     fn handle(&self, connection: &Arc<Connection>, frames: &mut Vec<Frame>) {
-        let refusal = Reply::refuse(ResponseCode::ServiceNotAvailable, self.0.text());
+        let refusal = Response::refuse(ResponseCode::ServiceNotAvailable, self.0.text());
         for frame in frames.drain(..) {
             connection.reply(&frame, &refusal);
         }
@@ -121,7 +121,7 @@ impl Router for Refusals {
 }
 
 impl HttpService for Refusals {
-    fn answer(&self, request: hyper::Request<Incoming>, _: Ends) -> Answering {
+    fn answer(&self, request: hyper::Request<Incoming>, _: Ends) -> PendingResponse {
         let reason = self.0.clone();
         Box::pin(async move {
             if let Some(page) = Monitor::new(&reason).answer(&request).await {

@@ -24,7 +24,7 @@ use super::{acknowledge, lite, receive, routes, send, settings, telemetry, trans
 use crate::stats::requests::{Exchange, RequestTimes};
 use rmq_protocol::grpc::shared::{Code, Status};
 use rmq_remoting::forwarding::link::{MAX_LEN, SERVICE};
-use rmq_remoting::http::{Answering, Arrival, Lifeline, boxed, is_grpc};
+use rmq_remoting::http::{Arrival, Lifeline, PendingResponse, boxed, is_grpc};
 use rmq_util::addresses::Ends;
 
 /// Initial size in bytes of the buffers of a stream of commands, which every client keeps open.
@@ -34,7 +34,11 @@ const YIELD_AFTER: usize = 32 << 10;
 
 /// Handles one call that arrived on `connection`. Each kind of call has a separate future: a common future would
 /// be as large as the largest, and would be copied for every call.
-pub fn handle(sessions: &Arc<Sessions>, connection: Ends, request: Request<Incoming>) -> Answering {
+pub fn handle(
+    sessions: &Arc<Sessions>,
+    connection: Ends,
+    request: Request<Incoming>,
+) -> PendingResponse {
     if !is_grpc(&request) {
         let mut refusal = Response::new(Body::empty());
         *refusal.status_mut() = if request.uri().path().starts_with(SERVICE) {
@@ -121,7 +125,7 @@ fn unary<Q, A, F>(
     caller: Result<Call, Status>,
     request: Request<Incoming>,
     handler: fn(Call, Q) -> F,
-) -> Answering
+) -> PendingResponse
 where
     Q: Message + Default + 'static,
     A: CallResponse,
@@ -138,7 +142,7 @@ fn serve<Q, A, P, F>(
     request: Request<Incoming>,
     handler: impl FnOnce(Call, Q) -> F + Send + 'static,
     refusal: fn(Status) -> P,
-) -> Answering
+) -> PendingResponse
 where
     Q: Message + Default + 'static,
     A: CallResponse,

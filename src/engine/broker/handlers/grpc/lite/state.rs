@@ -10,7 +10,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use hyper::header::HeaderValue;
 use parking_lot::Mutex;
 
-use crate::operations::lite::subscribe::{Change, Start};
+use crate::operations::lite::subscribe::{Start, SubscriptionChange};
 use rmq_protocol::names::BrokerName;
 use rmq_util::addresses::Ends;
 use rmq_util::clock::TimestampMs;
@@ -101,9 +101,9 @@ impl LiteSession {
     pub fn apply_with_start_once<E>(
         &self,
         call: MoveCall,
-        change: Change,
+        change: SubscriptionChange,
         names: &[String],
-        apply: impl FnOnce(Change) -> Result<(), E>,
+        apply: impl FnOnce(SubscriptionChange) -> Result<(), E>,
     ) -> Result<(), E> {
         let mut hasher = DefaultHasher::new();
         names.hash(&mut hasher);
@@ -113,11 +113,11 @@ impl LiteSession {
         moves.retain(|applied| {
             applied.start == Start::End || call.at.since(applied.call.at) < COPIES_WITHIN_MS
         });
-        if change == Change::Remove {
+        if change == SubscriptionChange::Remove {
             moves.retain(|applied| applied.names_hash != names_hash);
         }
 
-        let Change::Add(Some(start)) = change else {
+        let SubscriptionChange::Add(Some(start)) = change else {
             drop(moves);
             return apply(change);
         };
@@ -126,7 +126,7 @@ impl LiteSession {
             .iter()
             .filter(|applied| applied.names_hash == names_hash && applied.start == start);
         if call.is_copy_of(&Vec::from_iter(equal.map(|applied| &applied.call))) {
-            apply(Change::Add(None))?;
+            apply(SubscriptionChange::Add(None))?;
         } else {
             apply(change)?;
             moves.retain(|applied| applied.names_hash != names_hash);

@@ -17,7 +17,7 @@ use crate::handlers::grpc::forward::{self, RoutedCall, Target};
 use crate::handlers::grpc::routes::names::topic_and_group;
 use crate::handlers::grpc::status::{is_temporary, ok, refused, status};
 use crate::operations::blocking::blocking;
-use crate::operations::lite::subscribe::{Change, Start, Subscriber};
+use crate::operations::lite::subscribe::{Start, Subscriber, SubscriptionChange};
 use rmq_protocol::bodies::route::TopicRouteData;
 use rmq_protocol::bodies::topic_config::PERM_READ;
 use rmq_protocol::grpc::calls::{
@@ -92,7 +92,7 @@ impl LiteConsumer {
 
         // A start position cannot be applied later, so the brokers that store these lite topics must respond now.
         let mut moved = BTreeSet::new();
-        if let Ok(Change::Add(Some(_))) = change_of(request) {
+        if let Ok(SubscriptionChange::Add(Some(_))) = change_of(request) {
             moved.extend(
                 request.names.iter().filter_map(|name| others.get(&route.queue_for(name)?.0)),
             );
@@ -103,9 +103,9 @@ impl LiteConsumer {
 
         // The names that a broker which misses this change may have to remove when it catches up.
         let dropped = match change_of(request) {
-            Ok(Change::Remove) => request.names.iter().cloned().collect(),
-            Ok(Change::Replace | Change::Leave) => self.names(),
-            Ok(Change::Add(_)) | Err(_) => Names::new(),
+            Ok(SubscriptionChange::Remove) => request.names.iter().cloned().collect(),
+            Ok(SubscriptionChange::Replace | SubscriptionChange::Leave) => self.names(),
+            Ok(SubscriptionChange::Add(_)) | Err(_) => Names::new(),
         };
         let response = change_here(call, parent, group, request).await?;
 
@@ -304,13 +304,15 @@ async fn change_here(
     Ok(StatusResponse { status: Some(ok()) })
 }
 
-fn change_of(request: &SyncLiteSubscriptionRequest) -> Result<Change, Status> {
+fn change_of(request: &SyncLiteSubscriptionRequest) -> Result<SubscriptionChange, Status> {
     let choice = request.offset_option.as_ref().and_then(|option| option.choice);
     match SubscriptionAction::try_from(request.action) {
-        Ok(SubscriptionAction::PartialAdd) => Ok(Change::Add(choice.map_or(Ok(None), start_of)?)),
-        Ok(SubscriptionAction::PartialRemove) => Ok(Change::Remove),
-        Ok(SubscriptionAction::CompleteAdd) => Ok(Change::Replace),
-        Ok(SubscriptionAction::CompleteRemove) => Ok(Change::Leave),
+        Ok(SubscriptionAction::PartialAdd) => {
+            Ok(SubscriptionChange::Add(choice.map_or(Ok(None), start_of)?))
+        }
+        Ok(SubscriptionAction::PartialRemove) => Ok(SubscriptionChange::Remove),
+        Ok(SubscriptionAction::CompleteAdd) => Ok(SubscriptionChange::Replace),
+        Ok(SubscriptionAction::CompleteRemove) => Ok(SubscriptionChange::Leave),
         Err(_) => {
             Err(status(Code::BadRequest, format!("the action {} is unknown", request.action)))
         }

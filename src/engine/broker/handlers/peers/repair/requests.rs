@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::Broker;
-use rmq_protocol::frame::{Frame, Reply};
+use rmq_protocol::frame::{Frame, Response};
 use rmq_protocol::headers::rmq_only::ReadLogHeader;
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_remoting::connection::Connection;
@@ -14,27 +14,35 @@ use rmq_util::monitor::Metrics;
 const MAX_READ_BYTES: i64 = 512 << 10;
 
 /// READ_LOG (51110).
-pub fn read_log(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Reply, Reply> {
+pub fn read_log(
+    broker: &Broker,
+    _: &Arc<Connection>,
+    request: &Frame,
+) -> Result<Response, Response> {
     let ReadLogHeader { offset, length } = request.header()?;
-    Ok(Reply::with_body(
+    Ok(Response::with_body(
         broker.store.unchecked_bytes(offset, length.clamp(0, MAX_READ_BYTES) as usize)?,
     ))
 }
 
 /// SCRUB_STORE (51111): starts a check of the whole store.
-pub fn scrub(broker: &Broker, _: &Arc<Connection>, _: &Frame) -> Reply {
+pub fn scrub(broker: &Broker, _: &Arc<Connection>, _: &Frame) -> Response {
     if broker.config().scrub_bytes_per_second == 0 {
-        return Reply::refuse(
+        return Response::refuse(
             ResponseCode::SystemError,
             "the check is switched off: scrubBytesPerSecond is 0",
         );
     }
     broker.store.repairer().request_pass();
-    Reply::success()
+    Response::success()
 }
 
 /// SKIP_DAMAGED (51112): declares the messages that wait for a repair lost.
-pub fn skip(broker: &Broker, connection: &Arc<Connection>, _: &Frame) -> Result<Reply, Reply> {
+pub fn skip(
+    broker: &Broker,
+    connection: &Arc<Connection>,
+    _: &Frame,
+) -> Result<Response, Response> {
     let repair = &broker.store.repairer().repair;
     tracing::warn!(peer = %connection.peer(), "an operator gives up the damaged messages");
     let mut before = Vec::new();
@@ -43,7 +51,7 @@ pub fn skip(broker: &Broker, connection: &Arc<Connection>, _: &Frame) -> Result<
         // A slave that still exists is counted again.
         repair.health_file.get().copies = 0;
     }
-    Ok(Reply::success())
+    Ok(Response::success())
 }
 
 pub fn metrics(health: &Health, metrics: &mut Metrics) {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use crate::Broker;
 use crate::operations::dead_letter::Failure;
 use crate::operations::pop::receive::Message;
-use crate::operations::retry::{bury, put_again};
+use crate::operations::retry::{move_to_dead_letters, put_again};
 use crate::state::appends::NotPut;
 use crate::state::pop::Progress;
 use crate::state::pop::cursor::{Cursor, Open};
@@ -118,7 +118,7 @@ fn move_abandoned(
                     Failure::Abandoned { deliveries: open.deliveries }
                 };
                 if failure.is_dead_letter(settings.retry_max_times) {
-                    bury(broker, &settings, &message.counted_record())?
+                    move_to_dead_letters(broker, &settings, &message.counted_record())?
                 } else {
                     put_in_retry_topic(broker, &settings, &message.counted_record())?
                 }

@@ -19,7 +19,7 @@ use crate::state::appends::NotPut;
 use crate::state::timers::schedule::Delivered;
 use rmq_protocol::bodies::policy::space::{PurgeEffect, Unread};
 use rmq_protocol::bodies::topic_config::TopicConfig;
-use rmq_protocol::frame::Reply;
+use rmq_protocol::frame::Response;
 use rmq_protocol::headers::rmq_only::PurgeHeader;
 use rmq_protocol::name_rules::PURGE_TOPIC;
 use rmq_protocol::names::{PhysicalOffset, QueueId, QueueOffset, retry_topic};
@@ -51,7 +51,7 @@ pub fn follow_or_warn(broker: &Broker) {
 }
 
 /// Returns the effect that [`purge`] would have.
-pub fn preview(broker: &Broker, request: &PurgeHeader) -> Result<PurgeEffect, Reply> {
+pub fn preview(broker: &Broker, request: &PurgeHeader) -> Result<PurgeEffect, Response> {
     let mut timers = broker.timers.state.lock();
     let delivered = timers.get_or_insert_with(|| broker.load_timers()).delivered().clone();
     drop(timers);
@@ -64,7 +64,7 @@ pub fn preview(broker: &Broker, request: &PurgeHeader) -> Result<PurgeEffect, Re
 
 /// Purges messages. Returns when the state record is on disk, and in a failover group when a
 /// majority has it.
-pub fn purge(broker: &Broker, request: &PurgeHeader) -> Result<PurgeEffect, Reply> {
+pub fn purge(broker: &Broker, request: &PurgeHeader) -> Result<PurgeEffect, Response> {
     // A waiting message that was delivered or rescued meanwhile would escape.
     let mut timers = broker.timers.state.lock();
     let state = timers.get_or_insert_with(|| broker.load_timers());
@@ -95,18 +95,18 @@ pub fn purge(broker: &Broker, request: &PurgeHeader) -> Result<PurgeEffect, Repl
     Ok(effect)
 }
 
-fn unavailable(remark: String) -> Reply {
-    Reply::refuse(ResponseCode::ServiceNotAvailable, remark)
+fn unavailable(remark: String) -> Response {
+    Response::refuse(ResponseCode::ServiceNotAvailable, remark)
 }
 
 /// Determines where each queue begins after the purge, and before which log offset the hidden
 /// messages and retries of the topic are purged too. Changes nothing.
-fn plan(broker: &Broker, request: &PurgeHeader) -> Result<Purge, Reply> {
+fn plan(broker: &Broker, request: &PurgeHeader) -> Result<Purge, Response> {
     let PurgeHeader { topic, queue_id, offset, timestamp } = request;
     let store = &broker.store;
     let Some(settings) = broker.topics.get(topic) else {
         let remark = format!("the topic {topic} does not exist");
-        return Err(Reply::refuse(ResponseCode::TopicNotExist, remark));
+        return Err(Response::refuse(ResponseCode::TopicNotExist, remark));
     };
     if !store.wait_for_whole_log(DISPATCH_TIMEOUT) {
         return Err(unavailable("nothing is purged: the queues lag behind the log".to_owned()));
@@ -116,7 +116,7 @@ fn plan(broker: &Broker, request: &PurgeHeader) -> Result<Purge, Reply> {
     if let Some(only) = queue_id {
         if !ids.contains(only) && !(0..settings.read_queue_nums).contains(&only.0) {
             let remark = format!("the topic {topic} has no queue {only}");
-            return Err(Reply::refuse(ResponseCode::SystemError, remark));
+            return Err(Response::refuse(ResponseCode::SystemError, remark));
         }
         ids.retain(|id| id == only);
     }

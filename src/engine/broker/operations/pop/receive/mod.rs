@@ -22,7 +22,7 @@ use crate::operations::pop::roster::roster;
 use crate::operations::presence::record_mode;
 use crate::operations::progress::begins_at_first;
 use crate::operations::read_checks::{NotServed, ReadMode, check, create_group, read_limits};
-use crate::operations::retry::bury;
+use crate::operations::retry::move_to_dead_letters;
 use crate::operations::state_logs::cursors;
 use crate::state::catalog::reading_modes::ReadingMode;
 use crate::state::pop::cursor::{Cursor, Delivery, MAX_ATTEMPT_ID_LEN, Recipient, Selection};
@@ -33,7 +33,7 @@ use crate::state::waiting::gathering::Arriving;
 use crate::stats::counter::Count;
 use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
 use rmq_protocol::bodies::topic_config::TopicType;
-use rmq_protocol::frame::Reply;
+use rmq_protocol::frame::Response;
 use rmq_protocol::headers::messages::pull::PullMessageHeader;
 use rmq_protocol::light::is_light_queue;
 use rmq_protocol::message::sys_flag;
@@ -147,12 +147,12 @@ pub async fn receive(
     subscription: Subscription<'_>,
     options: ReceiveOptions,
     connection: &Arc<Connection>,
-) -> Result<Option<Receipt>, Reply> {
+) -> Result<Option<Receipt>, Response> {
     let (group, filter) = admit(broker, subscription).await?;
     if group.is_bound_to(subscription.topic) {
         let remark =
             format!("{} is a lite group, whose members are lite consumers", group.group_name);
-        return Err(Reply::refuse(ResponseCode::NoPermission, remark));
+        return Err(Response::refuse(ResponseCode::NoPermission, remark));
     }
 
     // Cursors follow a reset of offsets by themselves, so its guards need not wait for a pull.
@@ -226,9 +226,9 @@ pub fn inherited(broker: &Broker, subscription: Subscription<'_>) -> Vec<Arc<Pro
 }
 
 /// The response while the cursors are not loaded, or are being handed over to another broker.
-pub fn not_serving() -> Reply {
+pub fn not_serving() -> Response {
     let remark = "the broker is starting or stopping, or it is a slave";
-    Reply::refuse(ResponseCode::ServiceNotAvailable, remark)
+    Response::refuse(ResponseCode::ServiceNotAvailable, remark)
 }
 
 /// Checks that this broker serves consumers, and runs the checks of a pull. Creates the group if
@@ -236,10 +236,10 @@ pub fn not_serving() -> Reply {
 pub async fn admit(
     broker: &Arc<Broker>,
     subscription: Subscription<'_>,
-) -> Result<(Arc<SubscriptionGroupConfig>, MessageFilter), Reply> {
+) -> Result<(Arc<SubscriptionGroupConfig>, MessageFilter), Response> {
     if broker.config().is_slave() {
         let remark = "a slave delivers no messages that are acknowledged one by one";
-        return Err(Reply::refuse(ResponseCode::ServiceNotAvailable, remark));
+        return Err(Response::refuse(ResponseCode::ServiceNotAvailable, remark));
     }
     if !*broker.pops.is_ready.borrow() {
         return Err(not_serving());
@@ -247,7 +247,7 @@ pub async fn admit(
     let Subscription { topic, group, only, filter: (kind, expression), peer } = subscription;
     if is_light_queue(topic) {
         let remark = "a light queue can only be pulled, not received by POP or gRPC";
-        return Err(Reply::refuse(ResponseCode::RequestCodeNotSupported, remark));
+        return Err(Response::refuse(ResponseCode::RequestCodeNotSupported, remark));
     }
 
     // The checks take the header of a pull. The flag makes them use the filter of this request
@@ -269,13 +269,14 @@ pub async fn admit(
         let group = group.to_owned();
         let created =
             spawn_blocking(move || create_group(&broker.groups, &broker.config(), &group)).await;
-        created.map_err(|panic| Reply::refuse(ResponseCode::SystemError, panic.to_string()))??;
+        created
+            .map_err(|panic| Response::refuse(ResponseCode::SystemError, panic.to_string()))??;
         checked = check();
     }
 
     checked.map(|(_, group, filter)| (group, filter)).map_err(|reason| match reason {
         NotServed::Refused(refusal) => refusal,
-        _ => Reply::refuse(ResponseCode::SubscriptionGroupNotExist, "the group was deleted"),
+        _ => Response::refuse(ResponseCode::SubscriptionGroupNotExist, "the group was deleted"),
     })
 }
 
@@ -652,7 +653,7 @@ async fn dead_letter_later(
     popped: TimestampMs,
 ) {
     let storing = spawn_blocking(move || {
-        if let Err(error) = bury(&broker, &group, &dead.counted_record()) {
+        if let Err(error) = move_to_dead_letters(&broker, &group, &dead.counted_record()) {
             return tracing::warn!(%error, "a dead letter is not stored yet");
         }
         let delivery = Delivery::new(dead.offset, popped, DEAD_LETTER_INVISIBLE_MS);
