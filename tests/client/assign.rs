@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use rmq_client::assign::{Rooms, Strategy, VIRTUAL_NODES};
+use rmq_client::assign::{Rooms, Strategy};
 use rmq_protocol::names::{ClientId, MessageQueue, QueueId};
 use serde::Deserialize;
 
@@ -38,7 +38,7 @@ fn strategy(name: &str, queues: &[MessageQueue]) -> Strategy {
         "circle" => Strategy::Circle,
         "config" => Strategy::Config(queues[..queues.len().div_ceil(2)].to_vec()),
         "machine-room" => Strategy::MachineRoom(["room0".to_owned(), "room2".to_owned()].into()),
-        "consistent-hash" => Strategy::ConsistentHash(VIRTUAL_NODES),
+        "consistent-hash" => Strategy::ConsistentHash(10),
         "consistent-hash-3" => Strategy::ConsistentHash(3),
         "nearby-averagely" => Strategy::Nearby(Box::new(Strategy::Averagely), rooms()),
         "nearby-circle" => Strategy::Nearby(Box::new(Strategy::Circle), rooms()),

@@ -14,9 +14,6 @@ use rmq_protocol::names::{ClientId, MessageQueue};
 
 pub use nearby::Rooms;
 
-/// Points on the hash ring for each member (`AllocateMessageQueueConsistentHash`).
-pub const VIRTUAL_NODES: usize = 10;
-
 /// How queues are divided. All members of a group must use the same strategy.
 #[derive(Clone, Debug, Default)]
 pub enum Strategy {
@@ -32,7 +29,7 @@ pub enum Strategy {
     /// member. The brokers are named `ROOM@NAME` (`AllocateMessageQueueByMachineRoom`).
     MachineRoom(BTreeSet<String>),
     /// Consistent hashing with this number of points per member on a ring of MD5 hashes. Few queues
-    /// move when a member joins or leaves (`AllocateMessageQueueConsistentHash`).
+    /// move when a member joins or leaves (`AllocateMessageQueueConsistentHash`, whose default is 10).
     ConsistentHash(usize),
     /// Divides the queues of each machine room with the inner strategy: among the members in that
     /// room, or among all members if the room has none (`AllocateMachineRoomNearby`).

@@ -33,8 +33,6 @@ pub const PULL_COMMIT_OFFSET: i32 = 0x1;
 pub const PULL_SUSPEND: i32 = 0x2;
 /// Pull flag: the subscription is in the header.
 pub const PULL_SUBSCRIPTION: i32 = 0x4;
-/// Pull flag: filter by a Java class.
-pub const PULL_CLASS_FILTER: i32 = 0x8;
 /// Pull flag: sent by a lite pull consumer.
 pub const PULL_LITE: i32 = 0x10;
 

@@ -22,11 +22,6 @@ use super::record::upper_hex;
 use rmq_util::clock::TimestampMs;
 use rmq_util::time_zone;
 
-/// Length in bytes of the part after the address.
-const TAIL_LEN: usize = 12;
-/// Length in bytes of process id and generator number.
-const MAKER_LEN: usize = 6;
-
 /// Generates unique ids for one client.
 #[derive(Debug)]
 pub struct UniqueIds {
@@ -96,30 +91,6 @@ impl UniqueIds {
     }
 }
 
-/// When `id` was created. The id contains only the time within a month: the result is the latest
-/// matching time before `now`, in this month or the previous one. `None` if `id` is not a unique
-/// id.
-pub fn unique_id_time(id: &str, now: TimestampMs) -> Option<TimestampMs> {
-    unique_id_time_in(id, now, &time_zone::local())
-}
-
-fn unique_id_time_in(id: &str, now: TimestampMs, zone: &TimeZone) -> Option<TimestampMs> {
-    let address_len = match id.len() / 2 {
-        len if len == 4 + TAIL_LEN => 4,
-        len if len == 16 + TAIL_LEN => 16,
-        _ => return None,
-    };
-    let time_at = 2 * (address_len + MAKER_LEN);
-    let elapsed = u32::from_str_radix(id.get(time_at..time_at + 8)?, 16).ok()?;
-    let month = start_of_month(now, zone);
-    let time = TimestampMs(millis(&month).0 + i64::from(elapsed));
-    if time < now {
-        return Some(time);
-    }
-    let month = month.checked_sub(Span::new().months(1)).ok()?;
-    Some(TimestampMs(millis(&month).0 + i64::from(elapsed)))
-}
-
 fn start_of_month(time: TimestampMs, zone: &TimeZone) -> Zoned {
     let time = Timestamp::from_millisecond(time.0).unwrap_or(Timestamp::UNIX_EPOCH);
     let time = time.to_zoned(zone.clone());
@@ -136,7 +107,7 @@ mod tests {
 
     use jiff::tz::TimeZone;
 
-    use super::{UniqueIds, unique_id_time_in};
+    use super::UniqueIds;
     use rmq_util::clock::TimestampMs;
 
     /// Unique id that a Java client 4.9.7 created in UTC. The message has a born timestamp 1 ms
@@ -154,16 +125,6 @@ mod tests {
         let ids = ids();
         assert_eq!(ids.next_at(MADE), ID);
         assert!(ids.next_at(MADE).ends_with("0001"));
-    }
-
-    #[test]
-    fn an_id_tells_its_time_within_two_months() {
-        let time = |now| unique_id_time_in(ID, TimestampMs(now), &TimeZone::UTC);
-        assert_eq!(time(MADE.0 + 1), Some(MADE));
-        let next_month = MADE.0 + 12 * 86_400_000;
-        assert_eq!(time(next_month), Some(MADE));
-        assert_eq!(unique_id_time_in("7F00", MADE, &TimeZone::UTC), None);
-        assert_eq!(unique_id_time_in(&"é".repeat(16), MADE, &TimeZone::UTC), None);
     }
 
     #[test]

@@ -16,9 +16,6 @@ use crate::bodies::json::fastjson;
 pub const ACCESS_KEY: &str = "AccessKey";
 /// Header field with the signature.
 pub const SIGNATURE: &str = "Signature";
-/// Header field with a security token of the account. The signature includes it, but it has no
-/// other use.
-pub const SECURITY_TOKEN: &str = "SecurityToken";
 
 /// Header field with the address of the browser for which a console sends a request.
 pub const BROWSER: &str = "rmqBrowser";
