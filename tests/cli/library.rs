@@ -32,7 +32,8 @@ fn to_the_beginning() -> Reset {
     }
 }
 
-/// The errors of the queries whose results have no place for an absent broker.
+/// The errors of the queries whose results have no place for an absent broker. `group_connections` needs
+/// only one broker, because members send heartbeats to all.
 async fn query_errors(admin: &Admin) -> Vec<(&'static str, Option<ClientError>)> {
     let cluster = Target::Cluster("DefaultCluster".into());
     let topic = TopicName::from("Orders");
@@ -59,7 +60,6 @@ async fn query_errors(admin: &Admin) -> Vec<(&'static str, Option<ClientError>)>
         ("group_list", admin.group_list().await.err()),
         ("group_names", admin.group_names().await.err()),
         ("group_configs", admin.group_configs(&group).await.err()),
-        ("group_connections", admin.group_connections(&group).await.err()),
         ("clients", admin.clients().await.err()),
         ("messages_by_key", admin.messages_by_key(&query).await.err()),
         ("find", admin.find("order-1").await.err()),

@@ -34,7 +34,10 @@ impl Admin {
         group: &GroupName,
         topic: Option<&TopicName>,
     ) -> Result<GroupProgress> {
-        self.counted_progress(group, topic, &Counting::of(self)).await
+        let query = |admin: Self| async move {
+            admin.counted_progress(group, topic, &Counting::of(&admin)).await
+        };
+        self.with_failures(query, |progress| &mut progress.failures).await
     }
 
     #[doc(hidden)]

@@ -67,6 +67,32 @@ impl Admin {
         }
     }
 
+    /// Like [`Admin::whole`] for a result that lists the brokers that it lacks. A program gets the absent
+    /// masters in these `failures`.
+    pub(crate) async fn with_failures<T, F>(
+        &self,
+        query: impl FnOnce(Self) -> F,
+        failures: fn(&mut T) -> &mut Vec<Outcome>,
+    ) -> Result<T>
+    where
+        F: Future<Output = Result<T>>,
+    {
+        let is_program = self.gap_log().is_none();
+        self.whole(|admin| async move {
+            let mut result = query(admin.clone()).await?;
+            if is_program && let Some(log) = admin.gap_log() {
+                let failures = failures(&mut result);
+                for absent in log.lock().absent.drain(..).map(|master| Outcome::from(&master)) {
+                    if failures.iter().all(|known| known.broker_name != absent.broker_name) {
+                        failures.push(absent);
+                    }
+                }
+            }
+            Ok(result)
+        })
+        .await
+    }
+
     fn gap_log(&self) -> Option<&GapLog> {
         self.auxiliary_gaps.as_ref().or(self.gaps.as_ref())
     }

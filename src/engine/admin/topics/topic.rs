@@ -198,6 +198,11 @@ impl Admin {
     /// The topic has no route. If no broker responds, there is no error, but the result contains
     /// only failures.
     pub async fn topic_status(&self, topic: &TopicName) -> Result<TopicStatus> {
+        let query = |admin: Self| async move { admin.ends_on_all_brokers(topic).await };
+        self.with_failures(query, |status| &mut status.failures).await
+    }
+
+    async fn ends_on_all_brokers(&self, topic: &TopicName) -> Result<TopicStatus> {
         let view = self.view_of_topic(topic).await?.or_slaves();
         let absent = view.absent_outcomes();
         let ((mut stats, mut failures), further) = tokio::join!(
