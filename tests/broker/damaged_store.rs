@@ -534,7 +534,7 @@ fn a_failed_open_or_read_moves_no_reader() {
             || store.read("T", QueueId(0), QueueOffset(3), &ReadLimits::default(), &|_| true);
         failing.begin(calls, 1.0, 0);
         assert_eq!((read().status, read().next_offset.0), (ReadStatus::OffsetFoundNull, 3));
-        assert_eq!(store.offset_by_time("T", QueueId(0), TimestampMs(0)).unwrap().0, 0);
+        assert!(store.offset_by_time("T", QueueId(0), TimestampMs(0)).is_err());
         failing.end();
         assert_eq!(read().records.len(), 7);
         store.close().unwrap();

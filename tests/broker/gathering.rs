@@ -19,7 +19,9 @@ const PAUSE: Duration = Duration::from_millis(100);
 
 /// A broker with the longest pause, the group `G`, and the topic `T` of one queue.
 async fn broker(root: &tempfile::TempDir) -> TestBroker {
-    let broker = TestBroker::start(root.path(), "gatherMessagesMillis=100").await;
+    let broker = TestBroker::start(root.path(), "").await;
+    let change = Request::of(RequestCode::UpdateBrokerConfig).with_body("gatherMessagesMillis=100");
+    assert_eq!(AsyncPeer::connect(&broker.address).await.call(&change).await.code, 0);
     broker.broker.topics().create_if_absent("T", 1, 6, 0).unwrap();
     broker.broker.groups().get_or_create(&broker.broker.config(), "G");
     broker

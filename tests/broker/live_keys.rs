@@ -32,6 +32,7 @@ const SEEN_ELSEWHERE: &[(&str, &str)] = &[
     ("drainSeconds", include_str!("registration.rs")),
     ("enableTopicMessageTypeCheck", include_str!("five/grpc.rs")),
     ("filterSupportRetry", include_str!("filters.rs")),
+    ("gatherMessagesMillis", include_str!("gathering.rs")),
     ("inSyncReplicas", include_str!("../processes/pairs/mod.rs")),
     ("minInSyncReplicas", include_str!("../processes/pairs/mod.rs")),
     ("maxLmqConsumeQueueNum", include_str!("lite/mod.rs")),
@@ -406,6 +407,7 @@ async fn what_is_said_to_be_in_force_is() {
     let limits =
         "diskMaxUsedSpaceRatio=94\ndiskSpaceCleanForciblyRatio=99\ndiskSpaceWarningLevelRatio=99";
     let mut running = Running::start(limits).await;
+    let mut unseen = Vec::new();
     for key in BrokerConfig::KEYS.iter().filter(|key| key.when == When::Live).map(|key| key.name) {
         if let Some((_, test)) = SEEN_ELSEWHERE.iter().find(|(seen, _)| *seen == key) {
             assert!(test.contains(&format!("\"{key}=")), "{key} is not changed there");
@@ -427,7 +429,10 @@ async fn what_is_said_to_be_in_force_is() {
             || changes_reads(key).await
             || changes_groups(key).await
             || changes_others(key).await;
-        assert!(is_seen, "no test sees that {key} takes effect while the broker runs");
+        if !is_seen {
+            unseen.push(key);
+        }
     }
+    assert!(unseen.is_empty(), "no test sees that {unseen:?} take effect while the broker runs");
     running.broker.broker.stop().await;
 }

@@ -143,9 +143,10 @@ fn a_master_becomes_a_group_and_its_members_change_under_load() {
     let preferred = Request::of(RequestCode::UpdateBrokerConfig).with_body("preferredLeaderId=n0");
     assert_eq!(Peer::local(nodes.ports[1]).ask(&preferred).response_code(), ResponseCode::Success);
     let leads = |id: usize| {
-        let figures = runtime.block_on(admin.cluster_list()).unwrap();
         let address = format!("127.0.0.1:{}", nodes.ports[id]);
-        figures.iter().any(|row| row.broker_id == MASTER_ID && row.address == address)
+        // The list is incomplete while no member leads.
+        let rows = runtime.block_on(admin.cluster_list());
+        rows.iter().flatten().any(|row| row.broker_id == MASTER_ID && row.address == address)
     };
     let mut wait = Wait::begin();
     while !leads(0) {
