@@ -86,8 +86,23 @@ fn with(body: &str, change: impl FnOnce(&mut SystemProperties)) -> Message {
 }
 
 async fn receive(client: &Client, broker: &str) -> Vec<Message> {
-    let broker = Some(Broker { name: broker.to_owned(), ..Broker::default() });
+    messages_for(client, ReceiveMessageRequest { auto_renew: true, ..receiving(broker) }).await
+}
+
+/// Receives as a simple consumer, and waits for up to `seconds`.
+async fn receive_simply(client: &Client, broker: &str, seconds: i64) -> Vec<Message> {
+    let time = |seconds| Some(prost_types::Duration { seconds, nanos: 0 });
     let request = ReceiveMessageRequest {
+        invisible_duration: time(600),
+        long_polling_timeout: time(seconds),
+        ..receiving(broker)
+    };
+    messages_for(client, request).await
+}
+
+fn receiving(broker: &str) -> ReceiveMessageRequest {
+    let broker = Some(Broker { name: broker.to_owned(), ..Broker::default() });
+    ReceiveMessageRequest {
         group: resource("G"),
         message_queue: Some(MessageQueue {
             topic: resource("T"),
@@ -95,9 +110,11 @@ async fn receive(client: &Client, broker: &str) -> Vec<Message> {
             ..MessageQueue::default()
         }),
         batch_size: 32,
-        auto_renew: true,
         ..ReceiveMessageRequest::default()
-    };
+    }
+}
+
+async fn messages_for(client: &Client, request: ReceiveMessageRequest) -> Vec<Message> {
     let parts: Vec<ReceiveMessageResponse> =
         client.call("ReceiveMessage", request, None).await.unwrap();
     let messages = parts.into_iter().filter_map(|part| match part.content? {
@@ -422,4 +439,30 @@ async fn a_restarted_broker_renews_nothing_for_a_client_behind_a_proxy() {
         assert_eq!(receive(&client, "broker-a").await.len(), 1);
         broker.broker.stop().await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_simple_consumer_that_names_an_empty_master_gets_the_messages_of_the_other() {
+    let pair = Pair::of_masters().await;
+    let [a, b] = &pair.clients;
+    assert_eq!(b.send(vec![with("stored", |_| ())]).await, Code::Ok);
+    let stored = receive_simply(a, "broker-a", 20).await;
+    assert_eq!(Vec::from_iter(stored.iter().map(|message| &message.body)), ["stored"]);
+
+    // Two calls wait, and each message is delivered once, as its first attempt.
+    let sending = async {
+        for body in ["first", "second"] {
+            tokio::time::sleep(Duration::from_millis(200)).await;
+            assert_eq!(b.send(vec![with(body, |_| ())]).await, Code::Ok);
+        }
+    };
+    let one = || receive_simply(a, "broker-a", 20);
+    let (first, second, ()) = tokio::join!(one(), one(), sending);
+    let attempt = |message: &Message| message.system_properties.as_ref()?.delivery_attempt;
+    let mut received =
+        Vec::from_iter(first.iter().chain(&second).map(|m| (m.body.clone(), attempt(m))));
+    received.sort();
+    assert_eq!(received, [("first".into(), Some(1)), ("second".into(), Some(1))]);
+    assert_eq!(acknowledge(a, &[&stored[0]]).await, Code::Ok);
+    assert_eq!(pair.committed(1), Some(1));
 }

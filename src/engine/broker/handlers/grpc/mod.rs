@@ -8,6 +8,7 @@ mod caller;
 mod calls;
 mod durations;
 mod forward;
+mod gather;
 mod lite;
 mod message;
 mod receive;

@@ -10,7 +10,7 @@ use super::caller::Call;
 use super::durations::{LONGEST_INVISIBLE, duration, ms};
 use super::forward;
 use super::forward::{RoutedCall, Target};
-use super::lite::gather::{ReceiveKind, WAIT_ONLY, gather};
+use super::gather::{ReceiveKind, WAIT_ONLY, gather};
 use super::lite::member::{bound_group, client};
 use super::message::{timestamp, translate};
 use super::routes::names::topic_and_group;
@@ -88,20 +88,18 @@ pub async fn receive(
     let _reservation =
         reservation.ok_or_else(|| status(Code::TooManyRequests, "too many consumers wait"))?;
 
-    let broker = queue.and_then(|queue| queue.broker.as_ref()).map_or("", |broker| &broker.name);
     let routed = RoutedCall {
         name: forward::RECEIVE,
         request: &request,
         topic: &topic,
-        target: Target::Named(broker),
+        target: Target::Named(named_broker(&request)),
     };
     let here = || receive_here(&call, &request, &topic, &group, until);
     let receiving = async {
-        // Only push consumers set `auto_renew`. A simple consumer of lite topics asks one broker,
-        // which gathers the messages of all brokers for it.
+        // Only push consumers set `auto_renew`, and wait on all brokers at once. A simple consumer asks
+        // one broker, which gathers the messages of all brokers for it.
         let is_simple = !request.auto_renew && !call.origin.is_placed;
         if is_simple
-            && is_lite(&call, &group)
             && let Some(received) =
                 Box::pin(receive_from_all(&call, &request, &topic, &group, until)).await
         {
@@ -121,6 +119,11 @@ pub async fn receive(
     }
 }
 
+fn named_broker(request: &ReceiveMessageRequest) -> &str {
+    let queue = request.message_queue.as_ref();
+    queue.and_then(|queue| queue.broker.as_ref()).map_or("", |broker| &broker.name)
+}
+
 fn is_lite(call: &Call, group: &str) -> bool {
     call.broker.groups.get(group).is_some_and(|group| group.lite_parent().is_some())
 }
@@ -138,7 +141,12 @@ async fn receive_from_all(
     if route.broker_datas.len() < 2 || !is_readable {
         return None;
     }
-    let gathered = gather(call, &route, until, &|broker, request_kind| {
+    // The SDKs name the brokers in turn. For lite topics they always name the same one.
+    let named = route.broker(named_broker(request)).filter(|_| !is_lite(call, group));
+    let liveness = &call.broker.registration.others.liveness;
+    let first = named.or_else(|| liveness.any_master(&route, PERM_READ, ""));
+    let first = first.map(|broker| &broker.broker_name);
+    let gathered = gather(&route, first, until, &|broker, request_kind| {
         Box::pin(receive_from(call, request, topic, group, broker, request_kind))
     })
     .await;
@@ -266,8 +274,12 @@ async fn receive_shared(
     subscription: Subscription<'_>,
     options: ReceiveOptions,
 ) -> Result<Option<Batch>, Status> {
-    let received =
-        receive::receive(&call.broker, subscription, options, call.session.connection()).await;
+    let connection = call.session.connection();
+    if call.headers.contains_key(WAIT_ONLY) {
+        let waiting = receive::until_deliverable(&call.broker, subscription, options, connection);
+        return Ok(Box::pin(waiting).await.map_err(refused)?.map(|()| Batch::default()));
+    }
+    let received = receive::receive(&call.broker, subscription, options, connection).await;
     Ok(received.map_err(refused)?.map(|mut receipt| {
         let pop_time = receipt.popped;
         let invisible_time = receipt.invisible_ms;

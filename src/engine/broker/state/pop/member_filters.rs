@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
+use super::cursor::FilterPlace;
 use crate::filter::message_filter::{FilterText, MessageFilter};
 use crate::state::online::consumers::MemberFilter;
 use rmq_protocol::bodies::groups::heartbeat::{EXPRESSION_TAG, SUBSCRIBE_ALL};
@@ -27,6 +28,13 @@ pub struct Roster {
     pub id: u64,
     /// Sorted by their texts.
     pub filters: Arc<[MessageFilter]>,
+}
+
+impl Roster {
+    pub fn place_of(&self, filter: &MessageFilter) -> FilterPlace {
+        let filter = self.filters.iter().position(|known| known.is_same(filter));
+        FilterPlace { roster: self.id, filter }
+    }
 }
 
 /// The filter of a request counts while this value exists.

@@ -7,6 +7,7 @@
 //! A member that pulls the retry topic itself gets them only in that way. Retries that Apache 5 has
 //! left in its retry topics are delivered from there.
 
+mod peek;
 mod take;
 
 use std::net::SocketAddr;
@@ -47,6 +48,7 @@ use rmq_util::clock::TimestampMs;
 use rmq_util::java_hash::string_hash;
 use rmq_util::tasks::{spawn, spawn_blocking};
 
+pub use self::peek::until_deliverable;
 pub use self::take::{DEAD_LETTER_INVISIBLE_MS, Message};
 
 /// Maximum number of messages in one response (Apache's limit).
@@ -148,6 +150,22 @@ pub async fn receive(
     options: ReceiveOptions,
     connection: &Arc<Connection>,
 ) -> Result<Option<Receipt>, Response> {
+    let deadline = options.deadline;
+    let request = admitted(broker, subscription, options, connection).await?;
+    request.take_back_lost_response();
+    if let Some(pause) = request.pause_to_gather(deadline) {
+        tokio::time::sleep(pause).await;
+    }
+    request.poll(connection, deadline, || request.search()).await
+}
+
+/// Checks a request for messages, and records the filter of its consumer.
+async fn admitted(
+    broker: &Arc<Broker>,
+    subscription: Subscription<'_>,
+    options: ReceiveOptions,
+    connection: &Arc<Connection>,
+) -> Result<Arc<Request>, Response> {
     let (group, filter) = admit(broker, subscription).await?;
     if group.is_bound_to(subscription.topic) {
         let remark =
@@ -170,8 +188,7 @@ pub async fn receive(
         .filter(|attempt| needs_attempt && attempt.len() <= MAX_ATTEMPT_ID_LEN);
 
     let main = broker.pops.of(subscription.topic, subscription.group);
-    let is_member = || broker.consumers.is_member(subscription.group, connection.id());
-    let was_member = is_member();
+    let was_member = broker.consumers.is_member(subscription.group, connection.id());
     let filter_request = FilterRequest {
         connection,
         is_member: was_member,
@@ -184,7 +201,7 @@ pub async fn receive(
         .member_filters
         .record_request(filter_request, || broker.consumers.reserve_for_filter(filter.text()));
 
-    let request = Arc::new(Request {
+    Ok(Arc::new(Request {
         _open: open.ok_or_else(|| busy(OVERLOAD))?,
         broker: broker.clone(),
         main,
@@ -200,19 +217,8 @@ pub async fn receive(
         account: options.account,
         group,
         filter,
-    });
-
-    request.take_back_lost_response();
-    if let Some(pause) = request.pause_to_gather(options.deadline) {
-        tokio::time::sleep(pause).await;
-    }
-
-    let sources = [&request.main, &request.retries];
-    let is_gone = || connection.is_closed() || (was_member && !is_member());
-    match poll(&broker.pops, sources, options.deadline, &is_gone, || request.search()).await {
-        None if !*broker.pops.is_ready.borrow() => Err(not_serving()),
-        received => Ok(received),
-    }
+        was_member,
+    }))
 }
 
 /// The progress in the retry topics that Apache 5 has created for the subscription. The retry topic
@@ -367,6 +373,8 @@ struct Request {
     group: Arc<SubscriptionGroupConfig>,
     filter: MessageFilter,
     connection: u64,
+    /// Whether the client was a member of the group when it sent the request.
+    was_member: bool,
     only: Option<QueueId>,
     starts_at_first: bool,
     max: i32,
@@ -378,6 +386,36 @@ struct Request {
 }
 
 impl Request {
+    /// Runs [`poll`] for the client on `connection`.
+    async fn poll<T, F: Future<Output = SearchResult<T>>>(
+        &self,
+        connection: &Connection,
+        deadline: Instant,
+        search: impl Fn() -> F,
+    ) -> Result<Option<T>, Response> {
+        let Broker { consumers, pops, .. } = &*self.broker;
+        let has_left =
+            || self.was_member && !consumers.is_member(&self.main.group, self.connection);
+        let is_gone = || connection.is_closed() || has_left();
+        match poll(pops, [&self.main, &self.retries], deadline, &is_gone, search).await {
+            None if !*pops.is_ready.borrow() => Err(not_serving()),
+            found => Ok(found),
+        }
+    }
+
+    /// Which open messages of `progress` the request gets.
+    fn selection_in(&self, progress: &Arc<Progress>) -> Selection {
+        if Arc::ptr_eq(progress, &self.main) {
+            self.selection
+        } else if Arc::ptr_eq(progress, &self.retries) {
+            // All topics of the group share its retry topic, where the key of a message is the hash of
+            // its original topic.
+            Selection::OnlyKey(string_hash(&self.main.topic))
+        } else {
+            Selection::Any
+        }
+    }
+
     /// Makes the messages of a lost response visible again when the client repeats its attempt id.
     /// Covers all queues, because a search ends as soon as it has enough messages.
     fn take_back_lost_response(&self) {
@@ -580,9 +618,6 @@ impl Request {
         }
 
         let is_online = |client: &ClientId| broker.consumers.is_present(&progress.group, client);
-        // All topics of the group share its retry topic, where the key of a message is the hash of
-        // its original topic.
-        let of_topic = Selection::OnlyKey(string_hash(&self.main.topic));
         let of_all_members = roster.map(|roster| self.filter.or(roster.filters.clone()));
         let take = Take {
             store: &broker.store,
@@ -594,13 +629,7 @@ impl Request {
             filter: &self.filter,
             roster,
             group_filter: of_all_members.as_ref().unwrap_or(&self.filter),
-            selection: if is_main_topic {
-                self.selection
-            } else if Arc::ptr_eq(progress, &self.retries) {
-                of_topic
-            } else {
-                Selection::Any
-            },
+            selection: self.selection_in(progress),
             recipient: &self.recipient,
             is_online: &is_online,
             limits: meter.narrow(read_limits(&broker.config(), self.max)),

@@ -13,9 +13,7 @@ use crate::operations::dead_letter::Failure;
 use crate::operations::losses::LossCounter;
 use crate::state::catalog::offsets::Offsets;
 use crate::state::pop::Progress;
-use crate::state::pop::cursor::{
-    Cursor, FilterPlace, Plan, PlanRequest, Recipient, Selection, Takers,
-};
+use crate::state::pop::cursor::{Cursor, Plan, PlanRequest, Recipient, Selection, Takers};
 use crate::state::pop::member_filters::Roster;
 use crate::stats::by_topic::TopicCounters;
 use rmq_protocol::message::properties::{property, property_values};
@@ -136,10 +134,7 @@ impl Take<'_> {
     /// Makes one plan for queue `id`, reads its messages, and records their delivery in `taken`.
     fn follow_plan(&self, id: QueueId, taken: &mut Taken) {
         let capacity = self.limits.max_messages.saturating_sub(taken.messages.len());
-        let place = self.roster.map(|roster| FilterPlace {
-            roster: roster.id,
-            filter: roster.filters.iter().position(|filter| filter.is_same(self.filter)),
-        });
+        let place = self.roster.map(|roster| roster.place_of(self.filter));
         let asker = PlanRequest { recipient: self.recipient, selection: self.selection, place };
         let first = self.roster.map(|_| self.store.min_offset(&self.progress.topic, id));
         let plan = |cursor: &mut Cursor| {

@@ -1,4 +1,4 @@
-//! Gets the messages of all brokers for a simple consumer of lite topics, which asks only one of them.
+//! Gets the messages of all brokers for a simple consumer, which asks only one of them at a time.
 //!
 //! The call waits on all brokers without taking messages, and then takes from one that has some.
 //! Cancelled receives would instead hide messages that no consumer has received.
@@ -9,8 +9,7 @@ use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 
-use crate::handlers::grpc::caller::Call;
-use crate::handlers::grpc::status::{CallResponse, is_temporary};
+use super::status::{CallResponse, is_temporary};
 use rmq_protocol::bodies::route::TopicRouteData;
 use rmq_protocol::bodies::topic_config::PERM_READ;
 use rmq_protocol::grpc::calls::{ReceiveMessageResponse, Received};
@@ -19,8 +18,11 @@ use rmq_protocol::names::BrokerName;
 
 /// Header of a receive that takes nothing, and responds with `OK` when messages are deliverable.
 pub const WAIT_ONLY: &str = "x-rmq-wait-only";
-/// Pause before a broker is asked again, after a failure or when another member has taken its messages.
+/// Longest pause before a broker is asked again, after a failure or when another member has taken its
+/// messages.
 const PAUSE: Duration = Duration::from_millis(100);
+/// The first such pause. It doubles with each further one.
+const FIRST_PAUSE: Duration = Duration::from_millis(2);
 
 /// The kinds of request that are sent to one broker.
 #[derive(Clone, Copy)]
@@ -60,22 +62,21 @@ impl Outcome {
 
 /// Returns the response of a broker with messages, or `None` at `until`. Fails only without messages: if a
 /// broker refuses the consumer, or if no broker responds.
+///
+/// The broker `first` is tried before the others. The nearest broker always responds first, so its backlog
+/// would delay the messages of the others.
 pub async fn gather<'a>(
-    call: &Call,
     route: &'a TopicRouteData,
+    first: Option<&'a BrokerName>,
     until: Instant,
     ask: &(dyn Fn(&'a BrokerName, ReceiveKind) -> BoxFuture<'a, Result<Parts, Status>> + Sync),
 ) -> Result<Option<Parts>, Status> {
-    let liveness = &call.broker.registration.others.liveness;
-    let preferred = liveness.any_master(route, PERM_READ, "").map(|broker| &broker.broker_name);
     let wait_on = |broker: &'a BrokerName, pause: Duration| async move {
         tokio::time::sleep(pause).await;
-        (broker, Outcome::of(ask(broker, ReceiveKind::Wait(until)).await))
+        (broker, pause, Outcome::of(ask(broker, ReceiveKind::Wait(until)).await))
     };
 
-    // A random broker is tried first. The nearest broker always responds first, so its backlog would delay the
-    // messages of the others.
-    if let Some(broker) = preferred
+    if let Some(broker) = first
         && let Ok(response) =
             tokio::time::timeout(PAUSE, ask(broker, ReceiveKind::Wait(Instant::now()))).await
         && let Outcome::Messages(parts) =
@@ -92,11 +93,12 @@ pub async fn gather<'a>(
     let broker_count = waits.len();
     // Permanent refusals go to the front, because only the first failure is returned.
     let mut failures = Vec::new();
-    while let Some((broker, outcome)) = waits.next().await {
+    while let Some((broker, last_pause, outcome)) = waits.next().await {
+        let pause = (last_pause * 2).clamp(FIRST_PAUSE, PAUSE);
         match take_after(outcome, ask(broker, ReceiveKind::Take)).await {
             Outcome::Messages(parts) => return Ok(Some(parts)),
             Outcome::Failed(refusal) if !is_temporary(&refusal) => failures.insert(0, refusal),
-            _ if Instant::now() + PAUSE < until => waits.push(wait_on(broker, PAUSE)),
+            _ if Instant::now() + PAUSE < until => waits.push(wait_on(broker, pause)),
             Outcome::Failed(failure) => failures.push(failure),
             Outcome::Deliverable | Outcome::Nothing => {}
         }
