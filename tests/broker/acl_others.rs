@@ -372,3 +372,22 @@ async fn replies_reach_the_account_that_waits() {
     assert!(world.broker.stored("theirs", 0).is_empty());
     world.end().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_reply_reaches_a_requester_that_has_sent_no_heartbeat() {
+    let mut world = World::start().await;
+    let properties = "REPLY_TO_CLIENT\u{1}them\u{2}CORRELATION_ID\u{1}1\u{2}";
+    let sent = world.them.call(send_with(RequestCode::SendMessageV2, "theirs", "PT", properties));
+    assert_eq!(sent.await.response_code(), ResponseCode::Success);
+
+    let replier = account(&world.broker, "my-account", "my-secret");
+    let topic = "DefaultCluster_REPLY_TOPIC";
+    let reply = replier.call(send_with(RequestCode::SendReplyMessageV2, topic, "P", properties));
+    tokio::select! {
+        pushed = world.them.pushed() => {
+            assert_eq!(pushed.request_code(), RequestCode::PushReplyMessageToClient);
+        }
+        response = reply => panic!("not pushed: {:?}", response.remark),
+    }
+    world.end().await;
+}

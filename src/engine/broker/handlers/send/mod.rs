@@ -142,6 +142,14 @@ impl<'b> SendGroup<'b> {
             return Ok(());
         }
 
+        let properties = send.header.properties.as_deref().unwrap_or_default();
+        // The search is faster than parsing the properties of every message.
+        if properties.contains(property::REPLY_TO_CLIENT)
+            && let Some(requester) = property_value(properties, property::REPLY_TO_CLIENT)
+        {
+            self.broker.producers.expect_reply(requester, self.connection);
+        }
+
         let id = match send.header.properties.as_deref() {
             Some(text) if request.version >= VERSION_5 => {
                 property_value(text, property::UNIQUE_KEY).map(Box::from)

@@ -4,7 +4,7 @@
 //! producers, to find a producer that knows the outcome of a transaction, and to forward a reply to
 //! the client that waits for this reply.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
@@ -24,6 +24,8 @@ struct ProducerTables {
     /// ends, the client id is reserved for its account, so that other accounts cannot receive the
     /// replies.
     clients: HashMap<ClientId, Member>,
+    /// By connection: the client that has sent a request message before its first heartbeat.
+    requesters: BTreeMap<u64, (ClientId, Arc<Connection>)>,
 }
 
 /// The online producer groups.
@@ -60,6 +62,7 @@ impl Producers {
     /// Removes a closed connection from all groups.
     pub fn closed(&self, connection: u64) {
         let mut tables = self.tables.write();
+        tables.requesters.remove(&connection);
         let mut gone = Vec::new();
         tables.groups.retain(|_, members| {
             gone.extend(members.remove(connection));
@@ -109,9 +112,27 @@ impl Producers {
         groups.map(|(name, members)| (name.clone(), members.iter().map(info).collect())).collect()
     }
 
-    /// The connection on which `client` receives replies.
+    /// Records that `client` has sent a request message on `connection`, and waits for a reply.
+    pub fn expect_reply(&self, client: &str, connection: &Arc<Connection>) {
+        // A connection in this process carries one forwarded request, and nothing reports its end.
+        if connection.is_in_process() || self.find(client).is_some() {
+            return;
+        }
+        let mut tables = self.tables.write();
+        // A send can still be handled after its connection has closed.
+        if !connection.is_closed() {
+            tables.requesters.insert(connection.id(), (client.into(), connection.clone()));
+        }
+    }
+
+    /// The connection on which `client` receives replies. A heartbeat counts before a request message.
     pub fn find(&self, client: &str) -> Option<Arc<Connection>> {
-        Some(self.tables.read().clients.get(client)?.connection.clone())
+        let tables = self.tables.read();
+        if let Some(member) = tables.clients.get(client) {
+            return Some(member.connection.clone());
+        }
+        let (_, connection) = tables.requesters.values().find(|(id, _)| **id == *client)?;
+        Some(connection.clone())
     }
 
     /// An open connection of a member of `group` that `is_allowed` accepts. Alternates between the
