@@ -18,7 +18,8 @@ const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 /// first half.
 ///
 /// # Errors
-/// The name has no address, or all attempts fail. The error is that of the last one.
+/// The name has no address, or all attempts fail. The error is a refusal if no address has
+/// failed in another way, except by being unusable on this machine.
 pub async fn connect(address: &str, timeout: Duration) -> io::Result<TcpStream> {
     if let Ok(address) = address.parse::<SocketAddr>() {
         return TcpStream::connect(address).await;
@@ -28,7 +29,7 @@ pub async fn connect(address: &str, timeout: Duration) -> io::Result<TcpStream> 
 }
 
 /// Starts an `attempt` for each address in turn, without cancelling earlier ones. Returns the first
-/// success, or the error of the attempt that fails last.
+/// success, or the most telling error.
 async fn first_success<S, F>(
     addresses: Vec<SocketAddr>,
     timeout: Duration,
@@ -41,7 +42,7 @@ where
     let delay = ATTEMPT_DELAY.min(timeout / 2 / count);
     let mut waiting = VecDeque::from(addresses);
     let mut running = FuturesUnordered::new();
-    let mut last_error = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
+    let mut errors = Vec::new();
 
     // A failure starts the next attempt at once.
     loop {
@@ -53,9 +54,26 @@ where
         };
         match finished {
             Some(Ok(stream)) => return Ok(stream),
-            Some(Err(error)) => last_error = error,
-            None => return Err(last_error),
+            Some(Err(error)) => errors.push(error),
+            None => {
+                let no_address =
+                    || io::Error::new(io::ErrorKind::NotFound, "the name has no address");
+                return Err(errors.into_iter().max_by_key(weight).unwrap_or_else(no_address));
+            }
         }
+    }
+}
+
+/// How much an error says about the server. Callers take a refusal for proof that no server listens.
+fn weight(error: &io::Error) -> u8 {
+    match error.kind() {
+        // The server may listen at this address.
+        io::ErrorKind::TimedOut
+        | io::ErrorKind::ConnectionReset
+        | io::ErrorKind::HostUnreachable => 2,
+        io::ErrorKind::ConnectionRefused => 1,
+        // This machine cannot use the address, as when IPv6 is switched off or has no route.
+        _ => 0,
     }
 }
 
@@ -82,6 +100,7 @@ mod tests {
     const REFUSING: u16 = 2;
     const ACCEPTING: u16 = 3;
     const SLOW: u16 = 4;
+    const UNUSABLE: u16 = 5;
 
     /// Returns the port that has accepted, and the milliseconds until then.
     async fn race(ports: &[u16], timeout_ms: u64) -> (io::Result<u16>, u128) {
@@ -89,6 +108,7 @@ mod tests {
         let attempt = async |address: SocketAddr| match address.port() {
             SILENT => std::future::pending().await,
             REFUSING => Err(io::ErrorKind::ConnectionRefused.into()),
+            UNUSABLE => Err(io::ErrorKind::AddrNotAvailable.into()),
             SLOW => {
                 tokio::time::sleep(Duration::from_secs(1)).await;
                 Ok(SLOW)
@@ -112,8 +132,14 @@ mod tests {
             let (result, took) = race(ports, timeout_ms).await;
             assert_eq!((result.unwrap(), took), expected, "{ports:?}");
         }
-        let (result, _) = race(&[REFUSING, REFUSING], 3000).await;
-        assert_eq!(result.unwrap_err().kind(), io::ErrorKind::ConnectionRefused);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_unusable_address_hides_no_refusal() {
+        for ports in [[REFUSING, REFUSING], [REFUSING, UNUSABLE], [UNUSABLE, REFUSING]] {
+            let (result, _) = race(&ports, 3000).await;
+            assert_eq!(result.unwrap_err().kind(), io::ErrorKind::ConnectionRefused, "{ports:?}");
+        }
     }
 
     #[test]
