@@ -2,6 +2,7 @@
 //! must behave correctly when several requests depend on each other.
 
 mod behaviour;
+mod elections;
 mod routes;
 mod server;
 mod wire;

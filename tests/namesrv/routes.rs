@@ -25,6 +25,7 @@ fn who(name: &str, id: i64, address: &str, connection: u64) -> Registration {
         address: address.to_owned(),
         ha_address: format!("ha-of-{address}"),
         advertised: None,
+        has_failover: false,
         connection: ConnectionId(connection),
     }
 }

@@ -22,9 +22,9 @@ use rmq_protocol::bodies::topic_config::TopicConfigTable;
 use rmq_protocol::bodies::{Body, BodyError};
 use rmq_protocol::frame::{Frame, Response};
 use rmq_protocol::headers::register::{
-    AddWritePermResponseHeader, BrokerIdentityHeader, BrokerNameHeader, IS_GROUP_ADDRESS,
-    ONLY_WIPED, QueryDataVersionResponseHeader, RegisterBrokerHeader, RegisterBrokerResponseHeader,
-    WipeWritePermResponseHeader,
+    AddWritePermResponseHeader, BrokerIdentityHeader, BrokerNameHeader, HAS_FAILOVER,
+    IS_GROUP_ADDRESS, ONLY_WIPED, QueryDataVersionResponseHeader, RegisterBrokerHeader,
+    RegisterBrokerResponseHeader, WipeWritePermResponseHeader,
 };
 use rmq_protocol::headers::rmq_only::{IS_DRAINED, IS_RETIRED};
 use rmq_protocol::headers::route::{
@@ -86,6 +86,7 @@ pub fn register_broker(
         address: header.broker_addr,
         ha_address: header.ha_server_addr,
         advertised,
+        has_failover: request.fields().get(HAS_FAILOVER)?.is_some(),
         connection: ConnectionId(connection.id()),
     };
 
@@ -184,7 +185,9 @@ fn register(
         // The name server may not have noticed yet that the old connection has closed.
         routes.unregister(&who.address);
     }
-    Ok(routes.register(who, &topics, filter_servers.as_deref(), now))
+    let master = routes.register(who, &topics, filter_servers.as_deref(), now);
+    server.elections.record(&mut routes, now);
+    Ok(master)
 }
 
 /// The content of the body of REGISTER_BROKER.

@@ -11,6 +11,7 @@
 mod absences;
 mod claims;
 pub mod config;
+mod elections;
 mod expiry;
 mod handlers;
 mod http;
@@ -59,6 +60,8 @@ use rmq_util::tasks::spawn;
 /// Maximum number of requests that access files at the same time. More are refused with
 /// SYSTEM_BUSY.
 const MAX_ADMIN_REQUESTS: usize = 64;
+/// Maximum number of requests that wait for an election. More get the route without the master.
+const MAX_WAITING_ROUTES: usize = 10_000;
 
 /// Why a name server did not start.
 #[derive(Debug, thiserror::Error)]
@@ -93,6 +96,10 @@ pub struct NameServer {
     kv: KvConfig,
     /// Locked after `routes`.
     absences: Absences,
+    /// Locked after `routes`.
+    elections: elections::Elections,
+    /// One permit for each request that waits for an election.
+    waiting_routes: Arc<Semaphore>,
     pairs: pairs::Pairs,
     certificate: Certificate,
     config: RunningConfig<NamesrvConfig>,
@@ -131,6 +138,8 @@ impl NameServer {
             sorted_routes: RouteCache::default(),
             apache_routes: RouteCache::default(),
             absences: Absences::load(&config),
+            elections: elections::Elections::default(),
+            waiting_routes: Arc::new(Semaphore::new(MAX_WAITING_ROUTES)),
             pairs: pairs::Pairs::default(),
             certificate: Certificate::default(),
             kv: KvConfig::load(config.kv_config_path.clone())?,
@@ -241,6 +250,7 @@ impl NameServer {
         let result = removal(&mut routes);
         self.absences.record_departures(how, &before, &routes.cluster_info(), TimestampMs::now());
         self.absences.record_topics(routes.take_removed_topics());
+        self.elections.record(&mut routes, Instant::now());
         result
     }
 

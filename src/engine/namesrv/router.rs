@@ -5,14 +5,17 @@ use std::sync::Arc;
 use super::routes::ConnectionId;
 use super::{NameServer, config, handlers, kv};
 use rmq_protocol::frame::{Frame, Response};
+use rmq_protocol::headers::route::GetRouteInfoHeader;
 use rmq_protocol::request::codes::{Execution, RequestCode, for_each_request};
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_remoting::connection::{Connection, Router};
 use rmq_remoting::http::HttpService;
-use rmq_util::tasks::spawn_blocking;
+use rmq_util::tasks::{spawn, spawn_blocking};
 
 /// Maximum size in bytes of a request that accesses files: a key with its value, or some settings.
 const MAX_ADMIN_LEN: usize = 1024 * 1024;
+/// Maximum size in bytes of a request that waits for an election.
+const MAX_WAITING_LEN: usize = 2048;
 
 macro_rules! dispatch {
     ([$server:ident $connection:ident $request:ident]
@@ -78,6 +81,7 @@ impl Router for NamesrvRouter {
         connection.hand_over(frames, may_be_long, |request| {
             match request.request_code().execution() {
                 Execution::Admin => self.handle_blocking(connection, request),
+                _ if self.wait_for_election(connection, &request).is_some() => {}
                 _ => connection.reply(&request, &respond(&self.server, connection, &request)),
             }
         });
@@ -93,6 +97,29 @@ impl Router for NamesrvRouter {
 }
 
 impl NamesrvRouter {
+    /// Responds later to a request for a route whose failover group elects a master. Returns `None` if the
+    /// caller must respond.
+    fn wait_for_election(&self, connection: &Arc<Connection>, request: &Frame) -> Option<()> {
+        let is_route = request.request_code() == RequestCode::GetRouteInfoByTopic;
+        if !is_route || !self.server.elections.are_running() || request.wire_len() > MAX_WAITING_LEN
+        {
+            return None;
+        }
+        let GetRouteInfoHeader { topic, .. } = request.header().ok()?;
+        let deadline = self.server.election_end(&topic)?;
+        let permit = self.server.waiting_routes.clone().try_acquire_owned().ok()?;
+
+        let server = self.server.clone();
+        let connection = connection.clone();
+        let request = request.detached();
+        spawn(async move {
+            server.until_elected(&topic, deadline).await;
+            connection.reply(&request, &respond(&server, &connection, &request));
+            drop(permit);
+        });
+        Some(())
+    }
+
     /// Runs a handler that accesses files on a blocking thread.
     fn handle_blocking(&self, connection: &Arc<Connection>, request: Frame) {
         if request.wire_len() > MAX_ADMIN_LEN {

@@ -51,6 +51,8 @@ pub struct Registration {
     pub ha_address: String,
     /// Addresses for clients that need another one than `address`.
     pub advertised: Option<Advertised>,
+    /// Whether the broker is a member of a failover group.
+    pub has_failover: bool,
     /// The connection on which the broker registers.
     pub connection: ConnectionId,
 }
@@ -92,6 +94,14 @@ struct LiveBroker {
     connection: ConnectionId,
     ha_address: String,
     advertised: Option<Advertised>,
+    has_failover: bool,
+}
+
+impl LiveBroker {
+    /// The name of the failover group that the broker leads.
+    fn led_group(&self) -> Option<BrokerName> {
+        (self.has_failover && self.claim.id == MASTER_ID).then(|| self.claim.name.clone())
+    }
 }
 
 /// The queues of a topic, sorted by broker. Most topics are on few brokers, and a name server may
@@ -137,6 +147,8 @@ pub struct Routes {
     wiped: BTreeMap<BrokerName, BTreeSet<TopicName>>,
     /// The topics of the brokers that the last removal has removed, by broker name.
     removed_topics: BTreeMap<BrokerName, BTreeSet<TopicName>>,
+    /// The failover groups whose master has left or become a follower, until they are taken.
+    lost_leaders: Vec<BrokerName>,
     generation: u64,
     brokers_removed: u64,
 }
@@ -190,9 +202,12 @@ impl Routes {
 
         let ha_address = who.ha_address.clone();
         let advertised = who.advertised.clone();
-        let live =
-            LiveBroker { claim, version, connection: who.connection, ha_address, advertised };
+        let Registration { connection, has_failover, .. } = *who;
+        let live = LiveBroker { claim, version, connection, ha_address, advertised, has_failover };
         let before = self.live.insert(who.address.clone(), live);
+        if who.id != MASTER_ID {
+            self.lost_leaders.extend(before.as_ref().and_then(LiveBroker::led_group));
+        }
         if before.is_none() {
             tracing::info!(broker = %who.broker, id = who.id, address = %who.address, "registered");
         }
@@ -266,6 +281,10 @@ impl Routes {
 
     pub(super) fn take_removed_topics(&mut self) -> BTreeMap<BrokerName, BTreeSet<TopicName>> {
         std::mem::take(&mut self.removed_topics)
+    }
+
+    pub(super) fn take_lost_leaders(&mut self) -> Vec<BrokerName> {
+        std::mem::take(&mut self.lost_leaders)
     }
 
     /// The registered addresses of `broker`, by broker id.
@@ -385,7 +404,8 @@ impl Routes {
         }
 
         for address in addresses {
-            if self.live.remove(address).is_some() {
+            if let Some(live) = self.live.remove(address) {
+                self.lost_leaders.extend(live.led_group());
                 tracing::info!(%address, why, "broker removed");
             }
             self.filter_servers.remove(address);

@@ -90,6 +90,7 @@ fn a_name_server_declares_no_more_queues_than_a_topic_can_have() {
         address: "127.0.0.1:1".to_owned(),
         ha_address: String::new(),
         advertised: None,
+        has_failover: false,
         connection: ConnectionId(1),
     };
     let mut routes = Routes::default();

@@ -87,3 +87,6 @@ pub const ONLY_WIPED: &str = "onlyWiped";
 
 /// Field of a registration (rmq only): its address leads to any member of a group with failover.
 pub const IS_GROUP_ADDRESS: &str = "isGroupAddress";
+
+/// Field of a registration (rmq only): the broker is a member of a group with failover.
+pub const HAS_FAILOVER: &str = "hasFailover";

@@ -35,8 +35,8 @@ use rmq_protocol::bodies::register_broker::RegisterBrokerBody;
 use rmq_protocol::bodies::topic_config::{PERM_WRITE, TopicConfig, TopicConfigTable};
 use rmq_protocol::frame::{Frame, Request, Response};
 use rmq_protocol::headers::register::{
-    BrokerIdentityHeader, IS_GROUP_ADDRESS, QueryDataVersionResponseHeader, RegisterBrokerHeader,
-    RegisterBrokerResponseHeader,
+    BrokerIdentityHeader, HAS_FAILOVER, IS_GROUP_ADDRESS, QueryDataVersionResponseHeader,
+    RegisterBrokerHeader, RegisterBrokerResponseHeader,
 };
 use rmq_protocol::message::record::body_crc;
 use rmq_protocol::names::{BrokerName, ClusterName, TopicName};
@@ -295,6 +295,9 @@ impl Registration {
         // The name server keeps such an address in the routes during an election.
         if group_address(config).is_some() {
             request.fields.set(IS_GROUP_ADDRESS, "true");
+        }
+        if config.enable_dleger_commit_log {
+            request.fields.set(HAS_FAILOVER, "true");
         }
         // With this number, the name server refuses a broker whose failover group was recovered
         // without it.
