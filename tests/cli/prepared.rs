@@ -4,7 +4,7 @@
 
 use std::path::Path;
 
-use crate::common::failover::{UP_FAILOVER_GROUP, cut_power, until_recover_says};
+use crate::common::failover::{cut_power, until_recover_says};
 use crate::common::stores::{java_store, world_with_damage};
 use crate::support::node_process::NodeProcess;
 use crate::support::ports::free_port;
@@ -118,7 +118,7 @@ fn a_store_of_dledger_is_converted() {
 #[test]
 fn a_failover_group_is_changed() {
     let world = World::without_cluster();
-    world.ok(UP_FAILOVER_GROUP);
+    world.ok("up --topology dledger");
     world.ok("cluster transfer-leader RaftNode00 --to n0");
     let address = |offset: u16| format!("127.0.0.1:{}", world.base_port() + offset);
     let names = [("[N1]", address(10)), ("[PEER0]", address(1)), ("[PEER2]", address(21))];
@@ -131,7 +131,7 @@ fn a_failover_group_is_changed() {
 #[test]
 fn a_failover_group_is_recovered() {
     let world = World::without_cluster();
-    world.ok(UP_FAILOVER_GROUP);
+    world.ok("up --topology dledger");
     world.ok("cluster health --wait 90s --brokers 3");
     cut_power(&world);
     world.ok("start broker-n1");

@@ -4,11 +4,13 @@
 use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
+use std::sync::OnceLock;
 
 use tempfile::TempDir;
 
 use crate::support::node_process::{self, ON_ANY_DISK, PATIENT};
 use crate::support::ports::cluster_ports;
+use crate::support::slots::ClusterSlot;
 use crate::support::waiting::until_ok;
 
 /// The binary under test.
@@ -31,6 +33,8 @@ pub struct World {
     account: Option<(&'static str, &'static str)>,
     /// Whether commands that start brokers get the settings for tests.
     adds_settings: bool,
+    /// Taken by the first `rmq up`.
+    slot: OnceLock<ClusterSlot>,
 }
 
 /// Small files, which are created and deleted quickly.
@@ -62,6 +66,7 @@ impl World {
             namesrv: None,
             account: None,
             adds_settings: true,
+            slot: OnceLock::new(),
         }
     }
 
@@ -187,6 +192,9 @@ impl World {
     pub fn command(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new(RMQ);
         if let Some((name, options)) = arguments.split_first() {
+            if *name == "up" {
+                self.slot.get_or_init(ClusterSlot::take);
+            }
             command.arg(name).args(self.settings_for(name)).args(options);
         }
         command.envs(self.environment()).current_dir(self.path());

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use rmq_consensus::local::LocalLog;
+use rmq_store::FlushMode;
 
 use super::group::{Group, simulate};
 use super::logs::{LOG_FILE, StoreLog, record, records};
@@ -59,6 +60,35 @@ fn an_acknowledged_message_survives_a_power_cut_of_all_members() {
         group.start(0..3).await.unwrap();
         group.settle().await.unwrap();
     });
+}
+
+/// Linux does not write the pages of a failed flush again, and reports the next flush as a success.
+#[test]
+fn entries_whose_periodic_flush_has_failed_are_on_disk_after_a_clean_stop() {
+    for seed in 0..4 {
+        simulate(seed, 1, async |mut group| {
+            group.flush = FlushMode::Async;
+            group.per_file = 1024;
+            group.start([0]).await.unwrap();
+            for _ in 0..200 {
+                group.acknowledge("an acknowledgement").await.unwrap();
+            }
+            let disk = group.machines[&0].disk.clone();
+            disk.set_hook(Arc::new(FailingFlush("/group")));
+            group.nodes[&0].member.flush_raft_log();
+            tokio::time::sleep(group.heartbeat * 5).await;
+            disk.set_hook(Arc::new(FailingFlush("/nothing")));
+            let last = group.nodes[&0].member.progress().last;
+
+            let node = &group.nodes[&0];
+            node.log.flush().unwrap();
+            node.member.closed();
+            group.stop(0, Some(Crash::PowerCut)).await;
+            group.start([0]).await.unwrap();
+            let raft_log = group.nodes[&0].member.storage.raft_log.lock();
+            assert!(raft_log.contains(last).unwrap(), "seed {seed}");
+        });
+    }
 }
 
 /// The simulated members of the other tests have no real store.

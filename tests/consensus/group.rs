@@ -182,6 +182,10 @@ impl Group {
         format!("{}-{id}", if self.moved.contains(&id) { "moved" } else { "node" })
     }
 
+    pub fn timing(&self) -> Timing {
+        Timing { heartbeat: self.heartbeat }
+    }
+
     /// Starts those of `ids` that do not run, on disks that work.
     pub async fn start(&mut self, ids: impl IntoIterator<Item = u64>) -> Result<(), String> {
         for id in ids {
@@ -245,7 +249,7 @@ impl Group {
             boot: machine.boots.to_string(),
         };
         let dial = SimDial { from: id, net: self.net.clone() };
-        let timing = Timing { heartbeat: self.heartbeat, patience: self.heartbeat * 22 / 7 };
+        let timing = self.timing();
         let member = Member::start(storage, dial.clone(), timing).await;
         let member = Arc::new(member.inspect_err(|_| close_store(&log))?);
         self.net.lock().members.insert(self.address(id), member.clone());
@@ -257,7 +261,7 @@ impl Group {
         let (sender, leadership) = watch::channel(Leadership::default());
         tasks.spawn(leader::run(member.clone(), work, sender));
         if self.size == 2 {
-            self.net.lock().lease = timing.patience * 2;
+            self.net.lock().lease = timing.lease();
             tasks.spawn(keep_witness(member.clone(), self.net.clone(), self.heartbeat));
         }
         self.nodes.insert(id, Node { log, member, leadership, flusher, tasks });
@@ -330,7 +334,7 @@ impl Group {
     pub async fn until_whole(&mut self) -> Result<(), String> {
         self.settle().await?;
         // A leader needs this long to notice that its witness has become silent.
-        tokio::time::sleep(self.heartbeat.max(Timing::default().heartbeat) * 30).await;
+        tokio::time::sleep(self.timing().failover()).await;
         self.until("a whole pair", async |group| {
             let Some(member) = group.leader().map(|node| &node.member) else { return false };
             let Some(known) = member.redundancy() else { return false };
@@ -452,6 +456,7 @@ impl Group {
                     && log.settings.all() == settings
                     && log.settings.is_complete()
                     && member.doubt() == Doubt::None
+                    && member.former_voters().is_empty()
             })
         })
         .await?;

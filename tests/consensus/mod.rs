@@ -1,5 +1,6 @@
 //! Groups of brokers keep one log: simulated groups, whose clock, network and disks fail.
 
+mod changes;
 mod controllers;
 mod damage;
 mod dead_leader;

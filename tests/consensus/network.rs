@@ -13,6 +13,7 @@ use rmq_consensus::member::Member;
 use rmq_consensus::peers::{Dial, Peer, Request, Response};
 use rmq_consensus::types::{EntryContent, Piece};
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 
 use super::controllers::{CONTROLLERS, Controller, controller_at};
 
@@ -47,6 +48,10 @@ pub struct Net {
     pub refused: BTreeSet<(u64, u64)>,
     /// A member behind a slow link.
     pub slow: Option<u64>,
+    /// The time that each packet needs.
+    pub latency: Duration,
+    /// By member or controller: until when it reads and sends nothing. Its packets wait.
+    pub stalled: BTreeMap<u64, Instant>,
     /// The shares of the packets that are lost, and that are late.
     pub noise: (f64, f64),
     /// By member: the kind of request whose next answer is put into `held`.
@@ -73,6 +78,8 @@ impl Net {
             dead,
             refused,
             slow: None,
+            latency: Duration::ZERO,
+            stalled: BTreeMap::new(),
             noise: (0.0, 0.0),
             to_hold: BTreeMap::new(),
             held: Vec::new(),
@@ -82,6 +89,10 @@ impl Net {
             votes,
             problems,
         }
+    }
+
+    pub fn stall(&mut self, ids: impl IntoIterator<Item = u64>, time: Duration) {
+        self.stalled.extend(ids.into_iter().map(|id| (id, Instant::now() + time)));
     }
 
     /// A voter that was restored can vote a second time in a term.
@@ -176,7 +187,14 @@ impl SimPeer {
             let sending = if *slow == Some(link.1) { bytes / SLOW_RATE } else { 0 };
             (random.random_range(0..most) + sending, random.random_bool(noise.0))
         };
-        tokio::time::sleep(Duration::from_millis(delay.into())).await;
+        let latency = self.net.lock().latency;
+        tokio::time::sleep(latency + Duration::from_millis(delay.into())).await;
+        for end in [link.0, link.1] {
+            let resumption = self.net.lock().stalled.get(&end).copied();
+            if let Some(resumption) = resumption {
+                tokio::time::sleep_until(resumption).await;
+            }
+        }
         let is_dead = self.net.lock().dead.contains(&self.link);
         if is_dead || self.net.lock().cut.contains(&link) {
             std::future::pending::<()>().await;

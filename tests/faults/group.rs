@@ -52,9 +52,7 @@ const MEMBERS: usize = 3;
 /// Timeout of requests to a member that may be down or frozen.
 const SOON: Duration = Duration::from_secs(1);
 /// Settings of a short run. Members notice a full disk sooner, and stop without waiting for their clients.
-/// With the shipped heartbeat, a debug build on a busy machine spends its time on elections.
-const SHORT_RUN: [&str; 3] =
-    ["cleanResourceInterval=300", "groupDrainSeconds=0", "groupHeartbeatMillis=140"];
+const SHORT_RUN: [&str; 2] = ["cleanResourceInterval=300", "groupDrainSeconds=0"];
 
 /// A fault of one member, or of all.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

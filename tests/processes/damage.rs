@@ -201,12 +201,12 @@ impl Brokers {
             let role = match (self.ports.len(), node, self.controller_port) {
                 (_, _, Some(port)) => format!(
                     "enableControllerMode=true controllerAddr=127.0.0.1:{port} preferredLeaderId=n0 \
-                     brokerElectionPriority={node} groupDrainSeconds=0 groupHeartbeatMillis=250"
+                     brokerElectionPriority={node} groupDrainSeconds=0"
                 ),
                 (2, 1, _) => "brokerRole=SLAVE brokerId=1".to_owned(),
                 (3, ..) => format!(
                     "enableDLegerCommitLog=true preferredLeaderId=n0 groupDrainSeconds=0 \
-                     groupHeartbeatMillis=250 dLegerSelfId=n{node} dLegerPeers={}",
+                     dLegerSelfId=n{node} dLegerPeers={}",
                     self.harness.group_peers(&NODES)
                 ),
                 _ => String::new(),

@@ -95,6 +95,11 @@ impl Group {
     }
 
     pub fn run(&mut self, member: usize) {
+        self.run_as(member, member);
+    }
+
+    /// Starts the broker with the store of `member`, and with the name of the member `id`.
+    fn run_as(&mut self, member: usize, id: usize) {
         let home = self.harness.home(MEMBERS[member]);
         let flush = std::env::var("RMQ_FAILOVER_FLUSH").unwrap_or("ASYNC_FLUSH".to_owned());
         let settings = [
@@ -103,10 +108,8 @@ impl Group {
             format!("flushDiskType={flush}"),
             "enableDLegerCommitLog=true".to_owned(),
             format!("dLegerPeers={}", self.harness.group_peers(&MEMBERS)),
-            format!("dLegerSelfId=n{member}"),
+            format!("dLegerSelfId=n{id}"),
             "mappedFileSizeCommitLog=1048576".to_owned(),
-            // A machine that stalls for a second must not cause an election that no test expects.
-            "groupHeartbeatMillis=250".to_owned(),
         ];
         let settings = [&settings[..], &(self.more)(&home, self.ports[member])].concat();
         let broker = self.harness.broker(MEMBERS[member], &settings).with_own_home();
@@ -191,8 +194,7 @@ async fn produce(sent: Arc<Sent>, client: Arc<Client>, namesrv: String, queue: i
 fn a_killed_leader_is_replaced_and_nothing_acknowledged_is_lost() {
     let rounds = number("RMQ_FAILOVERS").unwrap_or(2);
     let runtime = Runtime::new().unwrap();
-    // A long run, on a machine of its own, has the heartbeat that rmq is shipped with.
-    let mut group = Group::start_with(|_, _| sized(vec![], vec!["groupHeartbeatMillis=70".into()]));
+    let mut group = Group::start();
     let client = Client::new(Arc::new(NoRequests));
     let sent = Arc::<Sent>::default();
     let namesrv = group.namesrv.clone();
@@ -418,5 +420,23 @@ fn a_member_that_loses_files_while_it_runs_exits_and_mends_itself_at_the_next_st
     until("the member has the message", || {
         Peer::local(group.ports[hurt]).pull("Failover", 0, QueueOffset(0), 1).response_code()
             == ResponseCode::Success
+    });
+}
+
+#[test]
+fn a_store_does_not_start_as_another_member() {
+    let mut group = Group::start();
+    group.until_all_vote();
+    group.kill(group.ports[1]);
+    group.kill(group.ports[2]);
+    group.run_as(2, 1);
+    assert!(!group.node(2).until_exits().success());
+    let log = group.node(2).log();
+    assert!(log.contains("dLegerSelfId is n1, but the store belongs to n2"), "{log}");
+
+    group.run(2);
+    let mut producer = Peer::local(group.ports[0]);
+    until("a majority accepts a message", || {
+        producer.ask(&message(0, "again")).response_code() == ResponseCode::Success
     });
 }

@@ -60,7 +60,6 @@ impl ChangingGroup {
             settings.push("enableDLegerCommitLog=true".to_owned());
             settings.push(format!("dLegerPeers={}", peers.join(";")));
             settings.push(format!("dLegerSelfId=n{id}"));
-            settings.push("groupHeartbeatMillis=250".to_owned());
             settings.push(format!("groupDrainSeconds={}", sized(1, 35)));
         }
         let broker = self.harness.broker(MEMBERS[id], &settings);

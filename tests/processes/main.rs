@@ -30,6 +30,7 @@ mod ordinary_client;
 mod outcomes;
 mod pairs;
 mod pops;
+mod stalls;
 mod stopping;
 #[path = "../support/mod.rs"]
 mod support;

@@ -20,6 +20,7 @@ pub mod random_input;
 pub mod requests;
 pub mod runs;
 pub mod skipping;
+pub mod slots;
 pub mod socks;
 pub mod stores;
 pub mod waiting;

@@ -93,7 +93,7 @@ fn hint(error: &ClientError) -> Option<String> {
         return Some(protocol_hint(protocol).to_owned());
     }
     if let Some(obstacle) = error.obstacle() {
-        return Some(obstacle_hint(obstacle).to_owned());
+        return Some(obstacle_hint(error, obstacle).to_owned());
     }
 
     match error {
@@ -140,11 +140,15 @@ fn hint(error: &ClientError) -> Option<String> {
     }
 }
 
-fn obstacle_hint(obstacle: Obstacle) -> &'static str {
+fn obstacle_hint(error: &ClientError, obstacle: Obstacle) -> &'static str {
     match obstacle {
         Obstacle::Handshake => {
             "--ca FILE names the authority that signed the servers' certificates; --insecure \
              checks nothing"
+        }
+        Obstacle::Closed if matches!(error, ClientError::Remoting(_)) => {
+            "the server may have stopped or failed: see `rmq cluster health`, and run the command \
+             again. A server that closes every connection may require TLS"
         }
         Obstacle::Closed => {
             "the server may require TLS: try --tls. If this is the gRPC port of a proxy, use its \

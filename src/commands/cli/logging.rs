@@ -46,8 +46,8 @@ pub fn start(cli: &Cli, is_node: bool) -> CommandResult {
     // `INPUT_LOG` has the warnings about the user's files and input. They appear unless `--quiet`
     // is set.
     let input = if cli.global.quiet { "error" } else { "warn" };
-    // The Raft library warns of each request that does not reach another broker.
-    let directives = format!("openraft=error,{INPUT_LOG}={input},{directives}");
+    // The Raft library logs errors in ordinary failovers and stops. A member logs why the library has failed.
+    let directives = format!("openraft=off,{INPUT_LOG}={input},{directives}");
     let filter: Targets = directives.parse().map_err(|error| {
         CommandError::usage(format!("{LOG_VARIABLE}=`{directives}` is no log level"))
             .because(error)

@@ -18,7 +18,7 @@ use rmq_protocol::request::ext::Header;
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_remoting::connection::CallError;
 
-/// How long a request is repeated while the group has no leader. An election takes about one second.
+/// How long a request is repeated while the group has no leader. A failover takes up to 4 s.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(10);
 /// Pause between two attempts.
 const PAUSE: Duration = Duration::from_millis(100);

@@ -31,12 +31,6 @@ use rmq_util::tasks::join_all;
 
 /// Pause between two rounds of requests.
 const PAUSE: Duration = Duration::from_millis(100);
-/// Timeout of a request.
-const TIMEOUT: Duration = Duration::from_millis(500);
-/// Longest wait for the votes of the others, which they first flush to their disks.
-const ELECTION: Duration = Duration::from_millis(500);
-/// Time within which members that can elect a leader have done so.
-const ELECTIONS: Duration = Duration::from_secs(2);
 /// Time after which the votes that this member gave before it lost its disk are no longer in flight.
 const OLD_VOTES: Duration = Duration::from_secs(2);
 
@@ -104,7 +98,7 @@ async fn end_doubt<D: Dial>(member: &Member, dial: D, mut members: BTreeMap<Memb
         if has_leader {
             waiting_since = Instant::now();
         }
-        let expects_election = waiting_since.elapsed() < member.timing.scaled(ELECTIONS);
+        let expects_election = waiting_since.elapsed() < member.timing.failover();
         let without_doubt = count_without_doubt(&responses, expects_election);
 
         let result = if member.doubt() == Doubt::LostVote {
@@ -190,7 +184,7 @@ async fn is_copy(member: &Member, other: &Progress, peer: &mut impl Peer) -> boo
         return other.last.is_some();
     }
     let request = Request::PreVote(VoteRequest::new(Vote::new(0, member.storage.member), None));
-    let response = peer.call(request, member.timing.scaled(TIMEOUT)).await;
+    let response = peer.call(request, member.timing.response()).await;
     matches!(response, Ok(Response::Failed(reason)) if reason == STORE_IS_COPY)
 }
 
@@ -212,7 +206,7 @@ async fn ask_all<P: Peer>(member: &Member, peers: &mut Peers<P>) -> Vec<Progress
     let mut requests = Vec::new();
     for (id, (_, peer)) in peers {
         requests.push(async move {
-            let response = progress_of(*id, peer, member.timing.scaled(TIMEOUT)).await;
+            let response = progress_of(*id, peer, member.timing.response()).await;
             // Probes only go to the members that the entries name.
             if response.is_none() && !member.recorded_members().contains_key(id) {
                 peer.disconnect().await;
@@ -309,7 +303,7 @@ async fn lead_if_most_complete(
     // thereby depose the new leader.
     if member
         .raft
-        .wait(Some(member.timing.scaled(ELECTION)))
+        .wait(Some(member.timing.response()))
         .state(ServerState::Leader, "campaign")
         .await
         .is_ok()

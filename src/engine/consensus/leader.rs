@@ -33,8 +33,6 @@ const DISPATCH_CHECK: Duration = Duration::from_millis(2);
 const SLOW_START: Duration = Duration::from_secs(5);
 /// The same time for a leader that only waits until a majority has copied its entries.
 const SLOW_COPY: Duration = Duration::from_secs(60);
-/// Length of a pause in the heartbeats in which the others surely begin an election.
-const SILENCE: Duration = Duration::from_secs(2);
 
 /// The work queue of the leader, oldest first.
 pub type ToDo = mpsc::UnboundedReceiver<Work>;
@@ -56,7 +54,7 @@ pub async fn run(member: Arc<Member>, to_do: ToDo, leadership: watch::Sender<Lea
         biased;
         _ = member.until_stopped() => {}
         () = lead_when_elected(&member, to_do, &leadership) => {}
-        never = allow_elections(&member) => match never {},
+        never = member.complete_interrupted_changes() => match never {},
         never = member.copies.watch() => match never {},
         never = member.stop_if_diverged() => match never {},
         never = member.take_over_on_request() => match never {},
@@ -213,19 +211,6 @@ async fn propose_orphans(member: &Member, term: u64) -> io::Result<()> {
     }
     member.has_orphans.store(false, Ordering::Relaxed);
     Ok(())
-}
-
-/// Pauses the heartbeats periodically while no majority responds. Otherwise, members that receive the
-/// heartbeats but cannot reach this member would never elect another leader.
-async fn allow_elections(member: &Member) -> Infallible {
-    let pause = member.timing.scaled(SILENCE);
-    let mut alone = Duration::ZERO;
-    loop {
-        tokio::time::sleep(MAJORITY_CHECK).await;
-        let is_alone = member.raft.is_leader() && !member.has_majority();
-        alone = if is_alone && alone < pause * 2 { alone + MAJORITY_CHECK } else { Duration::ZERO };
-        member.raft.runtime_config().heartbeat(alone < pause);
-    }
 }
 
 /// Whether another member must lead first, because this one would replace the settings of the group

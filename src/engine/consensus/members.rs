@@ -8,13 +8,12 @@ use std::io;
 use std::time::Duration;
 
 use openraft::async_runtime::{Instant, WatchReceiver};
-use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
 use openraft::{BasicNode, ChangeMembers};
 
 use super::doubt::Doubt;
 use super::local::Scope;
 use super::member::Member;
-use super::pair::is_witness;
+use super::pair::{is_witness, member_name};
 use super::peers::{Peer, Request, Response};
 use super::types::{EntryContent, MemberId};
 
@@ -24,12 +23,6 @@ const MAX_LAG: u64 = 1000;
 const HAND_OVER: Duration = Duration::from_secs(2);
 /// Pause between checks whether the written messages are proposed.
 const PROPOSAL_CHECK: Duration = Duration::from_millis(1);
-/// Timeout of a request for the progress of a new member.
-const TIMEOUT: Duration = Duration::from_secs(1);
-/// Longest time that a change of the members may take.
-const CONFIRMATION: Duration = Duration::from_secs(5);
-/// A member that has not answered for this long counts as gone.
-const SILENCE: Duration = Duration::from_secs(1);
 
 /// The progress of a change of the members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,8 +75,7 @@ impl Member {
         let metrics = metrics.borrow_watched();
         let others = metrics.heartbeat.iter().flatten();
         let silent = others.filter(|(id, last)| {
-            let is_gone =
-                last.as_ref().is_none_or(|last| last.elapsed() > self.timing.scaled(SILENCE));
+            let is_gone = last.as_ref().is_none_or(|last| last.elapsed() > self.timing.lease());
             **id != self.storage.member && is_gone
         });
         silent.map(|(id, _)| *id).collect()
@@ -168,6 +160,7 @@ impl Member {
     /// Adds a member, which `peer` connects to. It votes as soon as it has all messages: call this
     /// again until then.
     pub async fn add(&self, id: MemberId, address: &str, peer: &mut impl Peer) -> io::Result<Step> {
+        self.settle_members().await?;
         let known = self.recorded_members().remove(&id).filter(|recorded| recorded == address);
         let known = known.or_else(|| self.members().remove(&id));
         if let Some(other) = known.as_ref().filter(|known| *known != address) {
@@ -177,7 +170,7 @@ impl Member {
             return Ok(Step::Done);
         }
 
-        let theirs = match peer.call(Request::Progress, self.timing.scaled(TIMEOUT)).await {
+        let theirs = match peer.call(Request::Progress, self.timing.response()).await {
             Ok(Response::Progress(theirs)) => theirs,
             Ok(_) => return Err(io::ErrorKind::InvalidData.into()),
             Err(error) => {
@@ -223,19 +216,19 @@ impl Member {
     /// as silent, and the removal of the member that it replaces would be refused.
     async fn await_first_response(&self, id: MemberId) {
         const POLL: Duration = Duration::from_millis(20);
-        const LONGEST_WAIT: Duration = Duration::from_secs(1);
         let responded = async {
             while self.all_silent().contains(&id) {
                 tokio::time::sleep(POLL).await;
             }
         };
-        if tokio::time::timeout(LONGEST_WAIT, responded).await.is_err() {
+        if tokio::time::timeout(self.timing.response(), responded).await.is_err() {
             tracing::warn!(member = id, "the new member has not responded yet");
         }
     }
 
     /// Removes a member. If it is this one, another member leads first.
     pub async fn remove(&self, id: MemberId) -> io::Result<Step> {
+        self.settle_members().await?;
         let members = self.members();
         if !members.contains_key(&id) {
             return Err(io::Error::other(format!("n{id} is not a member")));
@@ -267,9 +260,7 @@ impl Member {
         }
 
         let silent = self.all_silent().into_iter().filter(|other| voters.contains(other));
-        let name =
-            |other| if is_witness(other) { "the witness".to_owned() } else { format!("n{other}") };
-        let silent: Vec<String> = silent.map(name).collect();
+        let silent: Vec<String> = silent.map(member_name).collect();
         if voters.len() - silent.len() > voters.len() / 2 {
             return Ok(());
         }
@@ -278,26 +269,8 @@ impl Member {
             "the group needs n{id} for a majority while {silent} does not answer: start or remove {silent} first"
         )))
     }
-
-    pub(super) async fn change(
-        &self,
-        change: ChangeMembers<MemberId, BasicNode>,
-    ) -> io::Result<()> {
-        let changing = self.raft.change_membership(change, false);
-        match tokio::time::timeout(self.timing.scaled(CONFIRMATION), changing).await {
-            Ok(Ok(_)) => Ok(()),
-            Ok(Err(error)) if error.forward_to_leader().is_some() => {
-                Err(not_now("this member does not lead"))
-            }
-            Ok(Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(
-                ChangeMembershipError::UncommittedLeaderLog(_),
-            )))) => Err(not_now("the leader has not committed its first entry yet")),
-            Ok(Err(error)) => Err(io::Error::other(error)),
-            Err(_) => Err(io::Error::other("the members have not confirmed the change in time")),
-        }
-    }
 }
 
-fn not_now(reason: impl ToString) -> io::Error {
+pub(crate) fn not_now(reason: impl ToString) -> io::Error {
     io::Error::new(io::ErrorKind::ResourceBusy, reason.to_string())
 }

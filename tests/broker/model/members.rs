@@ -25,8 +25,6 @@ use crate::support::node_process::{self, NodeProcess};
 use crate::support::waiting::Wait;
 use crate::support::waiting::in_task::until;
 
-/// A leader steps down after 11 s without an answer of its majority.
-const HEARTBEAT_MS: u64 = 1000;
 /// Time after which a step asks for an election or a heartbeat. It doubles, so that a slow election can end.
 const PAUSE: Duration = Duration::from_millis(200);
 
@@ -88,8 +86,7 @@ impl Members {
         let mut followers = Vec::new();
         for (id, port) in ports.into_iter().take(3).enumerate() {
             let role = format!(
-                "{role}enableDLegerCommitLog=true\ndLegerPeers={peers}\ndLegerSelfId=n{id}\n\
-                 groupHeartbeatMillis={HEARTBEAT_MS}\n"
+                "{role}enableDLegerCommitLog=true\ndLegerPeers={peers}\ndLegerSelfId=n{id}\n"
             );
             followers.push(Machine::start(clock, port, role).await);
         }
@@ -108,7 +105,7 @@ impl Members {
         let start = |id: usize| {
             let role = format!(
                 "{role}enableControllerMode=true\ncontrollerAddr=127.0.0.1:{port}\n\
-                 brokerIP2=127.0.0.1\nhaListenPort={}\ngroupHeartbeatMillis={HEARTBEAT_MS}\n",
+                 brokerIP2=127.0.0.1\nhaListenPort={}\n",
                 ports[3 + id]
             );
             Machine::start(clock, ports[id], role)

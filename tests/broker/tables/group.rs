@@ -33,9 +33,7 @@ accounts:
 async fn start(settings: &str) -> [Node; 3] {
     let ports: [u16; 3] = free_ports();
     let peers = [0, 1, 2].map(|id| format!("n{id}-127.0.0.1:{}", ports[id])).join(";");
-    let common = format!(
-        "{settings}enableDLegerCommitLog=true\ndLegerPeers={peers}\ngroupHeartbeatMillis=300"
-    );
+    let common = format!("{settings}enableDLegerCommitLog=true\ndLegerPeers={peers}");
     let mut nodes = [0, 1, 2].map(|id| Node::new(&format!("{common}\ndLegerSelfId=n{id}\n")));
     for node in &mut nodes {
         fs::create_dir(node.path("conf")).unwrap();

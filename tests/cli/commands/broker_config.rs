@@ -1,7 +1,6 @@
 //! Checks which nodes `rmq broker config set` reaches, and that it reads the change back.
 
 use crate::common::apache_broker::{SKIPPED_TO_END, run_on_apache};
-use crate::common::failover::UP_FAILOVER_GROUP;
 use crate::common::output::values_at;
 use crate::common::processes::words;
 use crate::support::waiting::until;
@@ -23,7 +22,7 @@ fn address_of_follower(world: &World) -> String {
 #[test]
 fn all_members_of_a_failover_group_get_a_setting_and_a_missing_one_is_reported() {
     let world = World::without_cluster();
-    world.ok(UP_FAILOVER_GROUP);
+    world.ok("up --topology dledger");
     world.ok("cluster transfer-leader RaftNode00 --to n0");
     world.ok("cluster health --brokers 3 --wait 60s");
     world.ok("broker config set fileReservedTime=168");

@@ -2,7 +2,6 @@
 
 use serde_json::Value;
 
-use crate::common::failover::UP_FAILOVER_GROUP;
 use crate::common::output::rows;
 use crate::support::waiting::until_ok;
 use crate::world::World;
@@ -10,7 +9,7 @@ use crate::world::World;
 #[test]
 fn the_leader_and_the_members_of_a_group_change() {
     let world = World::without_cluster();
-    world.ok(UP_FAILOVER_GROUP);
+    world.ok("up --topology dledger");
     let ids = |brokers: &[Value]| -> Vec<i64> {
         brokers.iter().map(|broker| broker["brokerId"].as_i64().expect("an id")).collect()
     };

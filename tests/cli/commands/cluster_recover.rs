@@ -1,6 +1,6 @@
 //! Checks when `rmq cluster recover` restarts a failover group without one of its members.
 
-use crate::common::failover::{UP_FAILOVER_GROUP, cut_power, message_count, until_recover_says};
+use crate::common::failover::{cut_power, message_count, until_recover_says};
 use crate::common::output::rows;
 use crate::support::waiting::until;
 use crate::world::World;
@@ -8,7 +8,7 @@ use crate::world::World;
 #[test]
 fn an_operator_gives_up_a_member_that_does_not_return_after_a_power_cut() {
     let world = World::without_cluster();
-    world.ok(UP_FAILOVER_GROUP);
+    world.ok("up --topology dledger");
     world.ok("produce Orders paid --count 8");
     until_recover_says(&world, "has a master and needs no recovery");
     cut_power(&world);

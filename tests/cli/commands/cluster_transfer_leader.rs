@@ -1,13 +1,13 @@
 //! Checks `rmq cluster transfer-leader` during an election and after deletions.
 
-use crate::common::failover::{UP_FAILOVER_GROUP, message_count};
+use crate::common::failover::message_count;
 use crate::common::output::rows;
 use crate::world::World;
 
 #[test]
 fn a_planned_change_waits_for_the_end_of_an_election() {
     let world = World::without_cluster();
-    world.ok(UP_FAILOVER_GROUP);
+    world.ok("up --topology dledger");
     // A member votes without restrictions once it has led.
     for member in ["n2", "n1", "n0"] {
         world.ok(&format!("cluster transfer-leader RaftNode00 --to {member}"));
@@ -21,7 +21,7 @@ fn a_planned_change_waits_for_the_end_of_an_election() {
 #[test]
 fn deleted_messages_and_offsets_do_not_return_with_another_leader() {
     let world = World::without_cluster();
-    world.ok(UP_FAILOVER_GROUP);
+    world.ok("up --topology dledger");
     for topic in ["Deleted", "Kept"] {
         world.ok(&format!("produce {topic} old --count 8"));
     }

@@ -8,10 +8,6 @@ use crate::common::output::rows;
 use crate::support::waiting::until_ok;
 use crate::world::World;
 
-/// Starts a failover group. With this heartbeat,
-/// a busy machine causes no election that a test does not expect.
-pub const UP_FAILOVER_GROUP: &str = "up --topology dledger --set groupHeartbeatMillis=250";
-
 /// The number of messages in `topic`.
 pub fn message_count(world: &World, topic: &str) -> i64 {
     let queues = rows(world, &format!("topic status {topic}"));

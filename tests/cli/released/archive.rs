@@ -36,10 +36,6 @@ pub fn unpack(name: &str, world: &World) -> Vec<PathBuf> {
         } else if SETTINGS.iter().any(|end| name.ends_with(end)) {
             let moved = with_new_ports(&fs::read(file).unwrap(), "", world);
             let mut text = String::from_utf8(moved).unwrap();
-            if text.contains("\ndLegerPeers=") || text.contains("\ncontrollerAddr=") {
-                // A busy machine must not cause a failover, which may repeat messages.
-                text.push_str("groupHeartbeatMillis=400\n");
-            }
             if name.ends_with(".properties") || text.contains("\nbrokerName=") {
                 text.push_str(&ON_ANY_DISK.join("\n"));
             }

@@ -61,10 +61,13 @@ enum Fault {
     NewAddress,
     Cleaning,
     LateMember,
+    Stall,
+    FarApart,
+    InterruptedChange,
 }
 use Fault::*;
 
-const FAULTS: [Fault; 22] = [
+const FAULTS: [Fault; 26] = [
     PowerCut,
     PowerCut,
     NewDisk,
@@ -87,6 +90,10 @@ const FAULTS: [Fault; 22] = [
     Cleaning,
     LateMember,
     LargeTable,
+    Stall,
+    Stall,
+    FarApart,
+    InterruptedChange,
 ];
 
 struct History {
@@ -291,6 +298,28 @@ impl History {
                 }
             }
             (LateMember, _) if self.hurt.is_empty() => _ = add_late_member(group).await,
+            (Stall, _) => {
+                let time =
+                    Duration::from_millis(*[500, 2000, 5000].choose(&mut group.random).unwrap());
+                let everyone = others.chain(CONTROLLERS);
+                let stalled = Vec::from_iter(everyone.filter(|_| group.random.random()));
+                group.net.lock().stall(stalled, time);
+                sleep(time.mul_f64(group.random.random())).await;
+            }
+            (FarApart, _) => {
+                let one_way = *[0, 40, 150].choose(&mut group.random).unwrap();
+                group.net.lock().latency = Duration::from_millis(one_way);
+            }
+            // The operator's request ends at any step, and the fault that follows meets the open change.
+            (InterruptedChange, _) if self.hurt.is_empty() => {
+                start_late_member(group).await;
+                for _ in 0..3 {
+                    let round_trip = group.net.lock().latency * 2 + Duration::from_millis(4);
+                    let time = round_trip * group.random.random_range(0..12) / 4;
+                    drop(tokio::time::timeout(time, ask_to_add_late_member(group)).await);
+                    sleep(group.heartbeat * group.random.random_range(0..4)).await;
+                }
+            }
             _ => {}
         }
     }
@@ -389,7 +418,7 @@ impl History {
         self.heal(&Vec::from_iter(self.group.machines.keys().copied().chain(controllers))).await?;
         let group = &mut self.group;
         group.net.lock().noise = (0.0, 0.0);
-        if self.faults.contains(&LateMember) {
+        if self.faults.contains(&LateMember) || self.faults.contains(&InterruptedChange) {
             group.until("the vote of the late member", add_late_member).await?;
         }
         if is_pair {
@@ -424,17 +453,26 @@ impl History {
         self.operator.check(leader)?;
         let mut leadership = leader.leadership.clone();
         leadership.mark_unchanged();
-        let changed = tokio::time::timeout(group.heartbeat * 15, leadership.changed()).await;
+        let changed =
+            tokio::time::timeout(group.timing().failover() * 2, leadership.changed()).await;
         changed.map_or(Ok(()), |_| Err("a sound group loses its leader".to_owned()))
     }
 }
 
 /// Does what an operator repeats until the late member votes. Returns whether it does.
 async fn add_late_member(group: &mut Group) -> bool {
+    start_late_member(group).await;
+    ask_to_add_late_member(group).await
+}
+
+async fn start_late_member(group: &mut Group) {
+    group.machines.entry(group.size).or_insert_with(Machine::new);
+    group.start([group.size]).await.unwrap();
+}
+
+async fn ask_to_add_late_member(group: &Group) -> bool {
     let id = group.size;
-    let address = group.address(group.size);
-    group.machines.entry(id).or_insert_with(Machine::new);
-    group.start([id]).await.unwrap();
+    let address = group.address(id);
     let Some(leader) = group.leader() else { return false };
     let dial = SimDial { from: leader.log.member, net: group.net.clone() };
     let step = leader.member.add(id, &address, &mut dial.dial(id, &address)).await;

@@ -9,7 +9,6 @@ use rmq_consensus::doubt::Doubt;
 use rmq_consensus::local::LocalLog;
 use rmq_consensus::member::Member;
 use rmq_consensus::pair::WitnessAt;
-use rmq_consensus::types::timing::Timing;
 use tokio::time::sleep;
 
 use super::Fault::*;
@@ -80,7 +79,7 @@ impl History {
                 }
             }
             // Long enough for a leader that is alone to take a local witness.
-            (11..13, _) => sleep(group.heartbeat.max(Timing::default().heartbeat) * 50).await,
+            (11..13, _) => sleep(group.timing().response() * 4).await,
             // The threads of a real store would make its backup differ between runs.
             (13..16, _) if !group.has_real_stores || !group.nodes.contains_key(&member) => {
                 let backup = group.machines[&member].after(Crash::Kill, &mut group.random);
@@ -109,7 +108,7 @@ impl History {
         group.net.lock().cut.retain(|link| ![(0, 1), (1, 0)].contains(link));
         let noise = std::mem::take(&mut group.net.lock().noise);
         group.start([id]).await.unwrap();
-        sleep(group.heartbeat.max(Timing::default().heartbeat) * 30).await;
+        sleep(group.timing().failover()).await;
         group.net.lock().noise = noise;
     }
 

@@ -89,7 +89,7 @@ impl ShapedCluster {
         let port = self.harness.port("controller");
         let mode = format!(
             "enableControllerMode=true controllerAddr=127.0.0.1:{port} \
-             brokerHeartbeatInterval=200 groupDrainSeconds=0 groupHeartbeatMillis=150"
+             brokerHeartbeatInterval=200 groupDrainSeconds=0"
         );
         self.add_two(&mode);
         self.add_two(&mode);

@@ -106,7 +106,7 @@ impl PairCluster {
         let controllers = format!("{};{}", self.controller(0), self.controller(1));
         let mode = format!(
             "enableControllerMode=true controllerAddr={controllers} brokerElectionPriority={broker} \
-             brokerHeartbeatInterval=200 groupDrainSeconds=0 groupHeartbeatMillis=150"
+             brokerHeartbeatInterval=200 groupDrainSeconds=0"
         );
         self.start_plain(broker, &format!("{mode} {settings}"));
     }

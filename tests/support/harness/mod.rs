@@ -34,6 +34,7 @@ pub use self::{
 use super::connection::Peer;
 use super::node_process;
 use super::ports::free_port;
+use super::slots::ClusterSlot;
 
 pub struct Harness {
     nodes: BTreeMap<String, Arc<Node>>,
@@ -41,6 +42,7 @@ pub struct Harness {
     name_servers: Vec<String>,
     ports: Mutex<BTreeMap<String, u16>>,
     directory: TempDir,
+    _slot: ClusterSlot,
 }
 
 impl Harness {
@@ -65,6 +67,7 @@ impl Harness {
             name_servers: Vec::new(),
             ports: Mutex::default(),
             directory,
+            _slot: ClusterSlot::take(),
         };
         std::fs::create_dir(harness.stores()).unwrap();
         harness

@@ -16,6 +16,7 @@ use rmq_client::error::ClientError;
 use rmq_protocol::bodies::route::MASTER_ID;
 use rmq_protocol::headers::members::ChangeMembersHeader;
 use rmq_protocol::names::BrokerName;
+use rmq_protocol::request::responses::ResponseCode;
 
 /// Pause between two checks whether the change is complete.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -225,16 +226,16 @@ fn change(cli: &Cli, group: &str, changes: &[ChangeMembersHeader]) -> CommandRes
     cli.with_admin(async |admin| {
         let before = leader_state(&admin, &group).await?.members;
         for change in changes {
-            apply_change(cli, &admin, &group, change).await?;
+            let was_member = before.as_deref().is_some_and(|names| is_to_remove(change, names));
+            apply_change(cli, &admin, &group, change, was_member).await?;
         }
 
         // Name servers may still name a removed leader, which does not learn of its removal.
-        let is_removed =
-            |name: &str| changes.iter().any(|change| change.remove.as_deref() == Some(name));
+        let has_removed = |names: &str| changes.iter().any(|change| is_to_remove(change, names));
         let began = Instant::now();
         let (address, after) = loop {
             let LeaderState { address, members: after } = leader_state(&admin, &group).await?;
-            let is_current = after.as_ref().is_some_and(|names| !names.split(',').any(is_removed));
+            let is_current = after.as_deref().is_some_and(|names| !has_removed(names));
             if is_current || began.elapsed() > STALL_TIMEOUT {
                 break (address, after);
             }
@@ -246,12 +247,19 @@ fn change(cli: &Cli, group: &str, changes: &[ChangeMembersHeader]) -> CommandRes
     })
 }
 
-/// Makes one change, and shows how much a new member still has to copy.
+/// Whether `change` removes one of the members in `names`, which are separated by commas.
+fn is_to_remove(change: &ChangeMembersHeader, names: &str) -> bool {
+    names.split(',').any(|name| change.remove.as_deref() == Some(name))
+}
+
+/// Makes one change, and shows how much a new member still has to copy. `was_member` says whether the group
+/// had the member that is to be removed.
 async fn apply_change(
     cli: &Cli,
     admin: &Admin,
     group: &BrokerName,
     change: &ChangeMembersHeader,
+    was_member: bool,
 ) -> CommandResult {
     let mut bar: Option<(u64, Bar<'_>)> = None;
     let mut last_behind = None;
@@ -259,7 +267,17 @@ async fn apply_change(
     loop {
         // A change that takes long must be requested again until the leader reports that it is
         // done.
-        let response = admin.change_members(group, change).await?;
+        let response = match admin.change_members(group, change).await {
+            // A leader has completed an interrupted attempt, and knows no such member any more.
+            Err(error)
+                if was_member && error.response_code() == Some(ResponseCode::SystemError) =>
+            {
+                let members = leader_state(admin, group).await?.members;
+                let is_gone = members.is_some_and(|names| !is_to_remove(change, &names));
+                return if is_gone { Ok(()) } else { Err(error.into()) };
+            }
+            result => result?,
+        };
         if response.is_done {
             return Ok(());
         }

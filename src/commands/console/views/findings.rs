@@ -90,7 +90,7 @@ fn subject(finding: &Finding) -> (&'static str, &str) {
         },
         "no-broker" | "not-checked" | "certificate-expires" => ("", place),
         "member-gone" | "member-abstains" | "member-diverged" | "group-no-leader"
-        | "group-no-majority" => ("/brokers", place),
+        | "group-no-majority" | "member-slow-link" => ("/brokers", place),
         code if code.starts_with("namesrv-") => ("", place),
         code if ["group-", "queue-", "member-"].iter().any(|p| code.starts_with(p)) => {
             ("/groups", place)

@@ -282,7 +282,7 @@ config_keys! {
     "dLegerPeers" dleger_peers: Option<String> = None, None, Start, "Group: its members, such as n0-10.0.0.1:40911;n1-10.0.0.2:40911;n2-10.0.0.3:40911.";
     "dLegerSelfId" dleger_self_id: Option<String> = None, None, Start, "Group: the member that this broker is, such as n0.";
     "preferredLeaderId" preferred_leader_id: Option<String> = None, None, Live, "Group: the members that should lead if they are in sync, separated by `;`.";
-    "groupHeartbeatMillis" group_heartbeat_millis: i32 = 70, Milliseconds, Start, "Group: time between signs of life of the leader, kept within 10 and 5000. After about ten are missed, another member takes over. Raise it on hosts that stall (rmq only).";
+    "groupHeartbeatMillis" group_heartbeat_millis: i32 = 70, Milliseconds, Start, "Group: time between heartbeats of the leader, kept within 10 and 5000. A frozen leader is replaced after 2.5 s, or after ten heartbeats if they take longer (rmq only).";
     "groupAddress" group_address: Option<String> = None, None, Start, "Group: HOST:PORT that clients get as the address of the master. It must lead to groupListenPort of any member (rmq only).";
     "groupListenPort" group_listen_port: i32 = 0, Port, Start, "Group: the port behind groupAddress; 0 without one (rmq only).";
     "groupDrainSeconds" group_drain_seconds: i32 = 35, Seconds, Live, "Group: longest time after its leadership for which a stopping member serves the clients that still use its own address (rmq only).";

@@ -144,7 +144,7 @@ pub fn check_pull(
         if let Some(unexplained) = unexplained {
             tracing::warn!(group = %header.consumer_group, topic = %header.topic,
                 queue = %header.queue_id, asked = %header.queue_offset, end = %unexplained.shared_end,
-                "a consumer has read messages that the log has lost, and is taken back");
+                "a consumer is taken back: it has read on a slave, or has read messages that the log has lost");
             offsets.shortening.record_consumer_ahead(&header.topic);
             if broadcasts(broker, header) {
                 return Some(Redirect::Continue(unexplained.shared_end));

@@ -23,9 +23,10 @@ use tokio::time::Instant;
 
 use super::Member;
 use crate::doubt::{Doubt, Progress};
+use crate::network::dead_leader::end_lease;
 use crate::pair::{is_witness, local_witness};
 use crate::raft_log::RaftLog;
-use crate::types::{LogId, MemberId};
+use crate::types::{LogId, MemberId, Vote};
 use rmq_util::tasks::join_all;
 
 /// Pause between two rounds of requests.
@@ -142,6 +143,7 @@ impl Member {
     /// Polls the other servers until the inquiry is over.
     pub(crate) async fn inquire(&self) {
         let term_at_start = self.saved_term();
+        let vote_at_start = self.storage.raft_log.lock().vote();
         let mut latest: BTreeMap<MemberId, Progress> = BTreeMap::new();
         let mut goal = None;
         let mut rounds = 0;
@@ -180,7 +182,29 @@ impl Member {
             self.inquiry.advance_to(phase);
             self.save_required_entry();
             self.update_elections();
+            if let Some(vote) = vote_at_start {
+                self.elect_after_restart(vote, &responses).await;
+            }
             tokio::time::sleep(PAUSE).await;
+        }
+    }
+
+    /// Spares a group that has restarted the timeouts for a frozen leader. The former leader stands again,
+    /// and the others stop waiting for it as soon as it says that it does not lead. `vote` is the vote with
+    /// which this member has started.
+    async fn elect_after_restart(&self, vote: Vote, responses: &[Progress]) {
+        let is_unchanged = self.storage.raft_log.lock().vote() == Some(vote);
+        if !vote.committed || !is_unchanged || responses.iter().any(|response| response.leads) {
+            return;
+        }
+        let former_leader = vote.leader_id.voted_for;
+        if responses.iter().any(|response| response.member == former_leader) {
+            end_lease(&self.raft, vote).await;
+        } else if former_leader == self.storage.member
+            && self.may_stand.load(Ordering::Relaxed)
+            && let Err(error) = self.raft.trigger().elect(true).await
+        {
+            tracing::warn!(%error, "no election");
         }
     }
 

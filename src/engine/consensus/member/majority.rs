@@ -10,21 +10,15 @@ use tokio::time::Instant;
 
 use super::Member;
 
-/// Age of the last responses of a majority after which the others may have elected another leader.
-const MAJORITY_AGE: Duration = Duration::from_millis(800);
-/// Age of these responses at which a leader gives up. It covers a stall of 2 s, and the heartbeats before
-/// and after the stall.
-pub const LONGEST_STALL: Duration = Duration::from_millis(2500);
-
 impl Member {
-    /// Whether this member leads and a majority has answered lately.
+    /// Whether this member leads and a majority has responded so lately that it votes for nobody else.
     pub fn has_majority(&self) -> bool {
-        self.majority_age().is_some_and(|age| age < self.timing.scaled(MAJORITY_AGE))
+        self.majority_age().is_some_and(|age| age < self.timing.lease())
     }
 
-    /// Whether this member leads, and a majority answers or has only been silent for a short stall.
+    /// Whether this member leads, and a majority has not been silent for as long as a failover takes.
     pub fn expects_majority(&self) -> bool {
-        self.majority_age().is_some_and(|age| age < self.timing.scaled(LONGEST_STALL))
+        self.majority_age().is_some_and(|age| age < self.timing.failover())
     }
 
     /// The time since a majority has responded in this term. `None` unless this member leads.

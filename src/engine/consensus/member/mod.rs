@@ -1,5 +1,6 @@
 //! A member of a group: starts and stops the Raft library.
 
+mod changes;
 mod divergence;
 mod inquiry;
 mod majority;
@@ -26,7 +27,6 @@ use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::task::JoinSet;
 
 use self::inquiry::Inquiry;
-pub use self::majority::LONGEST_STALL;
 pub(super) use self::requests::STORE_IS_COPY;
 use super::doubt::{Doubt, Progress};
 use super::local::{Scope, Work};
@@ -34,8 +34,8 @@ use super::machine::{LogStart, Machine};
 use super::network::addresses::{Addresses, Locating, progress_of};
 use super::network::dead_leader::Watcher;
 use super::network::disputes::Disputes;
-use super::network::probes;
-use super::network::{Network, STORE_TIMEOUT, WithWitnesses};
+use super::network::probes::{self, RoundTrips};
+use super::network::{Network, STORE_TIMEOUT};
 use super::pair::copies::{AloneRules, CopyTracker};
 use super::peers::Dial;
 use super::raft_log::Complete;
@@ -47,8 +47,6 @@ use rmq_util::tasks::{boxed, spawn};
 
 /// Longest time that the removal of old entries waits until the settings are committed.
 const CONFIRMATION: Duration = Duration::from_secs(3);
-/// Timeout of a request for the progress of another member.
-const PROGRESS_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Why a member that has no leader does not stand for election.
 const LACKS_KNOWN_ENTRIES: &str = "it lacks entries that another server knows of; it was down, or may have been restored from a backup";
@@ -72,7 +70,10 @@ pub struct Member {
     pub lost: Mutex<BTreeSet<MemberId>>,
     /// The latest planned change of the leader: the term that it ends, and when it began (`members.rs`).
     pub(super) transfer: Mutex<Option<(u64, tokio::time::Instant)>>,
+    /// Held during a change of the members (`changes.rs`).
+    changing: tokio::sync::Mutex<()>,
     pub timing: Timing,
+    round_trips: Arc<RoundTrips>,
     pub(super) addresses: Arc<Addresses>,
     pub(super) copies: Arc<CopyTracker>,
     /// Whether an operator lets the group continue with the entries of the running members.
@@ -116,14 +117,21 @@ impl Member {
         }
         let dial = Locating { dial, addresses: addresses.clone() };
         let copies = Arc::new(CopyTracker::new(storage.clone(), timing));
-        let network = Network { dial: dial.clone(), storage: storage.clone() };
         let disputes = Arc::<Disputes>::default();
-        let network = WithWitnesses { network, copies: copies.clone(), disputes: disputes.clone() };
+        let network = Network {
+            dial: dial.clone(),
+            storage: storage.clone(),
+            copies: copies.clone(),
+            disputes: disputes.clone(),
+            timing,
+        };
         let raft = Raft::new(storage.member, config, network, log, machine).await;
         let raft = raft.map_err(io::Error::other)?;
 
-        spawn(probes::run(raft.server_metrics(), dial.clone(), timing.scaled(STORE_TIMEOUT)));
-        let fetch_progress = progress_fetcher(dial.clone(), timing.scaled(PROGRESS_TIMEOUT));
+        let round_trips = Arc::<RoundTrips>::default();
+        let probe_timeout = timing.scaled(STORE_TIMEOUT);
+        spawn(probes::run(raft.server_metrics(), dial.clone(), probe_timeout, round_trips.clone()));
+        let fetch_progress = progress_fetcher(dial.clone(), timing.response());
         let may_stand = Arc::<AtomicBool>::default();
         let mut watcher = JoinSet::new();
         watcher.spawn(boxed(
@@ -139,7 +147,9 @@ impl Member {
             fetch_progress,
             lost: Mutex::default(),
             transfer: Mutex::default(),
+            changing: tokio::sync::Mutex::default(),
             timing,
+            round_trips,
             addresses,
             copies,
             accepts_loss: false.into(),
@@ -207,6 +217,11 @@ impl Member {
             loss => loss,
         };
         self.failure().or(reason.map(str::to_owned))
+    }
+
+    /// The members and witnesses that are too far away for the time limits, each with its round trip.
+    pub fn slow_links(&self) -> BTreeMap<MemberId, Duration> {
+        self.round_trips.longer_than(self.timing.longest_round_trip())
     }
 
     /// Lets the group continue with the entries of its running members, without waiting for `lost`. If this
@@ -356,12 +371,13 @@ impl Member {
     /// Flushes the Raft log, without waiting for the disk.
     pub fn flush_raft_log(&self) {
         let raft_log = self.storage.raft_log.lock();
-        let Some(file) = raft_log.unflushed_file(self.storage.flush_mode(&raft_log)) else {
+        let Some(flush) = raft_log.begin_periodic_flush(self.storage.flush_mode(&raft_log)) else {
             return;
         };
         drop(raft_log);
+        let storage = self.storage.clone();
         self.storage.flusher.run(Box::new(move || {
-            if let Err(error) = file.sync_data() {
+            if let Err(error) = flush.run(&storage.raft_log) {
                 tracing::warn!(%error, "the journal is not flushed");
             }
         }));
@@ -458,7 +474,7 @@ fn raft_config(timing: Timing) -> io::Result<Config> {
     let config = Config {
         cluster_name: "rmq".to_owned(),
         heartbeat_interval: ms(timing.heartbeat),
-        election_timeout_min: ms(timing.patience),
+        election_timeout_min: ms(timing.response()),
         election_timeout_max: ms(timing.lease()),
         install_snapshot_timeout: ms(timing.scaled(STORE_TIMEOUT)),
         // `Member::clean` requests a snapshot after commit log files were deleted. All entries in

@@ -2,9 +2,8 @@
 //!
 //! A follower whose connection to the leader closes, and whose next one is refused, stops honouring the
 //! lease of that leader and asks for pre-votes. Another member grants a pre-vote only after it has been
-//! refused too,
-//! so a cut link deposes nobody. A leader that is frozen or busy keeps its connections, and is left to
-//! the election timeout. Terms, votes and logs are checked as in any election.
+//! refused too, so a cut link deposes nobody. A leader that is frozen or busy keeps its connections, and is
+//! left to the election timeout. Terms, votes and logs are checked as in any election.
 
 use std::io;
 use std::sync::Arc;
@@ -21,12 +20,10 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::machine::Machine;
 use crate::pair::is_witness;
 use crate::peers::{Dial, Peer};
-use crate::types::Types;
 use crate::types::timing::Timing;
+use crate::types::{Types, Vote};
 use rmq_util::addresses::connecting::connect;
 
-/// How often each follower asks. The first request can come before the others have noticed.
-const ROUNDS: u32 = 3;
 /// Windows repeats a refused attempt for 2 s before it reports the refusal.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(if cfg!(windows) { 3000 } else { 500 });
 /// The pause after a connection attempt that has failed.
@@ -81,9 +78,7 @@ impl<D: Dial> Watcher<D> {
         self.dial.dial(leader, &members.get_node(&leader)?.addr).until_dead().await;
         tracing::warn!(leader, "the leader has closed its connection, and refuses a new one");
 
-        // The library ends a lease only for a change of leader. This one names no successor.
-        let ending = TransferLeaderRequest::new(now.vote, leader, None);
-        self.raft.handle_transfer_leader(ending).await.ok()?.ok()?;
+        end_lease(&self.raft, now.vote).await;
 
         // The followers take turns, so that they do not split the votes.
         let followers =
@@ -91,15 +86,31 @@ impl<D: Dial> Watcher<D> {
         let earlier = followers.iter().position(|id| *id == now.id)? as u32;
         let slot = self.timing.heartbeat / 3;
         sleep(slot / 4 + slot * earlier).await;
-        for _ in 0..ROUNDS {
-            if self.may_stand.load(Ordering::Relaxed) {
-                // `true` asks for pre-votes first, so a leader that others still reach stays.
-                self.raft.trigger().elect(true).await.ok()?;
+
+        // A request can come before the others have noticed. Rounds get rarer, so that a busy member has
+        // the time to respond, and end when the election timeout takes over.
+        let mut pause = slot * followers.len() as u32;
+        while pause < self.timing.response() {
+            for _ in 0..2 {
+                if self.may_stand.load(Ordering::Relaxed) {
+                    // `true` asks for pre-votes first, so a leader that others still reach stays.
+                    self.raft.trigger().elect(true).await.ok()?;
+                }
+                sleep(pause).await;
             }
-            sleep(slot * followers.len() as u32).await;
+            pause *= 2;
         }
         Some(())
     }
+}
+
+/// Lets this member vote and stand at once, because the leader with this `vote` is gone. The next heartbeat
+/// renews the lease if that was a mistake.
+pub(crate) async fn end_lease(raft: &Raft<Types, Machine>, vote: Vote) {
+    // The library ends a lease only for a change of leader. This one names no successor.
+    let ending = TransferLeaderRequest::new(vote, vote.leader_id.voted_for, None);
+    let result = raft.handle_transfer_leader(ending).await;
+    tracing::debug!(?result, %vote, "the lease of the leader ends");
 }
 
 /// [`Peer::until_dead`] for a member at a TCP address. Nothing is sent on the connection.

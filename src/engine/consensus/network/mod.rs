@@ -1,6 +1,7 @@
 //! Connects the transport between the members ([`Dial`] and [`Peer`]) with the Raft library.
 
 pub(super) mod addresses;
+mod ask_first;
 pub mod dead_leader;
 pub(super) mod disputes;
 mod overlap;
@@ -26,6 +27,7 @@ use openraft::raft::{
 use openraft::{BasicNode, OptionalSend};
 use tokio::time::Instant;
 
+use self::ask_first::AskFirst;
 use self::disputes::Disputes;
 use self::pace::Paced;
 use super::copying::copy_within;
@@ -50,22 +52,26 @@ const SPARE_LAG: i64 = 256 << 10;
 pub(super) const STORE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Connects [`Dial`] with the Raft library.
-pub struct Network<D> {
+pub(super) struct Network<D> {
     /// Creates the connections.
     pub dial: D,
     /// Raft log and commit log of this member, from which entries are sent.
     pub storage: Arc<Storage>,
+    pub copies: Arc<CopyTracker>,
+    pub disputes: Arc<Disputes>,
+    pub timing: Timing,
 }
 
 /// Connects [`Peer`] with the Raft library.
-pub struct Link<P> {
+pub(super) struct Link<P> {
     target: MemberId,
     /// Records the responses of a copy, and decides which entries are reported to a witness.
-    copies: Option<Arc<CopyTracker>>,
+    copies: Arc<CopyTracker>,
     disputes: Arc<Disputes>,
     /// Up to this entry, the member has shown that it has the pieces of this log (`overlap.rs`).
     compared: Option<LogId>,
-    paced: Paced<P>,
+    paced: Paced<AskFirst<P>>,
+    timing: Timing,
     storage: Arc<Storage>,
     last_commit: Option<SentCommit>,
 }
@@ -82,32 +88,16 @@ impl<D: Dial> RaftNetworkFactory<Types> for Network<D> {
 
     async fn new_client(&mut self, target: MemberId, node: &BasicNode) -> Self::Network {
         let peer = self.dial.dial(target, &node.addr);
-        let storage = self.storage.clone();
         Link {
             target,
-            copies: None,
-            disputes: Arc::default(),
+            copies: self.copies.clone(),
+            disputes: self.disputes.clone(),
             compared: None,
-            paced: Paced::new(peer),
-            storage,
+            paced: Paced::new(AskFirst::new(peer)),
+            timing: self.timing,
+            storage: self.storage.clone(),
             last_commit: None,
         }
-    }
-}
-
-/// A [`Network`] whose members can be witnesses.
-pub(super) struct WithWitnesses<D> {
-    pub network: Network<D>,
-    pub copies: Arc<CopyTracker>,
-    pub disputes: Arc<Disputes>,
-}
-
-impl<D: Dial> RaftNetworkFactory<Types> for WithWitnesses<D> {
-    type Network = Link<D::Peer>;
-
-    async fn new_client(&mut self, target: MemberId, node: &BasicNode) -> Self::Network {
-        let link = self.network.new_client(target, node).await;
-        Link { copies: Some(self.copies.clone()), disputes: self.disputes.clone(), ..link }
     }
 }
 
@@ -128,14 +118,10 @@ impl<P: Peer> Link<P> {
         accepted(self.paced.peer.call(request, timeout).await)
     }
 
-    async fn append(
-        &mut self,
-        mut rpc: AppendEntriesRequest<Types>,
-        option: RPCOption,
-    ) -> Result<AppendResponse> {
-        if let Some(copies) = self.copies_if_witness() {
-            let peer = &mut self.paced.peer;
-            return to_witness::report(&copies, self.target, peer, rpc, option.hard_ttl()).await;
+    /// Ignores the library's timeout of one heartbeat, which is too little for a slow link or disk.
+    async fn append(&mut self, mut rpc: AppendEntriesRequest<Types>) -> Result<AppendResponse> {
+        if is_witness(self.target) {
+            return self.report_to_witness(rpc).await;
         }
 
         // A slow link gets fewer entries. `PartialSuccess` then makes the library send the rest.
@@ -153,12 +139,11 @@ impl<P: Peer> Link<P> {
         }
 
         let end = last.or(rpc.prev_log_id);
-        let sent = self.copies.as_ref().map(|copies| copies.sending(self.target, rpc.vote, end));
+        let sent = self.copies.sending(self.target, rpc.vote, end);
         let response = match last {
-            None => self.paced.peer.call(Request::Append(rpc), option.hard_ttl()).await,
+            None => self.paced.peer.call(Request::Append(rpc), self.timing.response()).await,
             Some(last) => {
-                // The library allows one heartbeat, which is too little for a slow disk.
-                let timeout = Timing::of_heartbeat(option.hard_ttl()).scaled(STORE_TIMEOUT);
+                let timeout = self.timing.scaled(STORE_TIMEOUT);
                 let response = self.send_entries(rpc, last, timeout).await;
                 // The member may have refused a piece that is damaged in this log, which must then
                 // be repaired.
@@ -170,9 +155,7 @@ impl<P: Peer> Link<P> {
         };
 
         self.disputes.record_response(self.target, &response);
-        if let Some((copies, sent)) = self.copies.as_ref().zip(sent) {
-            copies.record_response(&sent, &response);
-        }
+        self.copies.record_response(&sent, &response);
 
         match accepted(response)? {
             Response::Append(response) if response.is_success() && count < wanted => {
@@ -212,10 +195,6 @@ impl<P: Peer> Link<P> {
         }
         Ok(response)
     }
-
-    fn copies_if_witness(&self) -> Option<Arc<CopyTracker>> {
-        if is_witness(self.target) { self.copies.clone() } else { None }
-    }
 }
 
 fn accepted(result: io::Result<Response>) -> Result<Response> {
@@ -240,11 +219,11 @@ impl<P: Peer> RaftNetworkV2<Types> for Link<P> {
     async fn append_entries(
         &mut self,
         rpc: AppendEntriesRequest<Types>,
-        option: RPCOption,
+        _: RPCOption,
     ) -> Result<AppendResult<Types>> {
         let previous = rpc.prev_log_id;
         let end = rpc.entries.last().map(RaftEntry::log_id).or(previous);
-        let response = self.append(rpc, option).await?;
+        let response = self.append(rpc).await?;
         response.into_result(previous, end).map_err(|error| unreachable(&error))
     }
 
@@ -298,13 +277,11 @@ impl<P: Peer> RaftNetworkV2<Types> for Link<P> {
         let timeout = option.hard_ttl();
         let sending = async {
             // A witness stores no messages, so it only records the last entry of the snapshot.
-            if let Some(copies) = self.copies_if_witness() {
+            if is_witness(self.target) {
                 let prev_log_id = snapshot.meta.last_log_id;
                 let entries = Vec::new();
                 let rpc = AppendEntriesRequest { vote, prev_log_id, entries, leader_commit: None };
-                let peer = &mut self.paced.peer;
-                let reported = to_witness::report(&copies, self.target, peer, rpc, timeout).await;
-                return match reported.map_err(io::Error::other)? {
+                return match self.report_to_witness(rpc).await.map_err(io::Error::other)? {
                     AppendResponse::HigherVote(vote) => Ok(SnapshotResponse { vote }),
                     _ => Ok(SnapshotResponse { vote }),
                 };

@@ -22,8 +22,8 @@ use crate::types::{LogId, MemberId, Vote};
 
 /// Default for the time that sends wait for a copy that is silent or slow.
 const LONGEST_WAIT: Duration = Duration::from_secs(1);
-/// Heartbeats within which a copy must answer a new leader. Its predecessor has been silent for long.
-const FIRST_RESPONSE: u32 = 3;
+/// Time within which a copy must answer a new leader. Its predecessor has been silent for long.
+const FIRST_RESPONSE: Duration = Duration::from_millis(500);
 /// Number of refused or failed requests in a row after which nobody waits for a copy.
 const MAX_FAILURES: u8 = 2;
 /// Pause between two reports to the witness while the other copy keeps up.
@@ -149,7 +149,7 @@ impl CopyTracker {
             confirmed: None,
             is_away: false,
             present_at: Instant::now(),
-            silent_at: Instant::now() + self.timing.heartbeat * FIRST_RESPONSE,
+            silent_at: Instant::now() + self.timing.scaled(FIRST_RESPONSE),
             failures: 0,
             rejections: 0,
             unconfirmed: None,
@@ -204,7 +204,7 @@ impl CopyTracker {
                 copy.confirmed = None;
                 copy.rejections += 1;
             }
-            // A busy machine misses the short timeout of a heartbeat.
+            // `silent_at` decides how long a silent copy is waited for.
             Err(error) if error.kind() == io::ErrorKind::TimedOut => {}
             Ok(_) | Err(_) => {
                 copy.failures = copy.failures.saturating_add(1);
@@ -356,7 +356,12 @@ impl CopyTracker {
     pub(crate) async fn watch(&self) -> Infallible {
         let mut was_alone = false;
         loop {
-            tokio::time::sleep(self.timing.heartbeat).await;
+            let due = Instant::now() + self.timing.heartbeat;
+            tokio::time::sleep_until(due).await;
+            if due.elapsed() > self.timing.heartbeat {
+                self.term.lock().postpone(due.elapsed());
+            }
+
             let raft_log = self.storage.raft_log.lock();
             let vote = raft_log.vote();
             let last = raft_log.last();
@@ -410,6 +415,20 @@ impl CopyTracker {
 }
 
 impl TermState {
+    /// Discounts a stall of this process, during which it could not read any response.
+    fn postpone(&mut self, stall: Duration) {
+        let now = Instant::now();
+        for copy in self.copies.values_mut() {
+            copy.silent_at += stall;
+            if let Some(unconfirmed) = &mut copy.unconfirmed {
+                unconfirmed.since = now.min(unconfirmed.since + stall);
+            }
+        }
+        for witness in self.witnesses.values_mut() {
+            witness.silent_since = now.min(witness.silent_since + stall);
+        }
+    }
+
     fn witness(&mut self, id: MemberId) -> &mut KnownWitness {
         let now = Instant::now();
         let new = KnownWitness {

@@ -127,8 +127,7 @@ impl Member {
     ) -> io::Result<()> {
         let stored = self.raft.server_metrics().borrow_watched().membership_config.clone();
         let [voters] = &stored.membership().get_joint_config()[..] else {
-            // An earlier leader has begun a change. Any change of the voters completes it.
-            return self.change(ChangeMembers::AddVoterIds(BTreeSet::new())).await;
+            return self.settle_members().await;
         };
 
         let mut copies: BTreeSet<MemberId> =

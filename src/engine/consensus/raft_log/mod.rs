@@ -15,6 +15,7 @@
 //!   follow a new one after a power cut.
 
 mod comparison;
+mod flushing;
 mod identity;
 mod mark;
 mod opening;
@@ -26,11 +27,11 @@ use std::io::{self, IoSlice};
 use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use openraft::EntryPayload;
 use openraft::entry::RaftEntry;
 
+use self::flushing::Flushed;
 pub use self::identity::PairIdentity;
 use self::mark::{DoubleMark, Mark};
 use self::record::{Kind, RECORD_LEN, Record};
@@ -71,8 +72,7 @@ pub struct RaftLog {
     pub(super) committed: Option<LogId>,
     /// Whether an entry with all settings was applied since the last snapshot, perhaps only in memory.
     pub(super) has_all_settings: bool,
-    /// After a failed flush, the system does not write the same pages again unless they change.
-    must_rewrite: AtomicBool,
+    flushed: Flushed,
 }
 
 impl RaftLog {
@@ -82,6 +82,7 @@ impl RaftLog {
             let membership = StoredMembership::new(Some(entry.log_id()), membership.clone());
             self.memberships.push(membership);
         }
+        self.flushed.lower_to(record.id.index);
         self.last = Some(record.id);
         self.log_end = record.end;
         self.newest.push_back(record);
@@ -348,7 +349,7 @@ impl RaftLog {
 
     /// Records, without a flush, that this member is about to confirm the entries up to `last` to others.
     pub(super) fn confirm(&mut self, last: Option<LogId>) -> io::Result<()> {
-        if self.must_rewrite.load(Ordering::Relaxed) {
+        if self.flushed.has_failed() {
             self.flush()?;
         }
         // Another leader may have removed the entry during its flush.
@@ -516,11 +517,6 @@ impl RaftLog {
         self.file_of(self.last?.index).cloned()
     }
 
-    /// The file that is not flushed with each entry.
-    pub(super) fn unflushed_file(&self, flush: FlushMode) -> Option<Arc<dyn DiskFile>> {
-        if flush == FlushMode::Sync { Some(self.confirmed.file.clone()) } else { self.last_file() }
-    }
-
     /// Removes all entries after `last`, durably.
     pub fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
         let next = last.map_or(0, |last| last.index + 1).max(self.first_index());
@@ -630,42 +626,6 @@ impl RaftLog {
     ) -> io::Result<Option<LogId>> {
         let deleted = self.last_before(start)?.map(|(last, _)| last);
         Ok(deleted.min(applied).filter(|last| Some(*last) > self.removed()))
-    }
-
-    /// Flushes all entries to disk.
-    pub fn flush(&self) -> io::Result<()> {
-        let Some(file) = self.last_file() else { return Ok(()) };
-        if self.must_rewrite.load(Ordering::Relaxed) {
-            self.rewrite_unconfirmed(&*file)?;
-        }
-        self.sync(&*file)?;
-        self.must_rewrite.store(false, Ordering::Relaxed);
-        Ok(())
-    }
-
-    fn sync(&self, file: &dyn DiskFile) -> io::Result<()> {
-        file.sync_data().inspect_err(|_| self.record_failed_flush())
-    }
-
-    pub(super) fn record_failed_flush(&self) {
-        self.must_rewrite.store(true, Ordering::Relaxed);
-    }
-
-    /// Writes the unconfirmed entries of the last file again. Earlier files were flushed before it began.
-    fn rewrite_unconfirmed(&self, file: &dyn DiskFile) -> io::Result<()> {
-        let in_file = self.next_index().saturating_sub(1) % self.per_file + 1;
-        let newest = self.newest.iter().rev().take(usize::try_from(in_file).unwrap_or(usize::MAX));
-        for record in newest.take_while(|record| Some(record.id) > self.confirmed.id()) {
-            let at = record.id.index % self.per_file * RECORD_LEN as u64;
-            file.write_at(&mut [IoSlice::new(&record.encode())], at)?;
-            if record.kind == Kind::Content {
-                let mut content = vec![0; record.len as usize];
-                let at = record.content_end - u64::from(record.len);
-                file.read_at(&mut content, at)?;
-                file.write_at(&mut [IoSlice::new(&content)], at)?;
-            }
-        }
-        Ok(())
     }
 }
 

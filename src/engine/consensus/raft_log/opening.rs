@@ -8,6 +8,7 @@ use std::io::{self, IoSlice};
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use super::flushing::Flushed;
 use super::mark::{DoubleMark, Mark};
 use super::record::{RECORD_LEN, Record};
 use super::state::{Complete, FORMAT, RaftLogState, StateFiles};
@@ -49,8 +50,7 @@ impl RaftLog {
             newest: VecDeque::new(),
             committed: None,
             has_all_settings: false,
-            // The last process may have ended because of a failed flush.
-            must_rewrite: true.into(),
+            flushed: Flushed::unknown(),
             disk,
             dir,
             per_file,
@@ -61,6 +61,7 @@ impl RaftLog {
 
         // A loss is saved before `keep_up_to` zeroes the damaged records.
         let damage = raft_log.load()?;
+        raft_log.flushed.begin_after(raft_log.confirmed.id());
         if is_state_lost {
             raft_log.lose_vote("both copies of state.json are damaged or missing")?;
         } else if let Some(damage) = damage {
@@ -197,6 +198,11 @@ impl RaftLog {
             }
             _ => Ok(()),
         }
+    }
+
+    /// The member that the store belongs to. A store without one gets `member`, with the next save.
+    pub fn owner_or(&mut self, member: MemberId) -> MemberId {
+        *self.state.member.get_or_insert(member)
     }
 
     /// Whether this member may have voted in later terms than it knows.

@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use super::identity::PairIdentity;
 use crate::format;
-use crate::types::{LogId, StoredMembership, Vote};
+use crate::types::{LogId, MemberId, StoredMembership, Vote};
 use rmq_protocol::names::PhysicalOffset;
 use rmq_store::Disk;
 use rmq_store::durable_file::{DurableFile, FileContent};
@@ -54,6 +54,9 @@ pub(super) struct RaftLogState {
     pub latest_membership: StoredMembership,
     /// Differs between the files of this member and copies of them.
     pub identity: Option<u64>,
+    /// The member whose votes these are, in a group with `dLegerPeers`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub member: Option<MemberId>,
     /// Only in controller mode.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pair: Option<PairIdentity>,

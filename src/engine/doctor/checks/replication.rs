@@ -16,6 +16,8 @@ use rmq_protocol::names::BrokerName;
 const TOO_FAR_BEHIND: i64 = 256 << 20;
 
 const SEE_STOPPED: &str = "The slave cannot catch up: follow `rmq explain slave-stopped`";
+const CHECK_LINKS: &str = "Wait 5 s for the election. If the finding stays, check that the members reach each other at their ports in dLegerPeers, or at haListenPort in a pair, and start the missing members";
+const COMPLETE_CHANGE: &str = "Start the missing members. The next leader completes the change";
 const RECOVER_DIVERGED: &str = "Run `rmq cluster recover <BROKER>`. The group then lacks the acknowledged messages that only the store of the diverged member has";
 
 /// Finds the slaves whose commit log ends before that of their master.
@@ -156,6 +158,30 @@ pub(crate) fn members_abstain(facts: &ClusterFacts) -> Vec<Hit> {
     abstaining.collect()
 }
 
+pub(crate) fn slow_links(facts: &ClusterFacts) -> Vec<Hit> {
+    // The slowest link of each failover group, which both of its ends report.
+    let mut slowest: BTreeMap<&BrokerName, (u64, String, String)> = BTreeMap::new();
+    for (broker, report) in facts.reports() {
+        let Some(place) = group_place(&report.figures.0) else { continue };
+        let Ok(health) = HealthReport::from_runtime_info(&report.figures.0) else { continue };
+        for (other, ms) in health.slow_links {
+            let link = slowest.entry(&broker.at.name).or_default();
+            if ms > link.0 {
+                *link = (ms, place.member.clone(), other);
+            }
+        }
+    }
+
+    let mut hits = Vec::new();
+    for (name, (ms, member, other)) in slowest {
+        let has_leader = facts.masters().any(|(master, _)| master.at.name == *name);
+        let severity = if has_leader { Severity::Warning } else { Severity::Error };
+        let found = format!("a round trip from {member} to {other} takes {ms} ms");
+        hits.push(Hit::new(severity, name, found).with("BROKER", name).with("MILLIS", ms));
+    }
+    hits
+}
+
 pub(crate) fn members_diverged(facts: &ClusterFacts) -> Vec<Hit> {
     let mut names = Vec::from_iter(facts.reports().map(|(broker, _)| &broker.at.name));
     names.dedup();
@@ -277,6 +303,10 @@ pub(crate) fn no_majority(facts: &ClusterFacts) -> Vec<Hit> {
 struct Responders {
     members: BTreeSet<String>,
     group_size: usize,
+    /// Number of responding members that take part in an election.
+    voting: usize,
+    /// The voters before a change of the members that is open.
+    former_voters: Vec<String>,
 }
 
 /// Finds the failover groups without a responding leader. `has_majority` selects the groups in which a
@@ -288,6 +318,12 @@ fn leaderless(facts: &ClusterFacts, has_majority: bool) -> Vec<Hit> {
             let responders = groups.entry(&broker.at.name).or_default();
             responders.members.insert(place.member);
             responders.group_size = responders.group_size.max(place.members.len());
+            if let Ok(health) = HealthReport::from_runtime_info(&report.figures.0) {
+                responders.voting += usize::from(health.abstention.is_none());
+                if !health.former_voters.is_empty() {
+                    responders.former_voters = health.former_voters;
+                }
+            }
         }
     }
     for (leader, _) in facts.masters() {
@@ -298,19 +334,38 @@ fn leaderless(facts: &ClusterFacts, has_majority: bool) -> Vec<Hit> {
     let pairs = Vec::from_iter(pairs.map(|(broker, _)| &broker.at.name));
 
     let mut hits = Vec::new();
-    for (name, Responders { members, group_size }) in groups {
+    for (name, Responders { members, group_size, voting, former_voters }) in groups {
         // In controller mode, one member is enough for a recovery.
         let has_enough = pairs.contains(&name) || members.len() > group_size / 2;
         if has_enough != has_majority {
             continue;
         }
 
-        let found =
+        let mut found =
             format!("{} of {group_size} members answer, and none of them leads", members.len());
+        let former_alive = former_voters.iter().filter(|voter| members.contains(*voter)).count();
+        let lacks_former_majority = !pairs.contains(&name)
+            && !former_voters.is_empty()
+            && former_alive <= former_voters.len() / 2;
+        if lacks_former_majority {
+            let former = former_voters.join(", ");
+            found =
+                format!("a change of the members is open, and needs a majority of {former} too");
+        }
+
+        // The usual fix ends with a recovery, which can lose messages.
+        let other_fix = if !has_majority {
+            None
+        } else if !diverged_members(facts, name).is_empty() {
+            Some(RECOVER_DIVERGED)
+        } else if lacks_former_majority {
+            Some(COMPLETE_CHANGE)
+        } else {
+            (voting > group_size / 2).then_some(CHECK_LINKS)
+        };
         let mut hit = Hit::new(Severity::Error, name, found).with("BROKER", name);
-        // The usual fix is to start the missing members, but a diverged member does not start.
-        if has_majority && !diverged_members(facts, name).is_empty() {
-            hit = hit.with_fix(RECOVER_DIVERGED);
+        if let Some(fix) = other_fix {
+            hit = hit.with_fix(fix);
         }
         hits.push(hit);
     }

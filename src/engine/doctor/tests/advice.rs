@@ -112,3 +112,14 @@ fn two_leaders_of_a_pair_are_neither_renamed_nor_removed() {
     assert_eq!(codes(&facts), ["broker-name-shared"]);
     assert!(fix_of(&facts, "broker-name-shared").contains("Delete no store"));
 }
+
+#[test]
+fn a_slow_link_is_named_with_the_heartbeat_that_suits_it() {
+    let mut facts = pair();
+    set_statistic(&mut facts, 0, "groupSlowLinks", "n1:800");
+    set_statistic(&mut facts, 1, "groupSlowLinks", "n0:900,the witness:400");
+    assert_eq!(found(&facts), [("member-slow-link", Warning, "a".to_owned())]);
+    assert!(
+        fix_of(&facts, "member-slow-link").contains("groupHeartbeatMillis=900 on all members of a")
+    );
+}

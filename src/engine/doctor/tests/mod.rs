@@ -348,7 +348,19 @@ fn a_group_without_a_leader() {
     };
     let [waiting] = &of_groups(&facts)[..] else { panic!("one finding") };
     assert_eq!(waiting.code, "group-no-leader");
-    assert!(waiting.fix.contains("`rmq cluster recover a`"), "{waiting:?}");
+    assert!(waiting.fix.contains("check that the members reach each other"), "{waiting:?}");
+    assert!(!waiting.fix.contains("recover"), "{waiting:?}");
+
+    // After a power cut, the running members wait for the missing one.
+    set_statistic(&mut facts, 1, "groupAbstains", "it is new, or may have lost entries");
+    assert!(of_groups(&facts)[0].fix.contains("`rmq cluster recover a`"));
+
+    set_statistic(&mut facts, 1, "groupFormerVoters", "n0,n1");
+    let open = of_groups(&facts).remove(0);
+    assert_eq!(open.found, "a change of the members is open, and needs a majority of n0, n1 too");
+    assert!(!open.fix.contains("recover"), "{open:?}");
+    set_statistic(&mut facts, 1, "groupFormerVoters", "n1");
+
     facts.brokers.pop();
     let [lost] = &of_groups(&facts)[..] else { panic!("one finding") };
     assert_eq!(lost.code, "group-no-majority");

@@ -26,6 +26,8 @@ const NAMESRV_UNREACHED: &str = "namesrvUnreached";
 const CERTIFICATE_EXPIRES: &str = "certificateExpires";
 const GROUP_ABSTAINS: &str = "groupAbstains";
 const GROUP_DIVERGED: &str = "groupMembersDiverged";
+const GROUP_SLOW_LINKS: &str = "groupSlowLinks";
+const GROUP_FORMER_VOTERS: &str = "groupFormerVoters";
 const REPLICATION_STOPPED: &str = "replicationStopped";
 const PAIR_WITNESS: &str = "pairWitness";
 const PAIR_WITNESS_MISSING: &str = "pairWitnessMissing";
@@ -73,6 +75,11 @@ pub struct HealthReport {
     pub abstention: Option<String>,
     /// The other members whose logs have diverged from the log of this member.
     pub diverged_members: Vec<String>,
+    /// The members that are too far from this member for its time limits, each with its round trip in
+    /// milliseconds.
+    pub slow_links: BTreeMap<String, u64>,
+    /// While a change of the members is open: the voters before it, of which the group needs a majority too.
+    pub former_voters: Vec<String>,
     /// Whether this slave no longer connects to its master, because their logs do not match.
     pub has_stopped_replicating: bool,
     /// Only in controller mode.
@@ -188,6 +195,9 @@ impl HealthReport {
         put(CERTIFICATE_EXPIRES, self.certificate_expires.map(|time| time.0.to_string()));
         put(GROUP_ABSTAINS, self.abstention.clone());
         put(GROUP_DIVERGED, list(&self.diverged_members, ","));
+        let links = Vec::from_iter(self.slow_links.iter().map(|(name, ms)| format!("{name}:{ms}")));
+        put(GROUP_SLOW_LINKS, list(&links, ","));
+        put(GROUP_FORMER_VOTERS, list(&self.former_voters, ","));
         put(REPLICATION_STOPPED, self.has_stopped_replicating.then(|| "true".to_owned()));
 
         if let Some(pair) = &self.pair {
@@ -217,6 +227,12 @@ impl HealthReport {
             None => None,
         };
 
+        let mut slow_links = BTreeMap::new();
+        for link in list(GROUP_SLOW_LINKS, ',') {
+            let (name, ms) = link.split_once(':').unwrap_or_default();
+            slow_links.insert(name.to_owned(), number(GROUP_SLOW_LINKS, ms)?);
+        }
+
         Ok(Self {
             damaged_bytes: count(DAMAGED_BYTES)?,
             repaired_bytes: count(REPAIRED_BYTES)?,
@@ -234,6 +250,8 @@ impl HealthReport {
             certificate_expires: parse(info, CERTIFICATE_EXPIRES)?.map(TimestampMs),
             abstention: info.get(GROUP_ABSTAINS).cloned(),
             diverged_members: list(GROUP_DIVERGED, ','),
+            slow_links,
+            former_voters: list(GROUP_FORMER_VOTERS, ','),
             has_stopped_replicating: info.contains_key(REPLICATION_STOPPED),
             pair: PairHealth::from_runtime_info(info)?,
         })
@@ -242,10 +260,13 @@ impl HealthReport {
 
 /// The number under `key`; `None` without this key.
 fn parse<T: FromStr>(info: &RuntimeInfo, key: &str) -> Result<Option<T>, BodyError> {
-    let Some(text) = info.get(key) else { return Ok(None) };
+    info.get(key).map(|text| number(key, text)).transpose()
+}
+
+fn number<T: FromStr>(key: &str, text: &str) -> Result<T, BodyError> {
     let invalid =
         |_| BodyError::new::<HealthReport>(format!("{key} is `{text}`, expected a number"));
-    text.parse().map(Some).map_err(invalid)
+    text.parse().map_err(invalid)
 }
 
 #[cfg(test)]
@@ -286,13 +307,16 @@ mod tests {
             certificate_expires: Some(TimestampMs(7)),
             abstention: Some("why".into()),
             diverged_members: names(&["n1"]),
+            slow_links: [("n2".to_owned(), 900)].into(),
+            former_voters: names(&["n0", "n1"]),
             has_stopped_replicating: true,
             pair: None,
         });
         let pairs = Vec::from_iter(info.iter().map(|(key, value)| format!("{key}={value}")));
         assert_eq!(
             pairs.join(" "),
-            "certificateExpires=7 damagedBytes=1 groupAbstains=why groupMembersDiverged=n1 \
+            "certificateExpires=7 damagedBytes=1 groupAbstains=why groupFormerVoters=n0,n1 \
+             groupMembersDiverged=n1 groupSlowLinks=n2:900 \
              lostMessages=4 lostMessagesAt=T namesrvUnreached=n:1;n:2 purgesMissed=true \
              rebuiltQueueEntries=3 repairedBytes=2 replicationStopped=true scrubPasses=5 \
              scrubRemainingBytes=6 tablesLost=c tablesMended=a,b tablesUnsaved=d"

@@ -86,8 +86,7 @@ impl<'a> Cluster<'a> {
     }
 
     fn role(&self, node: usize, ports: &[u16]) -> String {
-        let Settings { log_file, queue_file, index_entries, heartbeat_ms, .. } =
-            self.clients.settings;
+        let Settings { log_file, queue_file, index_entries, .. } = self.clients.settings;
         let Settings { shape, access, sync_flush, sync_master, .. } = self.clients.settings;
         let [flush, master] = [sync_flush, sync_master].map(|is| if is { "SYNC" } else { "ASYNC" });
         let role = match (shape, node) {
@@ -122,7 +121,7 @@ impl<'a> Cluster<'a> {
             "{role}\n{access}\n{limits}bindAddress={HOST}\nnamesrvAddr={}\nflushDiskType={flush}_FLUSH\n\
              mappedFileSizeCommitLog={log_file}\nmappedFileSizeConsumeQueue={queue_file}\n\
              messageIndexEnable=true\nmaxIndexNum={index_entries}\nslaveReadEnable=true\n\
-             groupHeartbeatMillis={heartbeat_ms}\nhaSendHeartbeatInterval=1000\n\
+             haSendHeartbeatInterval=1000\n\
              haHousekeepingInterval=4000\ncleanFileForciblyEnable=false\n\
              autoCreateTopicEnable=false\nautoCreateSubscriptionGroup=false\n",
             self.namesrv.local_addr()

@@ -29,7 +29,6 @@ pub struct Settings {
     pub log_file: u64,
     pub queue_file: u64,
     pub index_entries: u64,
-    pub heartbeat_ms: u64,
     /// Whether producers also send to followers, which pass the requests on.
     pub stale_routes: bool,
     /// Whether a consumer reads old messages all the time, and so finds damage early.
@@ -115,7 +114,6 @@ pub fn draw(seed: u64, episodes: usize) -> (Settings, Vec<Episode>) {
         log_file: one_of(random, &[16 << 10, 64 << 10, 256 << 10]),
         queue_file: one_of(random, &[400, 6000]),
         index_entries: one_of(random, &[50, 2000]),
-        heartbeat_ms: one_of(random, &[150, 250]),
         stale_routes: random.random_bool(0.3),
         rereads: random.random(),
         shipped_limits: !seed.is_multiple_of(3),

@@ -15,6 +15,7 @@ use crate::state::catalog::table_file::TableFile;
 use crate::state::waiting::workers::Class;
 use crate::stats::Stats;
 use crate::stats::broker_rates::java_double;
+use rmq_consensus::pair::member_name;
 use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::health::{HealthReport, ScrubProgress};
 use rmq_protocol::bodies::lists::KvTable;
@@ -73,7 +74,10 @@ fn health(broker: &Broker, request: &Frame) -> HealthReport {
     };
     let broadcasts_ahead = broadcasts_ahead(broker);
     let taken_over_at = broker.offsets.shortening.taken_over_at();
-    let diverged = broker.group.get().map(|group| group.member.diverged_members());
+    let member = broker.group.get().map(|group| &group.member);
+    let diverged = member.map(|member| member.diverged_members());
+    let slow_links = member.iter().flat_map(|member| member.slow_links());
+    let former_voters = member.iter().flat_map(|member| member.former_voters());
 
     HealthReport {
         log_shortened_at: (!broadcasts_ahead.is_empty()).then_some(taken_over_at),
@@ -91,8 +95,12 @@ fn health(broker: &Broker, request: &Frame) -> HealthReport {
         misses_purges: broker.store.misses_purges(),
         unreached_name_servers: broker.registration.failing(),
         certificate_expires: broker.tls.expires(),
-        abstention: broker.group.get().and_then(|group| group.member.abstention()),
-        diverged_members: diverged.iter().flatten().map(|id| format!("n{id}")).collect(),
+        abstention: member.and_then(|member| member.abstention()),
+        diverged_members: diverged.iter().flatten().map(|id| member_name(*id)).collect(),
+        slow_links: slow_links
+            .map(|(id, took)| (member_name(id), took.as_millis() as u64))
+            .collect(),
+        former_voters: former_voters.map(member_name).collect(),
         has_stopped_replicating: broker.acknowledged.master.lock().has_stopped,
     }
 }

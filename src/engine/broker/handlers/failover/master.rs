@@ -26,8 +26,6 @@ pub const RELAYING_MEMBER: &str = "member";
 pub const END_RELAY: i32 = 51_104;
 /// Request code on a relayed connection: the client has all responses, and moves to another member.
 pub const MOVE_RELAY: i32 = 51_106;
-/// Timeout for the leader's response.
-const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
 /// Shortest and longest pause before the leader is asked again.
 const MIN_PAUSE: Duration = Duration::from_millis(2);
 const MAX_PAUSE: Duration = Duration::from_millis(500);
@@ -99,11 +97,8 @@ async fn address_of(place: &GroupPlace, leader: MemberId) -> String {
         pause = (pause * 5 / 4).min(MAX_PAUSE);
 
         let Some(peer) = place.member.members().remove(&leader) else { continue };
-        let Ok(response) = place
-            .keys
-            .client()
-            .call(&peer, &request, place.member.timing.scaled(REQUEST_TIMEOUT))
-            .await
+        let Ok(response) =
+            place.keys.client().call(&peer, &request, place.member.timing.response()).await
         else {
             continue;
         };

@@ -75,11 +75,19 @@ pub(crate) struct JoinPlan {
 
 impl JoinPlan {
     pub fn listed(config: &BrokerConfig, group: GroupMember) -> Result<Self, StartError> {
-        let raft_log = open_raft_log(config).map_err(failed)?;
-        match raft_log.pair() {
-            Some(_) => Err(failed(CONTROLLER_MODE_STORE)),
-            None => Ok(Self { group, raft_log, slot: None }),
+        let mut raft_log = open_raft_log(config).map_err(failed)?;
+        if raft_log.pair().is_some() {
+            return Err(failed(CONTROLLER_MODE_STORE));
         }
+        // With another number, this broker would repeat the votes of one member as those of another.
+        let owner = raft_log.owner_or(group.id);
+        if owner != group.id {
+            return Err(failed(format!(
+                "dLegerSelfId is n{}, but the store belongs to n{owner}: set dLegerSelfId=n{owner}, or move the store to a safe place and start with an empty one",
+                group.id
+            )));
+        }
+        Ok(Self { group, raft_log, slot: None })
     }
 
     /// Waits until a new broker has founded its group or has been admitted to it. `was_master` is the role in its file.

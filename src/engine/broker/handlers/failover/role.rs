@@ -2,7 +2,7 @@
 //!
 //! The leader has broker id 0, and the member `nN` has id N + 1 while it follows, as in Apache. Name
 //! servers give id 0 to the broker that registered with it last. Therefore:
-//! - A leader drops id 0 when a majority has been silent for longer than a stall. This task checks that
+//! - A leader drops id 0 when a majority has been silent for as long as a failover takes. This task checks that
 //!   outside the thread of the failover group, which may be blocked by a disk that hangs.
 //! - Until then, the others may have replaced it, so this task starts no registration. A new leader registers
 //!   again when its predecessor has surely given up, because that may have registered for another reason.
@@ -21,7 +21,6 @@ use crate::config::BrokerRole;
 use crate::handlers::peers::role_tasks::RoleTasks;
 use crate::operations::lifecycle;
 use crate::state::failover::GroupPlace;
-use rmq_consensus::member::LONGEST_STALL;
 use rmq_protocol::bodies::route::MASTER_ID;
 use rmq_util::tasks::spawn_blocking;
 
@@ -38,7 +37,7 @@ pub async fn keep(
     mut stop: watch::Receiver<bool>,
 ) {
     let GroupPlace { member, mut leadership, changes, cut_off, .. } = place;
-    let mut was_leader = false;
+    let mut served_term = None;
     let mut last_seen = None;
     let mut registration_due = None;
     let mut predecessor_gone = None;
@@ -46,8 +45,11 @@ pub async fn keep(
 
     loop {
         let current = *leadership.borrow_and_update();
-        let is_leader = current.is_mine && member.expects_majority();
-        if std::mem::replace(&mut was_leader, is_leader) != is_leader {
+        // Another member may have led between two terms of this one, so each term begins as a slave.
+        let is_same_term = served_term.is_none_or(|term| term == current.term);
+        let is_leader = current.is_mine && is_same_term && member.expects_majority();
+        if served_term.is_some() != is_leader {
+            served_term = is_leader.then_some(current.term);
             if is_leader {
                 tasks.stop().await;
                 let leader = broker.clone();
@@ -62,13 +64,16 @@ pub async fn keep(
                     }
                 }
                 take_role(&broker, BrokerRole::SyncMaster, MASTER_ID);
-                predecessor_gone = Some(Instant::now() + member.timing.scaled(LONGEST_STALL));
+                predecessor_gone = Some(Instant::now() + member.timing.failover());
             } else {
                 // The role changes first, because stopping the tasks of a master may wait for the disk.
                 take_role(&broker, BrokerRole::Slave, follower_id);
                 tasks.stop().await;
             }
             tasks = RoleTasks::start(&broker);
+            if !is_same_term {
+                continue;
+            }
         } else if is_leader && member.transferred_term().is_none() {
             // Resumes the deliveries that a failed transfer of the leadership has paused.
             broker.pops.is_ready.send_if_modified(|ready| !std::mem::replace(ready, true));

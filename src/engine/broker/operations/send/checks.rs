@@ -261,7 +261,12 @@ fn check_accepting(config: &BrokerConfig) -> Result<(), Response> {
 
 fn check_master(config: &BrokerConfig) -> Result<(), Response> {
     if config.is_slave() {
-        let remark = "service not available now: a slave takes no messages from producers";
+        // A member that knows its leader passes sends on.
+        let remark = if config.enable_dleger_commit_log {
+            "service not available now: the failover group elects a leader, or lacks a majority"
+        } else {
+            "service not available now: a slave takes no messages from producers"
+        };
         return Err(Response::refuse(ResponseCode::ServiceNotAvailable, remark));
     }
     Ok(())

@@ -1,7 +1,5 @@
 //! Asks other members whether they could serve as the leader.
 
-use std::time::Duration;
-
 use super::GroupPlace;
 use rmq_consensus::transport::for_broker;
 use rmq_protocol::frame::Request;
@@ -11,7 +9,6 @@ use rmq_util::tasks::join_all;
 
 /// Request code, sent with [`for_broker`].
 pub const ASK_FIT: i32 = 51_140;
-const TIMEOUT: Duration = Duration::from_secs(1);
 
 impl GroupPlace {
     /// If this member leads: the followers that are `wanted`, in sync and able to serve. If a
@@ -40,7 +37,7 @@ impl GroupPlace {
     /// Why the member at `address` cannot lead; `None` if it can.
     async fn obstacle_of(&self, address: &str) -> Option<String> {
         let request = for_broker(&Request::of(RequestCode::Other(ASK_FIT)));
-        match self.keys.client().call(address, &request, self.member.timing.scaled(TIMEOUT)).await {
+        match self.keys.client().call(address, &request, self.member.timing.response()).await {
             Ok(response) if response.response_code() != ResponseCode::ServiceNotAvailable => None,
             Ok(response) => Some(response.remark.as_deref().unwrap_or_default().to_owned()),
             Err(error) => Some(error.to_string()),

@@ -184,5 +184,5 @@ impl HeldRequests {
 /// The time limits of a failover group, derived from `groupHeartbeatMillis`.
 pub fn group_timing(config: &BrokerConfig) -> Timing {
     let ms = config.group_heartbeat_millis.clamp(10, 5000).unsigned_abs();
-    Timing::of_heartbeat(Duration::from_millis(ms.into()))
+    Timing { heartbeat: Duration::from_millis(ms.into()) }
 }
