@@ -16,16 +16,21 @@ use rmq_protocol::request::responses::ResponseCode;
 use rmq_remoting::connection::{Connection, Router};
 use rmq_remoting::server::Server;
 
-use crate::broker::support::{PATIENT, TestBroker};
+use crate::broker::support::TestBroker;
 use crate::support::async_connection::AsyncPeer;
 use crate::support::gated_disk::{Gate, GatedDisk, Shut};
 use crate::support::waiting::Wait;
 use crate::support::waiting::in_task::until;
 
+/// A test that makes the disk hang sets the one limit that it is about.
+const NO_LIMITS: &str = "waitTimeMillsInSendQueue=600000\nwaitTimeMillsInTransactionQueue=600000\n\
+                         osPageCacheBusyTimeOutMills=600000\n";
+
 pub async fn gated(root: &tempfile::TempDir, properties: &str) -> (TestBroker, Arc<Gate>) {
     let gate = Arc::new(Gate::default());
     let disk = GatedDisk::behind(&gate);
-    (TestBroker::start_with(&disk, root.path(), properties, None).await, gate)
+    let properties = format!("{NO_LIMITS}{properties}");
+    (TestBroker::start_with(&disk, root.path(), &properties, None).await, gate)
 }
 
 fn send_with(body: &str, properties: &str) -> Request {
@@ -108,7 +113,7 @@ async fn a_send_that_waits_too_long_is_given_up_and_not_stored() {
     assert_eq!(sizes.last(), Some(&0));
     drop(shut);
     assert_eq!(stuck.frame().await.response_code(), ResponseCode::Success);
-    change(&mut raw, PATIENT).await;
+    change(&mut raw, NO_LIMITS).await;
     assert_eq!(raw.ask(&send("after"), 1).await.response_code(), ResponseCode::Success);
     assert_eq!(stored(&broker, "T"), ["after", "before", "hangs"].map(str::to_owned).into());
     let info = runtime_info(&mut raw).await;
@@ -173,7 +178,7 @@ async fn a_connection_is_served_while_a_network_thread_hangs_in_its_append() {
     drop(shut);
     let answer = raw.frame().await;
     assert_eq!((answer.opaque, answer.response_code()), (1, ResponseCode::Success));
-    change(&mut raw, PATIENT).await;
+    change(&mut raw, NO_LIMITS).await;
     assert_eq!(raw.ask(&send("after"), 3).await.response_code(), ResponseCode::Success);
     assert_eq!(stored(&broker, "T"), ["after", "before", "hangs"].map(str::to_owned).into());
     broker.broker.stop().await;
@@ -218,7 +223,7 @@ async fn a_stuck_append_clears_the_queue_and_refuses_what_comes() {
     assert_eq!(info["sendThreadPoolQueueSize"], "0");
     drop(shut);
     assert_eq!(stuck.frame().await.response_code(), ResponseCode::Success);
-    change(&mut other, PATIENT).await;
+    change(&mut other, NO_LIMITS).await;
     until("the disk is trusted again", || !broker.broker.store().is_stuck()).await;
     assert_eq!(raw.ask(&send("after"), 20).await.response_code(), ResponseCode::Success);
     assert_eq!(stored(&broker, "T"), ["after", "before", "hangs"].map(str::to_owned).into());
@@ -311,7 +316,7 @@ async fn the_end_of_a_transaction_waits_for_its_own_time() {
     );
     drop(shut);
     assert_eq!(stuck.frame().await.response_code(), ResponseCode::Success);
-    change(&mut other, PATIENT).await;
+    change(&mut other, NO_LIMITS).await;
     assert_eq!(raw.ask(&end, 2).await.response_code(), ResponseCode::Success);
     assert_eq!(stored(&broker, "T"), ["half", "hangs"].map(str::to_owned).into());
     broker.broker.stop().await;

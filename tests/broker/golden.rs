@@ -194,12 +194,8 @@ async fn the_configuration_has_the_same_keys_and_defaults() {
     // Other tests do not use the defaults of these keys.
     let defaults = config("");
     let text = format!(
-        "namesrvAddr=127.0.0.1:9\nwaitTimeMillsInSendQueue={}\nosPageCacheBusyTimeOutMills={}\n\
-         waitTimeMillsInTransactionQueue={}\nserverChannelMaxIdleTimeSeconds={}\n\
+        "namesrvAddr=127.0.0.1:9\nserverChannelMaxIdleTimeSeconds={}\n\
          diskMaxUsedSpaceRatio={}\ndiskSpaceCleanForciblyRatio={}\ndiskSpaceWarningLevelRatio={}\n",
-        defaults.wait_time_mills_in_send_queue,
-        defaults.os_page_cache_busy_time_out_mills,
-        defaults.wait_time_mills_in_transaction_queue,
         defaults.server_channel_max_idle_time_seconds,
         defaults.disk_max_used_space_ratio,
         defaults.disk_space_clean_forcibly_ratio,

@@ -29,6 +29,7 @@ use crate::support::waiting::in_task::until;
 /// that test.
 const SEEN_ELSEWHERE: &[(&str, &str)] = &[
     ("advertise", include_str!("registration.rs")),
+    ("deleteUnreadWhenDiskFull", include_str!("keeping.rs")),
     ("drainSeconds", include_str!("registration.rs")),
     ("enableTopicMessageTypeCheck", include_str!("five/grpc.rs")),
     ("filterSupportRetry", include_str!("filters.rs")),
@@ -58,10 +59,35 @@ const SEEN_ELSEWHERE: &[(&str, &str)] = &[
 /// Keys whose effect takes too long, or too many clients, for a test. The source file named here
 /// reads the key each time it is used.
 const READ_WHERE_USED: &[(&str, &str)] = &[
+    ("allAckInSyncStateSet", "pair/upkeep.rs, each period"),
+    ("brokerHeartbeatInterval", "pair/upkeep.rs, each announcement"),
+    ("controllerAddr", "failover/controllers.rs, each announcement"),
+    ("enableLmqQuota", "config/keys.rs, for each new light queue"),
+    ("enableMessageBodyEmptyCheck", "grpc/send.rs, each message"),
+    ("fetchControllerAddrByDnsLookup", "failover/controllers.rs, each announcement"),
     ("filterDataCleanTimeSpan", "start.rs, each time that filters are saved"),
     ("forceRegister", "register.rs, each period"),
     ("groupDrainSeconds", "drain.rs, at the stop"),
+    ("grpcClientConsumerLongPollingBatchSize", "grpc/settings.rs, for each client"),
+    ("grpcClientConsumerMaxLongPollingTimeoutMillis", "config/keys.rs, each request"),
+    ("grpcClientConsumerMinLongPollingTimeoutMillis", "config/keys.rs, each request"),
+    ("grpcClientProducerBackoffInitialMillis", "grpc/settings.rs, for each client"),
+    ("grpcClientProducerBackoffMaxMillis", "grpc/settings.rs, for each client"),
+    ("grpcClientProducerBackoffMultiplier", "grpc/settings.rs, for each client"),
+    ("grpcClientProducerMaxAttempts", "grpc/settings.rs, for each client"),
+    ("haMaxTimeSlaveNotCatchup", "pair/upkeep.rs, each period"),
+    ("liteTtlCheckInterval", "light/upkeep.rs, each period"),
+    ("maxLightQueues", "config/keys.rs, for each new light queue"),
+    ("maxLiteSubscriptionCount", "lite/subscribe.rs, each subscription"),
+    ("maxLiteTopicSize", "grpc/send.rs, each message"),
+    ("maxMessageGroupSize", "grpc/send.rs, each message"),
+    ("maxUserPropertySize", "grpc/send.rs, each message"),
+    ("minInvisibleTimeMillsForRecv", "grpc/receive.rs, each request"),
+    ("minLiteTTl", "light/upkeep.rs, each period"),
     ("registerBrokerTimeoutMills", "register.rs, each registration"),
+    ("scrubBytesPerSecond", "repair/mod.rs, each period"),
+    ("scrubIntervalHours", "repair/mod.rs, each period"),
+    ("userPropertyMaxNum", "grpc/send.rs, each message"),
     ("waitTimeMillsInHeartbeatQueue", "blocking.rs, as waitTimeMillsInSendQueue"),
     ("waitTimeMillsInPullQueue", "blocking.rs, as waitTimeMillsInSendQueue"),
 ];
@@ -413,6 +439,9 @@ async fn what_is_said_to_be_in_force_is() {
             assert!(test.contains(&format!("\"{key}=")), "{key} is not changed there");
             continue;
         }
+        if READ_WHERE_USED.iter().any(|(read, _)| *read == key) {
+            continue;
+        }
         let store = running.broker.broker.store().clone();
         let before = store.config();
         let config = running.broker.broker.config().clone();
@@ -424,8 +453,7 @@ async fn what_is_said_to_be_in_force_is() {
             assert_eq!(*store.config(), after.store_config(), "{key}");
             continue;
         }
-        let is_seen = READ_WHERE_USED.iter().any(|(read, _)| *read == key)
-            || changes_sends(key).await
+        let is_seen = changes_sends(key).await
             || changes_reads(key).await
             || changes_groups(key).await
             || changes_others(key).await;

@@ -47,10 +47,6 @@ pub async fn start_error(config: BrokerConfig) -> StartError {
     started.err().expect("the broker has started")
 }
 
-/// Keeps a broker on a machine with a slow disk from rejecting sends.
-pub const PATIENT: &str = "waitTimeMillsInSendQueue=600000\nwaitTimeMillsInTransactionQueue=600000\n\
-                       osPageCacheBusyTimeOutMills=600000\n";
-
 /// A running broker and the address of its client port.
 pub struct TestBroker {
     pub broker: Arc<Broker>,
@@ -108,7 +104,7 @@ impl TestBroker {
             "brokerName=broker-a\nbrokerIP1=127.0.0.1\nbrokerIP2=127.0.0.1\nbindAddress=127.0.0.1\n\
              listenPort={port}\nstorePathRootDir={}\nmappedFileSizeCommitLog=1048576\n\
              mappedFileSizeConsumeQueue=6000\nmaxHashSlotNum=500\nmaxIndexNum=2000\n\
-             serverChannelMaxIdleTimeSeconds=3600\n{PATIENT}{properties}",
+             serverChannelMaxIdleTimeSeconds=3600\n{properties}",
             root.display()
         );
         let file = file.map(Path::to_owned);

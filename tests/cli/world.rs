@@ -8,7 +8,7 @@ use std::sync::OnceLock;
 
 use tempfile::TempDir;
 
-use crate::support::node_process::{self, ON_ANY_DISK, PATIENT};
+use crate::support::node_process::{self, ON_ANY_DISK};
 use crate::support::ports::cluster_ports;
 use crate::support::slots::ClusterSlot;
 use crate::support::waiting::until_ok;
@@ -210,7 +210,7 @@ impl World {
         }
         // By default, the console of a local cluster takes port 8080.
         let console = (name == "up").then_some("consolePort=0");
-        let settings = [PATIENT, ON_ANY_DISK, SMALL_FILES].into_iter().flatten().chain(console);
+        let settings = ON_ANY_DISK.into_iter().chain(SMALL_FILES).chain(console);
         settings.flat_map(|setting| ["--set", setting]).collect()
     }
 

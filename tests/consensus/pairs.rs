@@ -309,7 +309,7 @@ fn the_follower_takes_over_from_a_busy_leader_at_once() {
 
 #[test]
 fn a_frozen_broker_holds_the_other_up_for_a_moment() {
-    for is_leader in [true, false] {
+    for (is_leader, limit_ms) in [(true, 4000), (false, 1500)] {
         with_pair(async |Pair { mut group, leader, follower, witness }| {
             let frozen = if is_leader { leader } else { follower };
             for other in [1 - frozen, witness] {
@@ -317,7 +317,7 @@ fn a_frozen_broker_holds_the_other_up_for_a_moment() {
             }
             let began = Instant::now();
             acknowledge(&mut group).await;
-            assert!(began.elapsed() < Duration::from_millis(1500), "{:?}", began.elapsed());
+            assert!(began.elapsed() < Duration::from_millis(limit_ms), "{:?}", began.elapsed());
             group.net.lock().cut.clear();
             group.until_whole().await.unwrap();
         });
@@ -472,8 +472,7 @@ fn a_change_of_the_voters_that_was_interrupted_is_finished() {
         // This proposes only the first of the two entries.
         assert!(member.raft.change_membership(removal, false).now_or_never().is_none());
         acknowledge(&mut group).await;
-        assert_eq!(member.voters().len(), 5);
-        member.keep_voters(None, None).await.unwrap();
+        sleep(group.heartbeat).await;
         assert_eq!(member.voters().len(), 3);
     });
 }

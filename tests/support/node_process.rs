@@ -56,13 +56,6 @@ pub fn controller(home: &Path, port: u16, store: &Path) -> Command {
     command
 }
 
-/// Settings with which sends wait on a machine with a slow disk, instead of being rejected.
-pub const PATIENT: [&str; 3] = [
-    "waitTimeMillsInSendQueue=600000",
-    "osPageCacheBusyTimeOutMills=600000",
-    "syncFlushTimeout=600000",
-];
-
 /// Settings with which a broker neither rejects nor deletes messages because other files fill most
 /// of its disk.
 pub const ON_ANY_DISK: [&str; 3] = [
@@ -81,7 +74,7 @@ pub fn broker(home: &Path, port: u16, store: &Path, settings: &[impl AsRef<str>]
     command.args(["--set", &format!("storePathRootDir={}", store.display())]);
     command.args(["--set", "maxHashSlotNum=500", "--set", "maxIndexNum=2000"]);
     let own = settings.iter().map(AsRef::as_ref);
-    for setting in PATIENT.into_iter().chain(ON_ANY_DISK).chain(own) {
+    for setting in ON_ANY_DISK.into_iter().chain(own) {
         command.args(["--set", setting]);
     }
     command

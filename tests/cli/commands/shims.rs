@@ -13,7 +13,7 @@ use rmq_protocol::request::responses::ResponseCode;
 use crate::common::output::text;
 use crate::common::processes::send_signal;
 use crate::support::connection::Peer;
-use crate::support::node_process::{ON_ANY_DISK, PATIENT};
+use crate::support::node_process::ON_ANY_DISK;
 use crate::support::ports::free_ports;
 use crate::support::waiting::until_ok;
 use crate::world::{RMQ, World};
@@ -70,7 +70,7 @@ fn write_files(world: &World) {
     let broker = format!(
         "brokerName=broker-a\nlistenPort={}\nbindAddress=127.0.0.1\nbrokerIP1=127.0.0.1\n{}\n",
         world.base_port(),
-        [PATIENT, ON_ANY_DISK].concat().join("\n"),
+        ON_ANY_DISK.join("\n"),
     );
     std::fs::write(home.join("conf/broker.conf"), broker).expect("a file");
 }

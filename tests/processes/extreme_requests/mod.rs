@@ -16,7 +16,7 @@ use rmq_protocol::frame::Request;
 use rmq_protocol::request::codes::RequestCode;
 use rmq_util::config_keys::When;
 
-use crate::support::node_process::{ON_ANY_DISK, PATIENT};
+use crate::support::node_process::ON_ANY_DISK;
 use crate::support::runs::number;
 
 /// How much of the possible input a run sends.
@@ -96,7 +96,7 @@ fn change_settings(nodes: &mut BrokerAndNameServer, templates: &[Template], exte
     let traffic = templates.iter().filter(|template| codes.contains(&template.code));
     let traffic: Vec<Request> = traffic.map(Template::usual).collect();
     let mut usual = BrokerConfig::default();
-    for setting in [PATIENT, ON_ANY_DISK].concat() {
+    for setting in ON_ANY_DISK {
         let (key, value) = setting.split_once('=').unwrap();
         usual.set(key, value).unwrap();
     }

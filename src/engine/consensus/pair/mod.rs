@@ -31,10 +31,10 @@ pub fn is_witness(member: MemberId) -> bool {
     member >= FIRST_WITNESS
 }
 
-#[cfg(test)]
-mod tests;
-
 /// The name of a member in texts for operators.
 pub fn member_name(member: MemberId) -> String {
     if is_witness(member) { "the witness".to_owned() } else { format!("n{member}") }
 }
+
+#[cfg(test)]
+mod tests;

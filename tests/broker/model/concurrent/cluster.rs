@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use rand::rngs::StdRng;
-use rmq_broker::config::keys::BrokerConfig;
 use rmq_consensus::doubt::Doubt;
 use rmq_namesrv::Running;
 use rmq_protocol::request::responses::ResponseCode;
@@ -51,17 +50,6 @@ pub async fn soon<T>(mut check: impl AsyncFnMut() -> Result<T, Finding>) -> Resu
             result => return result,
         }
     }
-}
-
-/// Takes back the long waits that other test brokers allow.
-fn shipped_limits() -> String {
-    let shipped = BrokerConfig::default();
-    format!(
-        "waitTimeMillsInSendQueue={}\nwaitTimeMillsInTransactionQueue={}\nosPageCacheBusyTimeOutMills={}\n",
-        shipped.wait_time_mills_in_send_queue,
-        shipped.wait_time_mills_in_transaction_queue,
-        shipped.os_page_cache_busy_time_out_mills
-    )
 }
 
 impl<'a> Cluster<'a> {
@@ -114,11 +102,9 @@ impl<'a> Cluster<'a> {
                  initAuthenticationUser={{\"username\":\"{ADMIN}\",\"password\":\"{SECRET}\"}}"
             ),
         };
-        let limits =
-            if self.clients.settings.shipped_limits { shipped_limits() } else { String::new() };
         // Nothing is cleaned, and nothing that a fault has removed is created again by its use.
         format!(
-            "{role}\n{access}\n{limits}bindAddress={HOST}\nnamesrvAddr={}\nflushDiskType={flush}_FLUSH\n\
+            "{role}\n{access}\nbindAddress={HOST}\nnamesrvAddr={}\nflushDiskType={flush}_FLUSH\n\
              mappedFileSizeCommitLog={log_file}\nmappedFileSizeConsumeQueue={queue_file}\n\
              messageIndexEnable=true\nmaxIndexNum={index_entries}\nslaveReadEnable=true\n\
              haSendHeartbeatInterval=1000\n\

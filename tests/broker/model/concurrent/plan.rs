@@ -33,8 +33,6 @@ pub struct Settings {
     pub stale_routes: bool,
     /// Whether a consumer reads old messages all the time, and so finds damage early.
     pub rereads: bool,
-    /// Whether sends wait only as long as in a shipped broker, which then answers that it is busy.
-    pub shipped_limits: bool,
 }
 
 /// A kind of file.
@@ -116,7 +114,6 @@ pub fn draw(seed: u64, episodes: usize) -> (Settings, Vec<Episode>) {
         index_entries: one_of(random, &[50, 2000]),
         stale_routes: random.random_bool(0.3),
         rereads: random.random(),
-        shipped_limits: !seed.is_multiple_of(3),
     };
     let all = std::iter::repeat_with(|| episode(random));
     (settings, all.filter(|episode| episode.is_covered(settings)).take(episodes).collect())
