@@ -235,7 +235,7 @@ async fn pull_only(address: String, topic: String) {
 /// every heartbeat.
 async fn heartbeats(address: String) {
     let mut stream = connect(&address).await;
-    for version in 1.. {
+    for version in 1..i64::MAX {
         let subscription = |n| SubscriptionData {
             topic: TopicName::from(format!("Crowd-{n}")),
             sub_string: format!("a > {version}"),

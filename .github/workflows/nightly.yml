@@ -37,6 +37,7 @@ jobs:
           # The part `packages` needs the history.
           fetch-depth: 0
       - uses: ./.github/actions/rust
+      - uses: ./.github/actions/tools
       - uses: Swatinem/rust-cache@6323deb102c322ba6fcbdcafc7e3dddab59af2b6 # v2.9.2
       # Tests run servers in user namespaces, which Ubuntu restricts.
       - run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
@@ -45,13 +46,3 @@ jobs:
         if: contains(fromJSON('["arm", "macos", "windows"]'), matrix.part)
         run: conda create -y -q -p "$RUNNER_TEMP/mamba" --override-channels -c conda-forge micromamba && sudo ln -s "$RUNNER_TEMP/mamba/bin/micromamba" /usr/local/bin/
       - run: .ci/full ${{ matrix.part }}
-
-  oldest-rust:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 30
-    steps:
-      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
-      - run: |
-          version=$(cargo metadata --no-deps --format-version 1 | jq -r '.packages[] | select(.name == "rmq") | .rust_version')
-          rustup toolchain install "$version" --profile minimal
-          cargo "+$version" check --locked

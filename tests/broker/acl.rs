@@ -393,7 +393,7 @@ async fn changed_files_count_soon_and_broken_ones_never() {
     let place = Place::new(FILE);
     fs::set_permissions(place.file(), fs::Permissions::from_mode(0o600)).unwrap();
     let broker = place.start().await;
-    let acl = broker.broker.acl().clone().unwrap();
+    let acl = broker.broker.acl().unwrap();
     let names = || -> Vec<String> {
         let accounts = acl.config().plain_access_configs.unwrap();
         accounts.into_iter().filter_map(|account| account.access_key).collect()

@@ -54,7 +54,7 @@ impl Node {
     }
 
     fn store(&self) -> &Store {
-        &self.running.broker.store()
+        self.running.broker.store()
     }
 
     /// Stores messages in three log files, and returns their log offsets.

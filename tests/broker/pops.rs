@@ -108,7 +108,7 @@ async fn gated_broker_with(root: &std::path::Path, messages: i32) -> (TestBroker
     broker.broker.topics().create_if_absent("T", 1, 6, 0);
     let messages = Vec::from_iter((0..messages).map(|n| Message::new("T", 0, n.to_string())));
     for some in messages.chunks(100) {
-        append(&broker.broker.store(), &broker.broker.config().store_config(), some);
+        append(broker.broker.store(), &broker.broker.config().store_config(), some);
     }
     broker.dispatched();
     (broker, gate)

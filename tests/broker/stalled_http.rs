@@ -1,6 +1,5 @@
 //! HTTP and gRPC connections whose clients stall are closed, and those that wait for the broker are not.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -26,7 +25,7 @@ use crate::support::waiting::PATIENCE;
 
 const SHORT_LIMIT: &str = "serverChannelMaxIdleTimeSeconds=2\n";
 
-type Body = UnsyncBoxBody<Bytes, Infallible>;
+type Body = UnsyncBoxBody<Bytes, !>;
 
 async fn sent(broker: &TestBroker, bytes: &[u8]) -> TcpStream {
     let mut stream = TcpStream::connect(&broker.address).await.unwrap();

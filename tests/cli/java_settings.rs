@@ -19,7 +19,7 @@ fn a_reset_by_local_time_goes_where_java_puts_it_or_is_refused() {
     let world = World::with_cluster();
     world.ok("produce Orders x --queue 0");
     let hour_ago = Timestamp::now() - SignedDuration::from_hours(1);
-    let in_china = hour_ago.to_zoned(TimeZone::fixed(offset(8)));
+    let in_china = hour_ago.to_zoned_datetime(TimeZone::fixed(offset(8)));
     let time = in_china.strftime("%Y-%m-%d#%H:%M:%S:000").to_string();
     let reset = |variables: &[(&str, &str)], time: &str| {
         world.ok("offset reset billing Orders --to last --new --yes");

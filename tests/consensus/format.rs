@@ -32,11 +32,11 @@ fn membership() -> Membership<u64, BasicNode> {
 
 #[track_caller]
 fn check<T: Serialize + DeserializeOwned>(value: T, expected: &str) {
-    let bytes = postcard::to_allocvec(&value).unwrap();
+    let bytes = postcard::to_vec(&value).unwrap();
     let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
     assert_eq!(hex, expected);
     let decoded: T = postcard::from_bytes(&bytes).unwrap();
-    assert_eq!(postcard::to_allocvec(&decoded).unwrap(), bytes);
+    assert_eq!(postcard::to_vec(&decoded).unwrap(), bytes);
 }
 
 #[test]

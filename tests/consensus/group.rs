@@ -1,7 +1,6 @@
 //! A simulated group: the real members on simulated disks, network and clock.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -130,7 +129,7 @@ pub struct Node {
 impl Node {
     /// Does what `rmq cluster recover` asks of a member.
     pub fn recover_without(&self, lost: BTreeSet<u64>) {
-        let Ok(()) = self.member.recover_after::<Infallible>(lost, || Ok(()));
+        let Ok(()) = self.member.recover_after::<!>(lost, || Ok(()));
     }
 }
 

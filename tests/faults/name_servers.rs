@@ -136,7 +136,7 @@ async fn two_of_three_name_servers_die_and_no_send_fails() {
             producer.shutdown().await;
         });
     }
-    for killed in 0..3 {
+    for killed in [Some(0), Some(1), None] {
         let before: Vec<_> = counts.iter().map(|count| count.load(Ordering::Acquire)).collect();
         let mut wait = Wait::begin();
         while counts
@@ -147,7 +147,7 @@ async fn two_of_three_name_servers_die_and_no_send_fails() {
             assert!(producing.try_join_next().is_none(), "a producer ended");
             wait.sleep(format!("{before:?} {counts:?}")).await;
         }
-        if killed < 2 {
+        if let Some(killed) = killed {
             servers.nodes[killed].kill();
         }
     }

@@ -33,6 +33,7 @@ fn a_stall_of_any_members_refuses_no_send() {
         std::thread::scope(|scope| {
             scope.spawn(|| {
                 stalled.iter().for_each(|port| group.signal(*port, Signal::SIGSTOP));
+                #[expect(clippy::disallowed_methods, reason = "the stall is a time")]
                 std::thread::sleep(STALL);
                 stalled.iter().for_each(|port| group.signal(*port, Signal::SIGCONT));
                 has_resumed.store(true, Ordering::Relaxed);

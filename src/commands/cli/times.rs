@@ -6,7 +6,7 @@ use jiff::civil::{Date, DateTime, Time};
 use jiff::fmt::friendly::SpanParser;
 use jiff::fmt::strtime::BrokenDownTime;
 use jiff::tz::{AmbiguousOffset, TimeZone};
-use jiff::{SpanRelativeTo, Timestamp, Zoned};
+use jiff::{SpanRelativeTo, Timestamp, ZonedDateTime};
 
 use rmq_util::clock::TimestampMs;
 use rmq_util::time_zone;
@@ -43,7 +43,7 @@ pub(crate) fn duration_with_units(text: &str) -> Option<Duration> {
 }
 
 /// Parses a time. Without a zone, it is in the zone of `now`.
-pub(crate) fn parse(text: &str, tense: Tense, now: &Zoned) -> Result<TimestampMs, String> {
+pub(crate) fn parse(text: &str, tense: Tense, now: &ZonedDateTime) -> Result<TimestampMs, String> {
     // Chinese input methods type full-width digits and signs.
     let narrow = |c: char| match c {
         '\u{ff01}'..='\u{ff5e}' => char::from_u32(u32::from(c) - 0xfee0).unwrap_or(c),
@@ -72,7 +72,7 @@ pub fn lacks_zone(text: &str) -> bool {
 
 /// Parses `now`, a relative time, a time since 1970, or a day and a time of day with an optional
 /// zone. A day without a time means midnight.
-fn instant(text: &str, tense: Tense, now: &Zoned) -> Result<Timestamp, Problem> {
+fn instant(text: &str, tense: Tense, now: &ZonedDateTime) -> Result<Timestamp, Problem> {
     if text.eq_ignore_ascii_case("now") {
         return Ok(now.timestamp());
     }
@@ -107,7 +107,11 @@ fn instant(text: &str, tense: Tense, now: &Zoned) -> Result<Timestamp, Problem> 
 }
 
 /// Parses `10m`, `10m ago`, `-10m`, `in 10m` and `+10m`.
-fn relative(text: &str, tense: Tense, now: &Zoned) -> Option<Result<Timestamp, jiff::Error>> {
+fn relative(
+    text: &str,
+    tense: Tense,
+    now: &ZonedDateTime,
+) -> Option<Result<Timestamp, jiff::Error>> {
     let past = text.strip_suffix(" ago").or_else(|| text.strip_prefix('-'));
     let future = text.strip_prefix("in ").or_else(|| text.strip_prefix('+'));
     let (text, tense) = match (past, future) {
@@ -251,19 +255,19 @@ fn take_clock(rest: &mut &str, follows_date: bool) -> Result<Option<Time>, Probl
 #[cfg(test)]
 mod tests {
     use jiff::tz::TimeZone;
-    use jiff::{Timestamp, Zoned};
+    use jiff::{Timestamp, ZonedDateTime};
     use proptest::prelude::*;
     use proptest::test_runner::{Config, RngSeed};
 
     use super::{Tense, duration_with_units, in_zone, parse};
 
-    fn now() -> Zoned {
+    fn now() -> ZonedDateTime {
         "2026-12-26T10:00:00[Asia/Shanghai]".parse().unwrap()
     }
 
     fn understood(text: &str, tense: Tense) -> String {
         let time = Timestamp::from_millisecond(parse(text, tense, &now()).unwrap().0).unwrap();
-        time.to_zoned(now().time_zone().clone()).strftime("%m-%d %H:%M:%S%.f").to_string()
+        time.to_zoned_datetime(now().time_zone().clone()).strftime("%m-%d %H:%M:%S%.f").to_string()
     }
 
     #[test]
@@ -363,7 +367,7 @@ mod tests {
             ][..]),
         ) {
             let zone = TimeZone::fixed(jiff::tz::Offset::from_seconds(quarters * 900).unwrap());
-            let time = Timestamp::from_second(minutes * 60).unwrap().to_zoned(zone);
+            let time = Timestamp::from_second(minutes * 60).unwrap().to_zoned_datetime(zone);
             let text = time.strftime(format).to_string();
             prop_assert_eq!(parse(&text, Tense::Past, &now()).map(|t| t.0), Ok(minutes * 60_000));
             let local = time.strftime("%Y%m%d%H%M").to_string();

@@ -1,6 +1,5 @@
 //! Sends a page to the browser whenever its content changes (server-sent events).
 
-use std::convert::Infallible;
 use std::sync::Arc;
 
 use axum::response::sse::{Event, KeepAlive, Sse};
@@ -21,7 +20,7 @@ pub fn signed_out() -> Response {
     Sse::new(stream::iter([signed_out_event()])).into_response()
 }
 
-pub fn signed_out_event() -> Result<Event, Infallible> {
+pub fn signed_out_event() -> Result<Event, !> {
     // Browsers ignore an event without data.
     Ok(Event::default().event("signed-out").data("signed-out"))
 }
@@ -63,7 +62,7 @@ pub fn page(
 }
 
 pub fn until_signed_out(
-    results: BoxStream<'static, Result<Event, Infallible>>,
+    results: BoxStream<'static, Result<Event, !>>,
     viewer: &Viewer,
     permit: OwnedSemaphorePermit,
 ) -> Response {

@@ -376,7 +376,7 @@ impl ClientError {
             remark = format!("{}; {}", remark.trim(), request.advice());
         }
         Self::Broker {
-            request: request,
+            request,
             code: response.response_code(),
             remark,
             broker: broker.cloned(),
@@ -387,11 +387,7 @@ impl ClientError {
     /// Creates the error for a response that cannot be decoded.
     #[doc(hidden)]
     pub fn bad_response(request: RequestCode, address: &str, problem: impl fmt::Display) -> Self {
-        Self::BadResponse {
-            request: request,
-            address: address.to_owned(),
-            problem: problem.to_string(),
-        }
+        Self::BadResponse { request, address: address.to_owned(), problem: problem.to_string() }
     }
 }
 

@@ -2,7 +2,6 @@
 //! and changed settings.
 
 use std::collections::VecDeque;
-use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -236,7 +235,7 @@ fn waits_for_copies(member: &Member) -> bool {
 
 /// Asks another member to lead while this one is elected and cannot serve, as with a disk that hangs.
 /// Its heartbeats would prevent an election.
-async fn offer_leadership(member: &Member) -> Infallible {
+async fn offer_leadership(member: &Member) -> ! {
     let elected = Instant::now();
     loop {
         let lacks_settings = waits_for_settings(member);

@@ -101,7 +101,7 @@ pub async fn call(
 
 /// The frame that answers a request with `answer`.
 pub(crate) fn reply_with(response: &Response) -> FrameResponse {
-    match postcard::to_allocvec(response) {
+    match postcard::to_vec(response) {
         Ok(body) => FrameResponse::with_body(body),
         Err(error) => FrameResponse::refuse(ResponseCode::SystemError, error.to_string()),
     }
@@ -109,7 +109,7 @@ pub(crate) fn reply_with(response: &Response) -> FrameResponse {
 
 /// Returns the encoded request after its length, and the bytes of its pieces.
 fn encode(mut request: Request) -> io::Result<(Vec<u8>, Vec<Bytes>)> {
-    let encoded = postcard::to_allocvec(&request).map_err(io::Error::other)?;
+    let encoded = postcard::to_vec(&request).map_err(io::Error::other)?;
     let len = u32::try_from(encoded.len()).map_err(io::Error::other)?;
     let mut pieces = Vec::new();
     for_each_piece(&mut request, |piece| pieces.push(std::mem::take(&mut piece.bytes)));

@@ -1,6 +1,5 @@
 //! Runs a broker in this process: starts it, writes its run record, and stops it after a signal.
 
-use std::convert::Infallible;
 use std::future::pending;
 use std::path::Path;
 use std::sync::Arc;
@@ -61,7 +60,7 @@ impl BrokerNode {
                 _record = register(&config, options);
                 on_wait(&banner(&config));
             }
-            pending::<Infallible>().await
+            pending::<!>().await
         };
 
         let broker = tokio::select! {

@@ -147,18 +147,14 @@ async fn serve(shared: Arc<MasterState>, stream: TcpStream, peer: SocketAddr) {
     match replicate(&shared, stream, peer).await {
         Err(DisconnectReason::Ended) => tracing::info!(%peer, "slave disconnected"),
         Err(reason) => tracing::warn!(%peer, parting = %reason, "connection to the slave closed"),
-        Ok(never) => match never {},
     }
 }
-
-/// Result of tasks that only end with an error.
-type Never = std::convert::Infallible;
 
 async fn replicate(
     shared: &MasterState,
     mut stream: TcpStream,
     peer: SocketAddr,
-) -> Result<Never, DisconnectReason> {
+) -> Result<!, DisconnectReason> {
     stream.set_nodelay(true)?;
     let housekeeping = (shared.settings)().housekeeping;
     let admitted = admission::admit(&mut stream, (shared.admission)(peer.ip().to_canonical()));
@@ -179,7 +175,7 @@ async fn read_reports(
     mut reading: OwnedReadHalf,
     row: &Row<'_>,
     first: oneshot::Sender<PhysicalOffset>,
-) -> Result<Never, DisconnectReason> {
+) -> Result<!, DisconnectReason> {
     let mut first = Some(first);
     let mut connected = None;
     let mut received = BytesMut::with_capacity(PAGE);
@@ -224,7 +220,7 @@ async fn transfer(
     peer: SocketAddr,
     row: &Row<'_>,
     requested: oneshot::Receiver<PhysicalOffset>,
-) -> Result<Never, DisconnectReason> {
+) -> Result<!, DisconnectReason> {
     // Without an offset, `read_reports` has failed and ends the connection.
     let Ok(requested) = requested.await else { return std::future::pending().await };
     let min = shared.store.min_physical_offset();

@@ -237,11 +237,7 @@ impl<'a> Session<'a> {
 
     /// Connects to `master`, appends the data that it sends, and reports the progress. Returns only
     /// with the reason for the end of the connection.
-    async fn exchange(
-        &mut self,
-        master: &str,
-        link: &Mutex<Link>,
-    ) -> Result<std::convert::Infallible, Ended> {
+    async fn exchange(&mut self, master: &str, link: &Mutex<Link>) -> Result<!, Ended> {
         let connecting = timeout(CONNECT_TIMEOUT, connect(master, CONNECT_TIMEOUT)).await;
         let mut stream = connecting
             .map_err(|_| Ended::Connect(io::ErrorKind::TimedOut.into()))?

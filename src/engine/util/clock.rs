@@ -41,7 +41,7 @@ impl TimestampMs {
     #[doc(hidden)]
     pub fn local_hour(self) -> u8 {
         let time = jiff::Timestamp::from_millisecond(self.0).unwrap_or_default();
-        u8::try_from(time.to_zoned(time_zone::local()).hour()).unwrap_or_default()
+        u8::try_from(time.to_zoned_datetime(time_zone::local()).hour()).unwrap_or_default()
     }
 
     /// The local date and time in a `strftime` format; the number for a time outside the calendar.
@@ -49,7 +49,7 @@ impl TimestampMs {
         let zone = time_zone::local();
         jiff::Timestamp::from_millisecond(self.0).map_or_else(
             |_| self.0.to_string(),
-            |time| time.to_zoned(zone).strftime(format).to_string(),
+            |time| time.to_zoned_datetime(zone).strftime(format).to_string(),
         )
     }
 

@@ -3,7 +3,7 @@
 use std::sync::OnceLock;
 
 use jiff::tz::{Offset, TimeZone};
-use jiff::{SignedDuration, Timestamp, Zoned};
+use jiff::{SignedDuration, Timestamp, ZonedDateTime};
 
 /// The abbreviations that Java accepts, and that are no names in the time zone database.
 const JAVA_ABBREVIATIONS: &str = "ACT=Australia/Darwin AET=Australia/Sydney \
@@ -23,8 +23,8 @@ pub fn local() -> TimeZone {
 }
 
 /// The current time in the [`local`] zone.
-pub fn now() -> Zoned {
-    Timestamp::now().to_zoned(local())
+pub fn now() -> ZonedDateTime {
+    Timestamp::now().to_zoned_datetime(local())
 }
 
 /// Replaces the zone of the system for the rest of this process. Only the first call counts.
@@ -95,7 +95,8 @@ impl AmbiguousZone {
         let other_season = now.checked_sub(SignedDuration::from_hours(182 * 24)).ok()?;
         let differs = |time: &Timestamp| java.to_offset(*time) != system.to_offset(*time);
         let time = [now, other_season].into_iter().find(differs)?;
-        let offset = |zone: &TimeZone| time.to_zoned(zone.clone()).strftime("%:z").to_string();
+        let offset =
+            |zone: &TimeZone| time.to_zoned_datetime(zone.clone()).strftime("%:z").to_string();
         Some(Self { name: name.to_owned(), in_java: offset(&java), in_system: offset(system) })
     }
 }

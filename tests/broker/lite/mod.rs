@@ -141,7 +141,7 @@ async fn a_record_has_the_properties_from_which_apache_builds_its_light_queues()
 #[tokio::test(flavor = "multi_thread")]
 async fn a_retention_spares_a_delivered_message_until_it_is_abandoned() {
     let scene = Scene::new("", &[]).await;
-    let store = &*scene.broker.broker.store();
+    let store = scene.broker.broker.store();
     let retain_for = async |ms: i64| {
         pass_gradually(ms, &[store], |step| scene.clock.skip(step));
         scene.ok(set_policy(&format!("topic {PARENT}"), "+rmq.retention=10s")).await;

@@ -84,7 +84,7 @@ async fn an_idle_name_expires_into_the_ledger_unless_a_marked_group_needs_it() {
     scene.second.group = "archive";
     scene.second.subscribe(&["a"]).await;
     assert_eq!(scene.second.take(3).await, "a0 a1 a2");
-    pass_gradually(11 * MINUTE, &[&scene.broker.broker.store()], |ms| scene.clock.skip(ms));
+    pass_gradually(11 * MINUTE, &[scene.broker.broker.store()], |ms| scene.clock.skip(ms));
     scene.until_names(1).await;
     scene.until_standing(GROUP, json!({"lag": 2})).await;
     scene.second.subscribe(&["b"]).await;
@@ -120,7 +120,7 @@ async fn no_name_expires_before_a_marked_group_has_begun_to_read() {
         let message = Message { topic: resource(UNMARKED), ..lite_message("u", "u0") };
         assert_eq!(scene.first.try_send(message).await, OK);
         scene.until_names_in(UNMARKED, 1).await;
-        pass_gradually(11 * MINUTE, &[&scene.broker.broker.store()], |ms| scene.clock.skip(ms));
+        pass_gradually(11 * MINUTE, &[scene.broker.broker.store()], |ms| scene.clock.skip(ms));
         scene.until_names_in(UNMARKED, 0).await;
     }
 

@@ -189,7 +189,7 @@ fn tables(broker: &TestBroker, request: &Frame, theirs: &Frame) {
         RequestCode::GetConsumeStats => {
             let stats = ConsumeStats::decode(theirs.body()).unwrap();
             let group = field(request, "consumerGroup");
-            for (queue, _) in stats.offset_table.iter() {
+            for queue in stats.offset_table.keys() {
                 let queues = stats.offset_table.iter();
                 let of_topic = queues.filter(|(other, _)| other.topic == queue.topic).count();
                 let topics = &broker.broker.topics();

@@ -241,9 +241,9 @@ fn bodies_are_converted_from_the_encoding_in_the_address() {
 #[test]
 fn times_are_read_in_the_zone_of_the_browser() {
     let world = World::with_cluster();
-    assert!(world.rmq(&["topic", "create", "Zoned"]).status.success());
+    assert!(world.rmq(&["topic", "create", "ZonedDateTime"]).status.success());
     let console = Console::open(&world, &[]);
-    let page = console.html("/topics/Zoned?panel=4&from=2026/1/31+8:00&zone=Asia/Shanghai");
+    let page = console.html("/topics/ZonedDateTime?panel=4&from=2026/1/31+8:00&zone=Asia/Shanghai");
     assert!(page.contains("--from is <time datetime=\"2026-01-31T00:00:00Z\">"), "{page}");
 }
 

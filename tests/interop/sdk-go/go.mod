@@ -1,6 +1,6 @@
 module sdk-go
 
-go 1.24
+go 1.27
 
 require github.com/apache/rocketmq-clients/golang/v5 v5.1.3
 

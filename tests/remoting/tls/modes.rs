@@ -130,6 +130,7 @@ async fn raw(server: &Server) -> TlsStream<TcpStream> {
     let pem = certificates(&named("ca.pem")).unwrap();
     let mut roots = rustls::RootCertStore::empty();
     roots.add_parsable_certificates(pem);
+    #[expect(deprecated, reason = "rmq is built with ring")]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let config = rustls::ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()

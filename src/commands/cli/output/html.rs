@@ -210,7 +210,7 @@ fn instant(text: &str) -> Option<String> {
         return None;
     }
     let local = text.parse::<DateTime>().ok()?;
-    Some(local.to_zoned(time_zone::local()).ok()?.timestamp().to_string())
+    Some(local.to_zoned_datetime(time_zone::local()).ok()?.timestamp().to_string())
 }
 
 /// `text` with its commands, which are in backticks, as code.

@@ -3,7 +3,6 @@
 mod outcome;
 pub mod panels;
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -218,7 +217,7 @@ pub fn results(
         });
         results.boxed()
     });
-    let panels: Vec<BoxStream<'static, Result<Event, Infallible>>> = panels.collect();
+    let panels: Vec<BoxStream<'static, Result<Event, !>>> = panels.collect();
     until_signed_out(select_all(panels).boxed(), &viewer, permit)
 }
 

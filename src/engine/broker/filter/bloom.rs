@@ -48,15 +48,14 @@ fn murmur3(bytes: &[u8]) -> u64 {
     let mix1 = |k: u64| k.wrapping_mul(C1).rotate_left(31).wrapping_mul(C2);
     let mix2 = |k: u64| k.wrapping_mul(C2).rotate_left(33).wrapping_mul(C1);
 
-    let mut blocks = bytes.chunks_exact(16);
-    for block in &mut blocks {
+    let (blocks, tail) = bytes.as_chunks::<16>();
+    for block in blocks {
         h1 ^= mix1(little_endian(&block[..8]));
         h1 = h1.rotate_left(27).wrapping_add(h2).wrapping_mul(5).wrapping_add(0x52dc_e729);
         h2 ^= mix2(little_endian(&block[8..]));
         h2 = h2.rotate_left(31).wrapping_add(h1).wrapping_mul(5).wrapping_add(0x3849_5ab5);
     }
 
-    let tail = blocks.remainder();
     let (low, high) = tail.split_at(tail.len().min(8));
     h2 ^= mix2(little_endian(high));
     h1 ^= mix1(little_endian(low));

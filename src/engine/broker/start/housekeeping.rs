@@ -92,7 +92,7 @@ pub(super) async fn run(broker: Arc<Broker>, mut stop: watch::Receiver<bool>) {
 
 /// Lets a master apply the retention of topics, and every broker follow the purges in its log.
 pub(super) async fn purge_regularly(broker: Arc<Broker>) {
-    for second in 1_u64.. {
+    for second in 1..=u64::MAX {
         tokio::time::sleep(SECOND).await;
         let expires = second.is_multiple_of(PROGRESS_PERIOD_S) && *broker.pops.is_ready.borrow();
         if expires || broker.store.has_new_purges() {

@@ -158,7 +158,7 @@ impl PairController {
             "member": witness.member.to_string(),
             "leaseMillis": "1000",
         });
-        let body = with_length(&postcard::to_allocvec(request).unwrap());
+        let body = with_length(&postcard::to_vec(request).unwrap());
         self.state.witnesses.ask(&self.connections[from], &frame(0, &fields, &body))
     }
 

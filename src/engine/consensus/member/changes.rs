@@ -5,7 +5,6 @@
 //! committed. Every leader completes an open change, whoever has begun it.
 
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::io;
 use std::time::Duration;
 
@@ -57,7 +56,7 @@ impl Member {
     }
 
     /// Completes each joint configuration that this member finds as the leader.
-    pub(crate) async fn complete_interrupted_changes(&self) -> Infallible {
+    pub(crate) async fn complete_interrupted_changes(&self) -> ! {
         let is_due = |now: &RaftServerMetrics<Types>| {
             now.state == ServerState::Leader
                 && now.membership_config.membership().get_joint_config().len() > 1

@@ -4,7 +4,6 @@
 //! (`inquiry.rs`). Each log then has acknowledged messages that the other one lacks, and they cannot be
 //! merged. The member that stops changes nothing in its commit log.
 
-use std::convert::Infallible;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -89,7 +88,7 @@ impl Member {
     }
 
     /// Stops this member as soon as it has to yield to another log.
-    pub(crate) async fn stop_if_diverged(&self) -> Infallible {
+    pub(crate) async fn stop_if_diverged(&self) -> ! {
         loop {
             self.disputes.until_refusal().await;
             for dispute in self.disputes.all() {
@@ -98,7 +97,7 @@ impl Member {
                         tracing::error!(%error, "this member cannot save that its log has diverged");
                     }
                     self.dismiss(DIVERGED.to_owned());
-                    return std::future::pending().await;
+                    std::future::pending::<!>().await;
                 }
                 if dispute.refused_for.is_some() {
                     self.abandon_inquiry();

@@ -4,7 +4,6 @@
 //! acknowledged message has and how long senders wait; elections are safe whatever it says.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -353,7 +352,7 @@ impl CopyTracker {
 
     /// Marks copies that are silent or slow as away, and ends the extra flushes of a member that is no
     /// longer alone.
-    pub(crate) async fn watch(&self) -> Infallible {
+    pub(crate) async fn watch(&self) -> ! {
         let mut was_alone = false;
         loop {
             let due = Instant::now() + self.timing.heartbeat;

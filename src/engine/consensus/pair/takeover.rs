@@ -4,7 +4,6 @@
 //! first gives the group a new number (`broker/handlers/failover/pair/recovery.rs`).
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
 use std::io;
 
 use openraft::raft::AppendEntriesRequest;
@@ -32,7 +31,7 @@ impl Member {
     }
 
     /// Takes over each time that an operator asks for it.
-    pub(crate) async fn take_over_on_request(&self) -> Infallible {
+    pub(crate) async fn take_over_on_request(&self) -> ! {
         loop {
             self.takeover.notified().await;
             if let Err(error) = self.take_over().await {

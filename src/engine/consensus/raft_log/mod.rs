@@ -127,7 +127,7 @@ impl RaftLog {
         let count = usize::try_from(range.end - range.start).unwrap_or(0);
         let mut bytes = vec![0; count * RECORD_LEN];
         file.read_at(&mut bytes, range.start % self.per_file * RECORD_LEN as u64)?;
-        Ok(bytes.chunks_exact(RECORD_LEN).map(Record::decode).collect())
+        Ok(bytes.as_chunks::<RECORD_LEN>().0.iter().map(|record| Record::decode(record)).collect())
     }
 
     /// The record with this index, which must be in the Raft log.
@@ -480,7 +480,7 @@ impl RaftLog {
             }
             EntryPayload::Normal(EntryContent::Settings(_)) | EntryPayload::Membership(_) => {
                 let content =
-                    postcard::to_allocvec(&entry.payload.to_form()).map_err(io::Error::other)?;
+                    postcard::to_vec(&entry.payload.to_form()).map_err(io::Error::other)?;
                 file.write_at(&mut [IoSlice::new(&content)], content_end)?;
                 record.len = u32::try_from(content.len()).map_err(io::Error::other)?;
                 record.content_end += u64::from(record.len);

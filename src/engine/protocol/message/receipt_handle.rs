@@ -42,7 +42,7 @@ impl ReceiptHandle {
 
     /// Parses a handle; `None` if the text is none.
     pub fn parse(text: &str) -> Option<Self> {
-        let fields: SmallVec<[&str; FIELDS + 2]> = text.split(' ').take(FIELDS + 2).collect();
+        let fields: SmallVec<&str, { FIELDS + 2 }> = text.split(' ').take(FIELDS + 2).collect();
         if !(FIELDS..=FIELDS + 1).contains(&fields.len()) {
             return None;
         }

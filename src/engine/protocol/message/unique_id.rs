@@ -15,7 +15,7 @@ use std::net::IpAddr;
 use std::sync::atomic::{AtomicU16, Ordering};
 
 use jiff::tz::TimeZone;
-use jiff::{Span, Timestamp, Zoned};
+use jiff::{Span, Timestamp, ZonedDateTime};
 use parking_lot::RwLock;
 
 use super::record::upper_hex;
@@ -91,13 +91,13 @@ impl UniqueIds {
     }
 }
 
-fn start_of_month(time: TimestampMs, zone: &TimeZone) -> Zoned {
+fn start_of_month(time: TimestampMs, zone: &TimeZone) -> ZonedDateTime {
     let time = Timestamp::from_millisecond(time.0).unwrap_or(Timestamp::UNIX_EPOCH);
-    let time = time.to_zoned(zone.clone());
+    let time = time.to_zoned_datetime(zone.clone());
     time.first_of_month().and_then(|first| first.start_of_day()).unwrap_or(time)
 }
 
-fn millis(time: &Zoned) -> TimestampMs {
+fn millis(time: &ZonedDateTime) -> TimestampMs {
     TimestampMs(time.timestamp().as_millisecond())
 }
 

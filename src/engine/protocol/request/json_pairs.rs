@@ -46,7 +46,7 @@ impl<'a> Json<'a> {
     fn unescaped(self) -> Result<String, Error> {
         let mut rest = &self.text[1..self.text.len() - 1];
         let mut text = String::with_capacity(rest.len());
-        while let Some(at) = first_of(rest.as_bytes(), 0, [b'\\']) {
+        while let Some(at) = first_of(rest.as_bytes(), 0, *b"\\") {
             text.push_str(&rest[..at]);
             // The separators of properties are in every message; other escapes are rare.
             match rest.as_bytes()[at..] {
@@ -163,7 +163,7 @@ fn string_len(bytes: &[u8]) -> Option<(usize, bool)> {
     let mut has_escapes = false;
     let mut at = 1;
     loop {
-        at += first_of(bytes.get(at..)?, 0x20, [b'"', b'\\'])?;
+        at += first_of(bytes.get(at..)?, 0x20, *b"\"\\")?;
         match bytes[at] {
             b'"' => return Some((at + 1, has_escapes)),
             b'\\' => {

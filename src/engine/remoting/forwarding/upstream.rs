@@ -234,10 +234,9 @@ async fn call_client(client: &Connection, frame: &Frame) -> Option<Vec<u8>> {
 
 /// Converts `frame` into a request that can be forwarded.
 pub fn request_in(frame: &Frame) -> Result<Request, Response> {
-    let code = frame.request_code();
     let language = frame.language;
     Ok(Request {
-        code: code,
+        code: frame.request_code(),
         fields: frame.fields().to_list()?,
         body: frame.body().to_vec().into(),
         language,

@@ -5,7 +5,6 @@
 
 mod calls;
 
-use std::convert::Infallible;
 use std::error::Error;
 use std::io;
 use std::pin::{Pin, pin};
@@ -228,7 +227,7 @@ fn respond_watched(
     connection: Ends,
     activity: Arc<Activity>,
     limit: Duration,
-) -> impl Future<Output = Result<Response<WatchedBody>, Infallible>> + use<> {
+) -> impl Future<Output = Result<Response<WatchedBody>, !>> + use<> {
     activity.record_progress();
     let busy = Mutex::new(request.body().is_end_stream().then(|| activity.busy()));
     let pending = Arc::new(PendingRequest { activity: activity.clone(), busy });

@@ -90,6 +90,7 @@ pub enum TlsError {
 }
 
 /// The ciphers and signatures that rustls uses.
+#[expect(deprecated, reason = "the alternative takes long to compile (docs/internals/build.md)")]
 fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }

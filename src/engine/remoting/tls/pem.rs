@@ -92,7 +92,7 @@ fn read(file: &Named) -> Result<Vec<u8>, TlsError> {
         _ => TlsError::Read { key: file.key, path: file.path.clone(), source },
     })?;
     let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
-    Ok(lines.flat_map(|line| line.bytes().chain([b'\n'])).collect())
+    Ok(lines.flat_map(|line| line.bytes().chain(*b"\n")).collect())
 }
 
 fn unusable(file: &Named, problem: impl std::fmt::Display) -> TlsError {

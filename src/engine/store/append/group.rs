@@ -56,8 +56,8 @@ impl Ticket {
 /// entry.
 #[derive(Default)]
 pub struct Entries {
-    entries: SmallVec<[Entry; 1]>,
-    queues: SmallVec<[Arc<Queue>; 2]>,
+    entries: SmallVec<Entry, 1>,
+    queues: SmallVec<Arc<Queue>, 2>,
     /// `None` unless records are in light queues.
     blanks: Option<Box<Blanks>>,
 }
@@ -182,7 +182,7 @@ pub trait AppendSink: Send {
 }
 
 /// Results of a group, one for each entry, in order.
-pub type Results = SmallVec<[Appended; 1]>;
+pub type Results = SmallVec<Appended, 1>;
 
 /// Result of one entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -32,7 +32,7 @@ impl<'e> Reports<'e> {
         if self.executor.is_none() || !sink.may_be_deferred() {
             return sink.done(results);
         }
-        self.job.push((sink, Results::from_slice(results)));
+        self.job.push((sink, results.clone()));
         if self.job.len() == JOB_SINKS {
             self.start_job();
         }

@@ -145,7 +145,7 @@ impl SnapshotWriter<'_> {
     }
 
     fn part(&mut self, part: &Part) -> Result<(), StoreError> {
-        let bytes = postcard::to_stdvec(part).expect("a vector takes names, numbers and lists");
+        let bytes = postcard::to_vec(part).expect("a vector takes names, numbers and lists");
         let frame = [bytes.len() as u32, checksum(self.len, &bytes)].map(u32::to_be_bytes);
         let mut slices = [IoSlice::new(frame.as_flattened()), IoSlice::new(&bytes)];
         self.file.write_at(&mut slices, self.len).or_io("write", self.path)?;

@@ -209,5 +209,5 @@ fn average_ms(measured: Duration, amount: usize) -> f64 {
 /// zone.
 fn beijing_time() -> String {
     let zone = TimeZone::fixed(offset(8));
-    Timestamp::now().to_zoned(zone).strftime("%Y-%m-%d %H:%M:%S").to_string()
+    Timestamp::now().to_zoned_datetime(zone).strftime("%Y-%m-%d %H:%M:%S").to_string()
 }

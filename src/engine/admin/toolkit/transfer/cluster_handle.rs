@@ -304,7 +304,7 @@ mod tests {
 
     fn system_error(request: RequestCode, remark: &str) -> ClientError {
         ClientError::Broker {
-            request: request,
+            request,
             code: ResponseCode::SystemError,
             remark: remark.to_owned(),
             broker: None,

@@ -218,7 +218,7 @@ impl Producer for ResponseWriter {
         let config = self.broker.config();
         let ids = &self.broker.message_ids;
         // Sends that were read together mostly have the same response code, and are counted together.
-        let mut series: SmallVec<[(Exchange, u64); 2]> = SmallVec::new();
+        let mut series: SmallVec<(Exchange, u64), 2> = SmallVec::new();
         let mut held = Vec::new();
 
         let fill = |out: &mut Vec<u8>| {

@@ -2,7 +2,6 @@
 //! deleted ones, and commits the offsets. The functions block.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -33,7 +32,7 @@ pub fn reading_of(broker: &Broker, parent: &TopicName, group: &GroupName) -> Arc
 
 /// Gives a backlog to each lite group that has offsets in single names, which only Apache leaves.
 pub fn begin_groups_of_apache(broker: &Broker) {
-    let Ok(()) = broker.offsets.light.for_each::<Infallible>(&mut |reader, _| {
+    let Ok(()) = broker.offsets.light.for_each::<!>(&mut |reader, _| {
         if let Some(parent) = light::lite_parent(reader.queue)
             && broker.lite.get(parent, reader.group).is_none()
             && broker.topics.get(parent).is_some()

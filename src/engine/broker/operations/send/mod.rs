@@ -88,7 +88,7 @@ pub struct Sends<'b, R> {
     config: Current<BrokerConfig>,
     records: Vec<u8>,
     entries: Entries,
-    waiting: SmallVec<[Waiting<R>; 1]>,
+    waiting: SmallVec<Waiting<R>, 1>,
     /// An upper estimate of the number of sends, and of their total size in bytes.
     expected: (usize, usize),
     /// Properties of the current message, encoded.

@@ -110,7 +110,7 @@ impl Member {
 #[derive(Default)]
 pub struct Group {
     members: HashMap<ClientId, Member>,
-    subscribers: HashMap<Digest, SmallVec<[ClientId; 1]>>,
+    subscribers: HashMap<Digest, SmallVec<ClientId, 1>>,
     /// The changes since the last save.
     pub unsaved: Vec<SubscriptionChange>,
     /// In a wildcard group: wakes a request of any member.

@@ -73,7 +73,9 @@ impl StateRecord {
     }
 
     pub fn encode(&self) -> Vec<u8> {
-        postcard::to_extend(self, vec![FORMAT]).expect("a vector takes names, numbers and lists")
+        let mut body = vec![FORMAT];
+        postcard::to_extend(self, &mut body).expect("a vector takes names, numbers and lists");
+        body
     }
 
     /// Returns `None` if `body` is damaged or has an unknown format.

@@ -151,7 +151,7 @@ impl Entry {
     }
 
     pub fn encode(&self) -> Vec<u8> {
-        let mut bytes = postcard::to_allocvec(&self.content).expect("all lengths are known");
+        let mut bytes = postcard::to_vec(&self.content).expect("all lengths are known");
         serde_json::to_writer(&mut bytes, &self.added).expect("all keys are texts or numbers");
         deflate(&bytes)
     }

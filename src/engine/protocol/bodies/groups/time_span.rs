@@ -56,7 +56,7 @@ impl QueueTimeSpan {
 /// `YYYY_MM_DD_HH_MM_SS_SSS`).
 fn local_text(time: TimestampMs) -> String {
     let time = Timestamp::from_millisecond(time.0).unwrap_or(Timestamp::UNIX_EPOCH);
-    time.to_zoned(time_zone::local()).strftime("%Y-%m-%d#%H:%M:%S:%3f").to_string()
+    time.to_zoned_datetime(time_zone::local()).strftime("%Y-%m-%d#%H:%M:%S:%3f").to_string()
 }
 
 /// Body of the response to 303.

@@ -2,7 +2,6 @@
 //! replaces a lost witness, and executes the requests of operators.
 
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -65,7 +64,7 @@ impl MemberUpkeep {
         Standing::Member { group: self.pair.group(), member: member.storage.member, leading }
     }
 
-    async fn announce(&self) -> Infallible {
+    async fn announce(&self) -> ! {
         loop {
             let config = Arc::clone(&self.broker.config());
             let announced = announcement(&self.broker, self.standing());
@@ -139,7 +138,7 @@ impl MemberUpkeep {
 
     /// Introduces this member to all others in each [`PERIOD`], and at once when it has caught up.
     /// The others learn its address in this way, and the leader makes it a voter.
-    async fn introduce(&self) -> Infallible {
+    async fn introduce(&self) -> ! {
         let member = &self.place.member;
         let has_caught_up = || member.doubt() == Doubt::None;
         let mut logged = None;
@@ -179,7 +178,7 @@ impl MemberUpkeep {
         }
     }
 
-    async fn keep_voters(&self) -> Infallible {
+    async fn keep_voters(&self) -> ! {
         let member = &self.place.member;
         loop {
             let next = Instant::now() + PERIOD;

@@ -3,8 +3,6 @@
 //! Each message follows a prefix: one byte that says whether it is compressed, and its length in four
 //! bytes. A request that arrives in one piece is decoded where it is, and a response has one buffer.
 
-use std::convert::Infallible;
-
 use bytes::{Buf, Bytes, BytesMut};
 use futures_util::stream;
 use http_body_util::{BodyExt, StreamBody};
@@ -76,7 +74,7 @@ pub fn write(parts: &[impl Message]) -> Response<HttpBody> {
 fn complete(messages: Bytes) -> Response<HttpBody> {
     let trailers = HeaderMap::from_iter([(Status::GRPC_STATUS, HeaderValue::from_static("0"))]);
     let frames = [Frame::data(messages), Frame::trailers(trailers)];
-    let body = StreamBody::new(stream::iter(frames.map(Ok::<_, Infallible>)));
+    let body = StreamBody::new(stream::iter(frames.map(Ok::<_, !>)));
     let mut response = Response::new(body);
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
     boxed(response)
