@@ -23,6 +23,13 @@ fn example_file(name: &str) -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/conf/2m-2s-sync").join(name)
 }
 
+/// The options for an example file. They set the two keys of retention that the file misspells.
+fn with_example(name: &str) -> BrokerOptions {
+    let retention = [("deleteWhen", "04"), ("fileReservedTime", "72")];
+    let settings = retention.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
+    BrokerOptions { config: Some(example_file(name)), settings, ..BrokerOptions::default() }
+}
+
 const FOUR_FILES: [&str; 4] = [
     "broker-a.properties",
     "broker-a-s.properties",
@@ -33,9 +40,8 @@ const FOUR_FILES: [&str; 4] = [
 #[test]
 fn unknown_keys_are_reported_with_line_suggestion_and_value_in_force() {
     for name in FOUR_FILES {
-        let path = example_file(name);
-        let text = std::fs::read_to_string(&path).unwrap();
-        let options = BrokerOptions { config: Some(path), ..BrokerOptions::default() };
+        let text = std::fs::read_to_string(example_file(name)).unwrap();
+        let options = with_example(name);
         let (config, _, warnings) = options.load().unwrap();
         assert_eq!(config.is_slave(), name.ends_with("-s.properties"));
         let mut unknown = Vec::new();
@@ -81,14 +87,34 @@ fn unknown_keys_are_reported_with_line_suggestion_and_value_in_force() {
     }
 }
 
+#[test]
+fn a_broker_does_not_start_if_a_line_that_keeps_messages_or_closes_a_port_has_no_effect() {
+    for (line, key) in [
+        ("fileReservedTime=720 # 30 days", "fileReservedTime"),
+        ("fileReservedTime=720h", "fileReservedTime"),
+        ("fileReserveTime=720", "fileReservedTime"),
+        ("fileReservedTime＝720", "fileReservedTime"),
+        ("brokerName=a\\\nfileReservedTime=720", "fileReservedTime"),
+        ("cleanFileForciblyEnabled=false", "cleanFileForciblyEnable"),
+        ("cleanFileForciblyEnable=flase", "cleanFileForciblyEnable"),
+        ("diskSpaceCleanForciblyRatio=0.95", "diskSpaceCleanForciblyRatio"),
+        ("bindAdress=127.0.0.1", "bindAddress"),
+        ("slaveAlowList=10.0.0.1", "slaveAllowList"),
+    ] {
+        let (_directory, path) = file(line);
+        let options = BrokerOptions { config: Some(path), ..BrokerOptions::default() };
+        let refusal = options.load().expect_err(line).to_string();
+        assert!(refusal.contains(&format!("`{key}`")) && refusal.contains("line 1"), "{refusal}");
+    }
+}
+
 /// The configuration that a running Apache 4.9.7 reports (request 26) after a start with this file,
 /// without addresses, paths and numbers of threads.
 const APACHE: &str = include_str!("../conf/2m-2s-sync/apache-4.9.7-with-broker-a.txt");
 
 #[test]
 fn a_file_gives_the_same_configuration_as_in_apache() {
-    let config = Some(example_file("broker-a.properties"));
-    let options = BrokerOptions { config, ..BrokerOptions::default() };
+    let options = with_example("broker-a.properties");
     let (ours, _) = options.print_config(false).unwrap();
     let ours: std::collections::HashMap<&str, &str> =
         ours.lines().filter_map(|line| line.split_once('=')).collect();

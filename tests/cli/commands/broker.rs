@@ -67,6 +67,9 @@ fn brokers_start_with_files_as_people_write_them() {
         let port = (world.base_port() + 4 * at).to_string();
         let mut line = vec!["broker", "-c", &file, "--bind", "127.0.0.1", "--port", &port];
         line.extend(["--set", &root, "--set", &log]);
+        // The files misspell the keys of retention.
+        assert_code(&world.rmq(&line), 2);
+        line.extend(["--set", "deleteWhen=04", "--set", "fileReservedTime=120"]);
         let refused = world.rmq(&[&line[..], &["--strict-config"]].concat());
         assert_code(&refused, 2);
         assert!(text(&refused.stderr).contains("fileReserveredTime"), "{}", text(&refused.stderr));

@@ -140,7 +140,7 @@ impl ProxyOptions {
 }
 
 fn enables_protection(key: &str, value: &str) -> bool {
-    protection::protects(key) && protection::enables_protection(value)
+    protection::protects(key) && protection::may_be_on(value)
 }
 
 /// Whether the file of a proxy can have `key`, in rmq or in Apache.

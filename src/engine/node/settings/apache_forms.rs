@@ -75,10 +75,7 @@ fn rewritten(key: &str, value: &str) -> Option<Rewritten> {
             members(value).map(Rewritten::Equal)
         }
         // Apache reads every text except `true` as false. A text such as `yes` keeps the default here.
-        _ if is_switch(key)
-            && bool::parse(value).is_none()
-            && !protection::enables_protection(value) =>
-        {
+        _ if is_switch(key) && bool::parse(value).is_none() && !protection::may_be_on(value) => {
             Some(Rewritten::Reduced("false".to_owned()))
         }
         _ => None,

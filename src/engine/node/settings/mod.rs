@@ -207,8 +207,7 @@ pub(super) fn check_supported(
 /// mistake is harmless if that key is enabled too.
 fn lost_protection<'g, 'k>(given: &'g [Given], known: &[&'k str]) -> Option<(&'g Given, &'k str)> {
     let last: HashMap<&str, &str> = given.iter().map(|g| (&*g.key, &*g.value)).collect();
-    let is_on =
-        |key: &str| last.get(key).is_some_and(|value| protection::enables_protection(value));
+    let is_on = |key: &str| last.get(key).is_some_and(|value| protection::is_asked_for(key, value));
     given.iter().find_map(|given| {
         let meant = protection::meant(&given.key, &given.value, known)?;
         if is_on(meant) { None } else { Some((given, meant)) }
@@ -217,7 +216,7 @@ fn lost_protection<'g, 'k>(given: &'g [Given], known: &[&'k str]) -> Option<(&'g
 
 /// Whether a node must not start with this invalid value of `key`.
 fn is_fatal(key: &Key, value: &str) -> bool {
-    key.strict || (protection::protects(key.name) && protection::enables_protection(value))
+    key.strict || protection::is_asked_for(key.name, value)
 }
 
 /// Creates the warning about an invalid value in a file: like Apache, the node ignores the value.

@@ -163,9 +163,12 @@ impl CheckedFile {
                 let found = trap.found(&key, &value);
                 self.report(Severity::Error, "literal-value", location, found, trap.fix());
             }
-            if let Some(meant) = protection::meant(&key, &value, &known)
-                && !self.given(meant).is_some_and(protection::enables_protection)
-            {
+            let is_set = |name: &str| {
+                self.given(name).is_some_and(|value| protection::is_asked_for(name, value))
+            };
+            let lost = protection::meant(&key, &value, &known).filter(|name| !is_set(name));
+            // The report of an unknown key covers a plain misspelling.
+            if let Some(meant) = lost.filter(|name| meant(&key) != Some(name)) {
                 let found =
                     "the broker does not start: the line asks for protection but has no effect";
                 let fix = format!("set {meant} on a line of its own, or remove the line");
@@ -197,7 +200,7 @@ impl CheckedFile {
                 Err(SetError::Invalid { key, .. }) => self.report_invalid(location, &value, key),
                 // A key of Apache that rmq accepts and ignores.
                 Err(SetError::Unknown) if known.contains(&&*key) => self.check_effect(location),
-                Err(SetError::Unknown) => self.report_unknown(location),
+                Err(SetError::Unknown) => self.report_unknown(location, lost),
             }
         }
 
@@ -268,7 +271,8 @@ impl CheckedFile {
         self.report(Severity::Error, "bad-value", location, found, format!("use {expected}"));
     }
 
-    fn report_unknown(&mut self, location: Location<'_>) {
+    /// `lost` is the protecting key that the line fails to set.
+    fn report_unknown(&mut self, location: Location<'_>, lost: Option<&str>) {
         let key = location.key;
         if let Some((_, name)) = FIXED_PLACES.iter().find(|(known, _)| *known == key) {
             let found = format!(
@@ -289,8 +293,11 @@ impl CheckedFile {
 
         let (found, fix) = match meant(key) {
             Some(meant) => {
-                let in_force = self.in_force(meant);
-                let found = format!("unknown key, probably {meant}; the broker uses {in_force}");
+                let effect = match lost {
+                    Some(_) => "does not start".to_owned(),
+                    None => format!("uses {}", self.in_force(meant)),
+                };
+                let found = format!("unknown key, probably {meant}; the broker {effect}");
                 match self.line_of(meant) {
                     Some(line) => (found, format!("remove the line; line {line} sets {meant}")),
                     None => (found, format!("replace it by {meant}, or run with --fix")),
