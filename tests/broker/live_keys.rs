@@ -347,7 +347,8 @@ async fn changes_groups(key: &str) -> bool {
             until("the file of the offsets", || file.exists()).await;
         }
         "autoDeleteUnusedStats" => {
-            let mut running = Running::start("").await.with_messages().await;
+            let mut running =
+                Running::start("autoDeleteUnusedStats=false\n").await.with_messages().await;
             running.change("autoDeleteUnusedStats=true").await;
             let stats = &running.broker.broker.stats();
             assert!(stats.statistics("", "TOPIC_PUT_NUMS", "T").is_some());

@@ -121,10 +121,11 @@ fn a_file_gives_the_same_configuration_as_in_apache() {
     let (_, _, warnings) = options.load().unwrap();
     let mut compared = 0;
     for (key, value) in APACHE.lines().filter_map(|line| line.split_once('=')) {
-        // Apache also shows unknown keys. `enablePropertyFilter` differs on purpose
-        // (all-differences.md).
+        // Apache also shows unknown keys. Some defaults differ on purpose (all-differences.md).
+        let differing =
+            ["enablePropertyFilter", "autoDeleteUnusedStats", "flushCommitLogLeastPages"];
         let unknown = |w: &Warning| matches!(w, Warning::UnknownKey { key: k, .. } if k == key);
-        if warnings.iter().any(unknown) || key == "enablePropertyFilter" {
+        if warnings.iter().any(unknown) || differing.contains(&key) {
             continue;
         }
         assert_eq!(ours.get(key), Some(&value), "{key}");

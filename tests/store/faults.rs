@@ -554,10 +554,6 @@ fn a_shorter_flush_interval_counts_at_once() {
     };
     let store = open(config.clone());
     append(&store, &config, &[Message::new("T", 0, "x")]);
-    store.reconfigure(&StoreConfig {
-        flush_interval: Duration::from_millis(1),
-        flush_least_pages: 0,
-        ..config
-    });
+    store.reconfigure(&StoreConfig { flush_interval: Duration::from_millis(1), ..config });
     until("the flush", || store.flushed_to() == store.max_physical_offset());
 }

@@ -114,7 +114,7 @@ impl Default for StoreConfig {
             index_enabled: true,
             flush: FlushMode::Async,
             flush_interval: Duration::from_millis(500),
-            flush_least_pages: 4,
+            flush_least_pages: 0,
             flush_thorough_interval: Duration::from_secs(10),
             flush_queues_interval: Duration::from_secs(60),
             checkpoint_interval: 256 << 20,

@@ -141,7 +141,7 @@ async fn the_checkpoint_of_a_running_master_follows_the_oldest_waiting_timer() {
         store.timer(id, now + hours * HOUR, "");
     }
     store.write(root.path(), &[]);
-    let settings = "flushDelayOffsetInterval=10\nflushCommitLogLeastPages=0\n";
+    let settings = "flushDelayOffsetInterval=10\n";
     let (broker, clock) = TestBroker::start_gated(root.path(), settings).await;
     until("the checkpoint exists", || root.path().join("config/timercheck").exists()).await;
     assert_eq!(checkpoint(root.path()).1, 0);

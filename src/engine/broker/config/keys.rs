@@ -67,7 +67,7 @@ config_keys! {
     "traceTopicEnable" trace_topic_enable: bool = false, None, Start, "Create the trace topic at start.";
     "msgTraceTopicName" msg_trace_topic_name: String = "RMQ_SYS_TRACE_TOPIC".to_owned(), None, Start, "Name of the trace topic.";
     "traceOn" trace_on: bool = true, None, Live, "Let clients write traces. If it is off, responses and new messages get TRACE_ON=false.";
-    "autoDeleteUnusedStats" auto_delete_unused_stats: bool = false, None, Live, "Drop the statistics of deleted topics and groups.";
+    "autoDeleteUnusedStats" auto_delete_unused_stats: bool = true, None, Live, "Drop the statistics of deleted topics and groups (Apache: false).";
     "enableDetailStat" enable_detail_stat: bool = true, None, Never, "Keep statistics for each topic and group.";
     // Consumers
     "longPollingEnable" long_polling_enable: bool = true, None, Live, "Hold a pull until a message comes or its time is up.";
@@ -223,7 +223,7 @@ config_keys! {
     "useReentrantLockWhenPutMessage" use_reentrant_lock_when_put_message: bool = true, None, Never, "Kind of the append lock (Apache only).";
     "flushCommitLogTimed" flush_commit_log_timed: bool = true, None, Never, "Flush by time, not by demand.";
     "flushIntervalConsumeQueue" flush_interval_consume_queue: i32 = 1000, Milliseconds, Never, "Between flushes of the consume queues.";
-    "flushCommitLogLeastPages" flush_commit_log_least_pages: i32 = 4, Count, Live, "Least pages worth a flush.";
+    "flushCommitLogLeastPages" flush_commit_log_least_pages: i32 = 0, Count, Live, "Least pages worth a flush (Apache: 4).";
     "commitCommitLogLeastPages" commit_commit_log_least_pages: i32 = 4, Count, Never, "Least pages worth a commit (Apache only).";
     "flushLeastPagesWhenWarmMapedFile" flush_least_pages_when_warm_maped_file: i32 = 4096, Count, Never, "Pages between flushes while warming (Apache only).";
     "flushConsumeQueueLeastPages" flush_consume_queue_least_pages: i32 = 2, Count, Never, "Least pages worth a flush.";

@@ -133,10 +133,10 @@ impl Flusher {
             // A thorough flush also writes less than `flush_least_pages`.
             let thorough = stop || last_thorough.elapsed() >= config.flush_thorough_interval;
             let dirty = self.log.written().since(self.log.flushed());
-            let due = !unflushed.is_empty()
-                || (config.flush == FlushMode::Sync && dirty > 0)
-                || dirty >= i64::from(config.flush_least_pages) * PAGE
-                || (thorough && dirty > 0);
+            let is_worth_a_flush = thorough
+                || config.flush == FlushMode::Sync
+                || dirty >= i64::from(config.flush_least_pages) * PAGE;
+            let due = !unflushed.is_empty() || (dirty > 0 && is_worth_a_flush);
 
             let mut status = AppendStatus::Stored;
             // After a failed flush, the next one would succeed without the lost pages.
