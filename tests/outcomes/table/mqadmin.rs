@@ -41,10 +41,11 @@ fn servers() -> Vec<Case> {
 
 fn topics() -> Vec<Case> {
     vec![
-        // As in Apache's tool, the settings of 4.9 that the options do not name become the defaults.
-        mqadmin("updateTopic -c Test -t Orders -r 3 -w 3 -s true")
+        mqadmin("updateTopic -c Test -t Orders -r 3 -w 3")
             .sets("broker-{a,b} {topic,route} Orders *QueueNums", 3)
-            .may_change("broker-{a,b} {topic Orders topicFilterType,offset Orders@* 2}"),
+            .may_change("broker-{a,b} offset Orders@* 2"),
+        mqadmin("updateTopic -c Test -t Orders -p 4")
+            .sets("broker-{a,b} {topic,route} Orders perm", 4),
         mqadmin("updateTopic -b $broker-a -t Fresh -r 3 -w 3")
             .broker_b(Irrelevant)
             .sets("broker-a {topic,route} Fresh *QueueNums", 3)
@@ -78,7 +79,7 @@ fn topics() -> Vec<Case> {
 
 fn groups() -> Vec<Case> {
     vec![
-        mqadmin("updateSubGroup -c Test -g billing -r 4 -q 2 -m false -d false -w 2 -a false")
+        mqadmin("updateSubGroup -c Test -g billing -r 4")
             .sets("broker-{a,b} group billing retryMaxTimes", 4),
         mqadmin("updateSubGroupList -c Test -f groups.json")
             .sets("broker-{a,b} group fresh retryMaxTimes", 4)

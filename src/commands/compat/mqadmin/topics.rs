@@ -25,34 +25,46 @@ use rmq_protocol::names::{ClientId, ClusterName, TopicName};
 const UNIT: i32 = 1;
 const UNIT_SUB: i32 = 2;
 
-/// `updateTopic`: creates or changes a topic.
+/// `updateTopic`: creates or changes a topic. Unlike Apache's command, it keeps the settings that no option
+/// names: their defaults could strand the messages of some queues.
 pub fn update(call: &Call<'_>) -> CommandResult {
+    let topic = TopicName::from(call.required('t')?);
     let number = |short| call.parsed::<i32>(short, "a number");
-    let mut spec = TopicSpec::new(call.required('t')?);
-    spec.read_queues = number('r')?.unwrap_or(spec.read_queues);
-    spec.write_queues = number('w')?.unwrap_or(spec.write_queues);
-    spec.perm = number('p')?.unwrap_or(spec.perm);
-    spec.order = call.boolean('o').unwrap_or(false);
-    let bit = |short, bit| if call.boolean(short) == Some(true) { bit } else { 0 };
-    spec.sys_flag = bit('u', UNIT) | bit('s', UNIT_SUB);
-    spec.attributes = call.get('a').map(str::to_owned);
+    let read_queues = number('r')?;
+    let write_queues = number('w')?;
+    let perm = number('p')?;
+    let order = call.boolean('o');
+    let change = |spec: &mut TopicSpec| {
+        spec.read_queues = read_queues.unwrap_or(spec.read_queues);
+        spec.write_queues = write_queues.unwrap_or(spec.write_queues);
+        spec.perm = perm.unwrap_or(spec.perm);
+        spec.order = order.unwrap_or(spec.order);
+        for (short, bit) in [('u', UNIT), ('s', UNIT_SUB)] {
+            match call.boolean(short) {
+                Some(true) => spec.sys_flag |= bit,
+                Some(false) => spec.sys_flag &= !bit,
+                None => {}
+            }
+        }
+        spec.attributes = call.get('a').map(str::to_owned);
+    };
 
     let target = call.target()?;
     call.with_admin(async |admin| {
-        let created = admin.topic_create(&spec, &target).await?;
+        let (outcomes, spec) = admin.topic_change(&target, &topic, change).await?;
         // Apache prints the order configuration before the results with `-b`, and after them with
         // `-c`.
-        if spec.order && matches!(target, Target::Broker(_)) {
+        if order == Some(true) && matches!(target, Target::Broker(_)) {
             set_order(call, &admin, &spec, &target).await?;
         }
-        for address in succeeded(&created.brokers) {
+        for address in succeeded(&outcomes) {
             call.line(format_args!("create topic to {address} success."));
         }
-        if spec.order && matches!(target, Target::Cluster(_)) {
+        if order == Some(true) && matches!(target, Target::Cluster(_)) {
             set_order(call, &admin, &spec, &target).await?;
         }
         call.print(format_args!("{}{}", topic_config(call, &spec), call.end_of_line_in_5()));
-        ResultSummary::of(&created.brokers).conclude("brokers did not make the topic")
+        ResultSummary::of(&outcomes).conclude("brokers did not make the topic")
     })
 }
 

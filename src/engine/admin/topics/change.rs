@@ -140,6 +140,27 @@ impl Admin {
         .await
     }
 
+    /// Creates or changes a topic on the masters of `target`. `change` gets the settings that each master has,
+    /// or the defaults. Also returns the new settings of the first master.
+    #[doc(hidden)]
+    pub async fn topic_change(
+        &self,
+        target: &Target,
+        topic: &TopicName,
+        change: impl Fn(&mut TopicSpec),
+    ) -> Result<(Vec<Outcome>, TopicSpec)> {
+        check_topic(topic)?;
+        let masters = self.view_of_masters(target).await?.present();
+        let mut updates = self.topic_updates(&masters, std::slice::from_ref(topic)).await?;
+        updates.iter_mut().for_each(|update| change(&mut update.new));
+
+        let mut shown = updates
+            .first()
+            .map_or_else(|| TopicSpec::new(topic.clone()), |first| first.new.clone());
+        change(&mut shown);
+        Ok((self.update_topics(&Vec::from_iter(&updates)).await, shown))
+    }
+
     /// Reads `topics` on `masters`, and returns an update for each that changes nothing yet, sorted by topic. A master that cannot
     /// be read is a gap.
     ///

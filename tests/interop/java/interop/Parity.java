@@ -86,7 +86,7 @@ final class Parity extends Comparison {
         each("updateOrderConf -t %s -m get");
         each("updateOrderConf -t %s -m put -v " + env.broker + ":1");
         each("updateOrderConf -t %s -m delete");
-        each("updateTopic -b" + env.address + " --topic=%s -u true -s true");
+        each("updateTopic -b" + env.address + " --topic=%s -r 8 -w 8 -o false -u true -s true");
         each("deleteTopic -c " + env.cluster + " -t %s");
     }
 
@@ -251,7 +251,7 @@ final class Parity extends Comparison {
 
     private void groups(String topic, String online, String gone) {
         each("updateSubGroup -c " + env.cluster + " -g %s -r 3");
-        each("updateSubGroup -b " + env.address + " -g %s -d true -s false -m true -q 2 -i 1 -w 0 -a false");
+        each("updateSubGroup -b " + env.address + " -g %s -r 16 -d true -s false -m true -q 2 -i 1 -w 0 -a false");
         each("getConsumerConfig -g %s");
         if ("apache5".equals(System.getenv("BROKER_KIND"))) {
             check("Apache 5.5.0 undoes a deletion without offsets, and rmq refuses it", () -> {

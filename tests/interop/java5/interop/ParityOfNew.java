@@ -46,7 +46,7 @@ final class ParityOfNew extends Comparison {
             equal(List.of(3, true, 7000L, "50"), List.of(kept.getRetryMaxTimes(), kept.isConsumeMessageOrderly(),
                 kept.getGroupRetryPolicy().getExponentialRetryPolicy().getInitial(), kept.getAttributes().get("priority.factor")), "settings");
         });
-        each("updateSubGroup -b " + env.address + " -g=%s -o false -p {\"customizedRetryPolicy\":{\"next\":[1000,5000]}} --attr=-priority.factor");
+        each("updateSubGroup -b " + env.address + " -g=%s -r 16 -o false -p {\"customizedRetryPolicy\":{\"next\":[1000,5000]}} --attr=-priority.factor");
         each("getConsumerConfig -g %s");
         each("setConsumeMode -c " + env.cluster + " -t %1$s -g %1$s -m POP");
         each("setConsumeMode -b " + env.address + " -t %1$s -g %1$s -m PULL");

@@ -24,23 +24,20 @@ pub const CONSUME_TIMEOUT_MINUTES: i32 = 15;
 /// A setting of RocketMQ 5 that no broker uses. It is always null.
 const SUBSCRIPTIONS: &str = "subscriptionDataSet";
 
-/// `updateSubGroup`: creates or changes a consumer group. As in Apache's command, a setting of RocketMQ 4
-/// without an option gets its default. The settings of RocketMQ 5 stay unless an option names them.
+/// `updateSubGroup`: creates or changes a consumer group. Unlike Apache's command, it keeps the settings
+/// that no option names.
 pub fn update(call: &Call<'_>) -> CommandResult {
-    let requested = requested_settings(call)?;
-    let target = call.target()?;
-    let change = |before: Option<SubscriptionGroupConfig>| {
-        let before = before.unwrap_or_default();
-        SubscriptionGroupConfig {
-            consume_message_orderly: call.boolean('o').unwrap_or(before.consume_message_orderly),
-            consume_timeout_minute: before.consume_timeout_minute,
-            group_retry_policy: requested.group_retry_policy.clone().or(before.group_retry_policy),
-            group_sys_flag: before.group_sys_flag,
-            ..requested.clone()
-        }
+    let new = SubscriptionGroupConfig {
+        // These defaults of the command differ from those of brokers.
+        consume_broadcast_enable: false,
+        consume_from_min_enable: false,
+        ..SubscriptionGroupConfig::new(call.required('g')?)
     };
+    let apply_options = options(call)?;
+    let target = call.target()?;
+    let change = |before: Option<_>| apply_options(before.unwrap_or_else(|| new.clone()));
     let (outcomes, group) = call.with_admin(async |admin| {
-        Ok(admin.group_change(&target, &requested.group_name, change).await?)
+        Ok(admin.group_change(&target, &new.group_name, change).await?)
     })?;
 
     for address in succeeded(&outcomes) {
@@ -54,45 +51,50 @@ pub fn update(call: &Call<'_>) -> CommandResult {
     ResultSummary::of(&outcomes).conclude("brokers did not make the group")
 }
 
-/// Returns the settings that the options of `updateSubGroup` name, with the command's defaults for
-/// all others.
-fn requested_settings(call: &Call<'_>) -> CommandResult<SubscriptionGroupConfig> {
-    let mut group = SubscriptionGroupConfig {
-        // These defaults of the command differ from those of brokers.
-        consume_broadcast_enable: false,
-        consume_from_min_enable: false,
-        ..SubscriptionGroupConfig::new(call.required('g')?)
-    };
-
-    for (short, switch) in [
-        ('s', &mut group.consume_enable),
-        ('m', &mut group.consume_from_min_enable),
-        ('d', &mut group.consume_broadcast_enable),
-        ('a', &mut group.notify_consumer_ids_changed_enable),
-    ] {
-        *switch = call.boolean(short).unwrap_or(*switch);
-    }
-    for (short, count) in [('q', &mut group.retry_queue_nums), ('r', &mut group.retry_max_times)] {
-        *count = call.parsed(short, "a number")?.unwrap_or(*count);
-    }
-    for (short, id) in
-        [('i', &mut group.broker_id), ('w', &mut group.which_broker_when_consume_slowly)]
-    {
-        *id = call.parsed(short, "the id of a broker")?.unwrap_or(*id);
-    }
+/// Parses the options of `updateSubGroup`, and returns a function that applies them to a group.
+fn options(
+    call: &Call<'_>,
+) -> CommandResult<impl Fn(SubscriptionGroupConfig) -> SubscriptionGroupConfig> {
+    let retry_queues = call.parsed('q', "a number")?;
+    let max_retries = call.parsed('r', "a number")?;
+    let broker_id = call.parsed('i', "the id of a broker")?;
+    let slow_broker_id = call.parsed('w', "the id of a broker")?;
 
     let invalid = |error| CommandError::usage("-p must be a retry policy in JSON").because(error);
     let policy = call.get('p').map(|policy| read(policy.as_bytes()).map_err(invalid));
-    group.group_retry_policy = policy.transpose()?;
+    let policy: Option<GroupRetryPolicy> = policy.transpose()?;
 
+    let mut attributes = Vec::new();
     for (name, value) in attribute_changes(call.get('A').unwrap_or_default()) {
         if !name.starts_with(if value.is_empty() { '-' } else { '+' }) {
             let headline = format!("--attributes must be +NAME=VALUE or -NAME, found `{name}`");
             return Err(CommandError::usage(headline));
         }
-        group.attributes.insert(name.to_owned(), value.to_owned());
+        attributes.push((name.to_owned(), value.to_owned()));
     }
-    Ok(group)
+
+    Ok(move |mut group: SubscriptionGroupConfig| {
+        for (short, switch) in [
+            ('s', &mut group.consume_enable),
+            ('m', &mut group.consume_from_min_enable),
+            ('d', &mut group.consume_broadcast_enable),
+            ('a', &mut group.notify_consumer_ids_changed_enable),
+            ('o', &mut group.consume_message_orderly),
+        ] {
+            *switch = call.boolean(short).unwrap_or(*switch);
+        }
+        SubscriptionGroupConfig {
+            retry_queue_nums: retry_queues.unwrap_or(group.retry_queue_nums),
+            retry_max_times: max_retries.unwrap_or(group.retry_max_times),
+            broker_id: broker_id.unwrap_or(group.broker_id),
+            which_broker_when_consume_slowly: slow_broker_id
+                .unwrap_or(group.which_broker_when_consume_slowly),
+            group_retry_policy: policy.clone().or(group.group_retry_policy),
+            // A request lists only the attributes that change.
+            attributes: attributes.iter().cloned().collect(),
+            ..group
+        }
+    })
 }
 
 /// Returns names and values of a group's settings, in the order of Apache's class.
