@@ -388,8 +388,8 @@ async fn a_master_sends_what_a_slave_asks_for_in_batches_within_files() {
     store(&master, 0..400);
     let max = end(&master).0;
     assert!(max > FILE + FILE / 2);
-    // A slave without a log gets the last file. Any other slave gets the log from its offset on.
-    for (asked, first) in [(0, max / FILE * FILE), (1000, 1000), (FILE, FILE), (max, max)] {
+    // A slave without a log gets all files. Any other slave gets the log from its offset on.
+    for (asked, first) in [(0, 0), (1000, 1000), (FILE, FILE), (max, max)] {
         let mut slave = Slave::connect(&master, asked).await;
         assert_eq!(take_all(&mut slave, first, 5000).await, max);
     }

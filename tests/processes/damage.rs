@@ -324,7 +324,6 @@ impl Brokers {
             self.soon(|brokers| brokers.confirmed(0, change))?;
         }
         self.send(("Deleted", 0), 999)?;
-        // An empty slave begins with the last file of the log.
         self.soon(Self::have_caught_up)?;
         let mut end = 0;
         for number in first..first + HALF {

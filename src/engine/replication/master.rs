@@ -225,7 +225,9 @@ async fn transfer(
     let Ok(requested) = requested.await else { return std::future::pending().await };
     let min = shared.store.min_physical_offset();
     let max = shared.store.max_physical_offset();
-    let mut at = first_offset(requested, max, shared.store.log_file_size());
+    // An empty slave gets the whole log. Apache's master sends only its last file, and a promotion of that
+    // slave loses all older messages.
+    let mut at = if requested.0 == 0 { min } else { requested };
     tracing::info!(%peer, asked = %requested, from = %at, "slave connected");
 
     if at < min || at > max {
@@ -285,15 +287,6 @@ async fn transfer(
     }
 }
 
-/// The offset from which a slave receives the log: the requested one, or for an empty slave the
-/// start of the master's last file (`HAConnection`).
-fn first_offset(requested: PhysicalOffset, max: PhysicalOffset, file_size: u64) -> PhysicalOffset {
-    match requested.0 {
-        0 => PhysicalOffset(max.0 - max.0.rem_euclid(file_size as i64)),
-        _ => requested,
-    }
-}
-
 /// Loads a part of the log into memory, so that writing to the socket does not block on disk I/O.
 /// Returns the end of that part.
 async fn warm(store: &Arc<Store>, at: PhysicalOffset) -> PhysicalOffset {
@@ -306,18 +299,4 @@ async fn warm(store: &Arc<Store>, at: PhysicalOffset) -> PhysicalOffset {
         at.plus(bytes.len() as i64)
     };
     spawn_blocking(touch).await.unwrap_or(at)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::first_offset;
-    use rmq_protocol::names::PhysicalOffset;
-
-    #[test]
-    fn an_empty_slave_gets_the_last_file() {
-        let first =
-            |requested, max| first_offset(PhysicalOffset(requested), PhysicalOffset(max), 100).0;
-        assert_eq!([first(0, 0), first(0, 99), first(0, 100), first(0, 250)], [0, 0, 100, 200]);
-        assert_eq!([first(1, 250), first(250, 250), first(300, 250)], [1, 250, 300]);
-    }
 }

@@ -3,6 +3,8 @@
 //! The body of a message says where it is: `b-2-7` is on `broker-b`, in queue 2, at offset 7.
 
 use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::fs;
 use std::ops::Range;
 
 use rmq_protocol::frame::Request;
@@ -183,10 +185,10 @@ impl Truth {
 
     fn add_slave(&self, cluster: &mut RelayedCluster) {
         if cluster.setup.has(NewSlave) {
-            // A new slave copies only the newest log file.
             cluster.ask("broker-b", [contents::topic("Padding", 1, "")]);
             let padding = (0..4).map(|number| send(("Padding", 0), number, "x".repeat(300_000)));
             cluster.ask("broker-b", padding);
+            give_slave_the_last_file(cluster);
         }
         cluster.start_slave();
         if cluster.setup.has_any(&[NewSlave, SlaveBehind]) {
@@ -262,4 +264,21 @@ fn group_settings(name: &str, may_consume: bool) -> Request {
 /// Deletes the settings of a group, and keeps its offsets.
 fn deletion(group: &str) -> Request {
     request(DeleteSubscriptionGroup, &format!("groupName={group},removeOffset=false"))
+}
+
+/// Lets the log of the slave begin with the last file of its master. A master of Apache does that itself.
+fn give_slave_the_last_file(cluster: &RelayedCluster) {
+    if cluster.setup.apache.is_some() {
+        return;
+    }
+    let [from, to] =
+        ["broker-b", "slave-b"].map(|name| cluster.harness.store(name).join("commitlog"));
+    let files = fs::read_dir(&from).unwrap().map(|entry| entry.unwrap().file_name());
+    // The master prepares an empty file after the one that it writes.
+    let has_record = |name: &OsString| {
+        fs::read(from.join(name)).is_ok_and(|bytes| bytes.iter().take(4).any(|byte| *byte != 0))
+    };
+    let last = files.filter(has_record).max().unwrap();
+    fs::create_dir_all(&to).unwrap();
+    fs::copy(from.join(&last), to.join(&last)).unwrap();
 }

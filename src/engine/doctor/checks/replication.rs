@@ -70,7 +70,7 @@ fn why_stopped(facts: &ClusterFacts, slave: &Broker, report: &BrokerReport) -> O
     }
 
     // This also holds for a slave that does not report its state, such as Apache's. An empty slave
-    // begins with the last file of its master.
+    // begins where its master sends from.
     let master = facts.masters().find(|(master, _)| master.at.name == slave.at.name);
     if let Some(start) = master.and_then(|(_, report)| report.figures.number("commitLogMinOffset"))
         && let Some(end) = log_end(&report.figures.0)

@@ -131,7 +131,6 @@ impl<'a> Cluster<'a> {
             })
             .await?;
         }
-        // An empty slave begins with the last file of the log, so it must connect early.
         self.clients.send(&self.client, self.master().await?, QUEUES[2], 1, 8).await?;
         soon(async || self.have_caught_up()).await?;
         soon(async || {

@@ -325,10 +325,6 @@ impl Scene<'_, '_> {
     }
 
     fn lose(&mut self, loss: Loss) {
-        let store = &self.cluster.machines[0].running.broker.store();
-        let has_one_file = store.max_physical_offset().0 < store.log_file_size() as i64 / 2;
-        // An empty slave copies only the last file of the log.
-        let refills = self.cluster.is_group() || self.victim == 0 || has_one_file;
         let root = self.root();
         let machine = &mut self.cluster.machines[self.victim];
         match loss {
@@ -337,8 +333,8 @@ impl Scene<'_, '_> {
                 let topic = one_of(&mut self.random, &["Busy", "Quiet"]);
                 machine.disk.lose(&root.join("consumequeue").join(topic));
             }
-            Loss::Disk if refills => machine.erase(),
-            Loss::Disk | Loss::Backup => machine.restore(&self.old),
+            Loss::Disk => machine.erase(),
+            Loss::Backup => machine.restore(&self.old),
         }
     }
 

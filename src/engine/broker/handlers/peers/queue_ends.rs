@@ -1,7 +1,7 @@
 //! Sends a slave the end offsets of its master's queues.
 //!
-//! A new slave copies only the last log file. After its promotion, it would number the messages of a
-//! queue that has no message in that file from 0, and consumers would skip them.
+//! A new slave gets only the log files that its master still has. After its promotion, it would number
+//! the messages of a queue that has no message in these files from 0, and consumers would skip them.
 
 use serde::{Deserialize, Serialize};
 

@@ -161,14 +161,14 @@ impl Replica {
         Ok(())
     }
 
-    /// Makes an empty log begin at `start`, where the master's last file begins.
+    /// Makes an empty log begin at `start`, where a file of the master begins.
     fn begin_at(&mut self, start: PhysicalOffset) -> Result<(), ReplicaError> {
         let segments = &self.writer.log().segments;
         if start.0 < 0 || segments.base_of(start) != start {
             let file_size = segments.file_size();
             return Err(ReplicaError::NoFileStart { found: start, file_size });
         }
-        tracing::info!(%start, "the slave's log begins where the master's last file does");
+        tracing::info!(%start, "the slave's log begins");
         self.writer.begin_at(start).map_err(ReplicaError::NotWritten)?;
         self.dispatched.set(start, TimestampMs(0));
         Ok(())
