@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use openraft::ChangeMembers;
 use rmq_consensus::members::Step;
 use rmq_consensus::peers::Dial;
 use tokio::time::{sleep, timeout};
@@ -35,39 +36,46 @@ async fn with_learner(group: &mut Group) -> u64 {
     leader
 }
 
+/// The replacement of a voter has two entries, like each change that rmq 0.1.4 has begun.
 #[test]
 fn the_next_leader_completes_a_change_without_the_operator() {
     let mut completed = 0;
-    // The request for the progress and each of the two entries take a round trip.
-    for step in (1..14).step_by(sized(3, 1)) {
+    // Each of the two entries takes a round trip.
+    for step in (1..10).step_by(sized(2, 1)) {
         simulate(step.into(), 3, async |mut group| {
             let leader = with_learner(&mut group).await;
-            drop(timeout(ONE_WAY * step / 2, add(&group)).await);
-            let was_joint = !group.nodes[&leader].member.former_voters().is_empty();
+            let replaced = (leader + 1) % 3;
+            let voters = (0..=NEW).filter(|id| *id != replaced).collect();
+            let member = group.nodes[&leader].member.clone();
+            let change =
+                member.raft.change_membership(ChangeMembers::ReplaceAllVoters(voters), true);
+            drop(timeout(ONE_WAY * step / 2, change).await);
+            let was_joint = !member.former_voters().is_empty();
+            drop(member);
             group.stop(leader, Some(Crash::Kill)).await;
 
             // Settled members have no joint configuration.
             group.settle().await.unwrap();
-            let votes = group.leader().unwrap().member.voters().contains(&NEW);
-            completed += u32::from(was_joint && votes);
+            let voters = group.leader().unwrap().member.voters();
+            completed +=
+                u32::from(was_joint && voters.contains(&NEW) && !voters.contains(&replaced));
         });
     }
     assert!(completed > 0);
 }
 
 #[test]
-fn a_change_is_not_done_while_the_former_members_lack_a_majority() {
+fn a_change_is_not_done_until_a_majority_has_it() {
     simulate(0, 3, async |mut group| {
         let leader = with_learner(&mut group).await;
         let followers = (0..3).filter(|id| *id != leader);
         group.net.lock().stall(followers, Duration::from_millis(2400));
         drop(timeout(ONE_WAY * 10, add(&group)).await);
-        let member = group.nodes[&leader].member.clone();
-        assert_eq!(member.former_voters(), [0, 1, 2]);
+        // The leader uses an entry with voters before it is committed.
+        assert_eq!(group.nodes[&leader].member.voters().len(), 4);
         assert!(timeout(Duration::from_secs(2), add(&group)).await.is_err());
 
         sleep(Duration::from_secs(1)).await;
-        assert_eq!((member.former_voters().len(), member.voters().len()), (0, 4));
         assert!(add(&group).await);
     });
 }

@@ -1,8 +1,9 @@
 //! Changes the members of a group, and completes the changes that were interrupted.
 //!
-//! Raft changes the voters with two entries. Between them the configuration is *joint*: the group needs a
-//! majority of the former voters and one of the new voters. A change is *open* until its last entry is
-//! committed. Every leader completes an open change, whoever has begun it.
+//! Raft adds or removes one voter with one entry. The replacement of a voter, such as the witness of a pair,
+//! has two entries, and so has each change that rmq 0.1.4 has begun. Between them the configuration is
+//! *joint*: the group needs a majority of the former voters and one of the new voters. A change is *open*
+//! until its last entry is committed. Every leader completes an open change, whoever has begun it.
 
 use std::collections::BTreeSet;
 use std::io;
