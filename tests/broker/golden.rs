@@ -251,6 +251,11 @@ async fn the_configuration_has_the_same_keys_and_defaults() {
         assert!(ours.remove(key).is_some(), "{key} is missing");
         assert!(theirs.remove(key).is_some(), "{key} is not theirs");
     }
+    // Defaults that differ on purpose.
+    for (key, default) in [("autoDeleteUnusedStats", "true"), ("flushCommitLogLeastPages", "0")] {
+        assert_eq!(ours.remove(key).as_deref(), Some(default), "{key}");
+        assert!(theirs.remove(key).is_some(), "{key} is not theirs");
+    }
     // Keys of version 5.
     ours.remove("timerWheelEnable");
     assert_eq!(ours.remove("priorityOrderAsc").as_deref(), Some("true"));

@@ -14,6 +14,8 @@ use rmq_protocol::names::{PhysicalOffset, QueueId, QueueOffset};
 use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_remoting::tls::TlsSettings;
+use rmq_store::Moment;
+use rmq_util::clock::TimestampMs;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -567,6 +569,13 @@ async fn a_promoted_slave_continues_a_queue_whose_messages_it_never_had() {
     let master = TestBroker::start(roots[0].path(), &common).await;
     (0..10).for_each(|_| _ = master.store("Quiet", 0, b"old", ""));
     (0..3).for_each(|_| _ = master.store("Busy", 0, &[0; 600_000], ""));
+    master.dispatched();
+    let first_file = roots[0].path().join("commitlog").join(format!("{:020}", 0));
+    std::fs::File::open(first_file).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
+    let moment = Moment { time: TimestampMs::now(), hour: 4 };
+    let cleaned = tokio::task::block_in_place(|| master.broker.store().clean(moment)).unwrap();
+    assert_eq!(cleaned.log_files, 1);
+
     let slave = TestBroker::start(roots[1].path(), &format!("{common}{SLAVE}")).await;
     let end = || slave.broker.store().max_offset("Quiet", QueueId(0)).0;
     until("the slave knows the end", || end() == 10).await;
