@@ -90,7 +90,7 @@ pub fn meant<'k>(key: &str, value: &str, known: &[&'k str]) -> Option<&'k str> {
 /// Explains why a server does not start with `key`, which [`meant`] has taken for `name`.
 pub fn refusal(key: &str, name: &str) -> String {
     format!(
-        "the line with `{key}` has no effect, and the default of `{name}` may be unsafe; set that \
+        "the line with `{key}` has no effect, and the default of `{name}` may do harm; set that \
          key on a line of its own with an ASCII `=`, or remove the line"
     )
 }
