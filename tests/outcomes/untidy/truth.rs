@@ -272,7 +272,7 @@ fn give_slave_the_last_file(cluster: &RelayedCluster) {
         return;
     }
     let [from, to] =
-        ["broker-b", "slave-b"].map(|name| cluster.harness.store(name).join("commitlog"));
+        ["broker-b", "slave-b"].map(|name| cluster.harness.home(name).join("store/commitlog"));
     let files = fs::read_dir(&from).unwrap().map(|entry| entry.unwrap().file_name());
     // The master prepares an empty file after the one that it writes.
     let has_record = |name: &OsString| {
