@@ -81,6 +81,23 @@ fn telemetry() -> Request<Body> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_client_may_pause_inside_the_preface_of_http2() {
+    const SETTINGS: u8 = 4;
+    let root = tempfile::tempdir().unwrap();
+    let broker = TestBroker::start(root.path(), "").await;
+    let preface = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+    for split in [1, 8, 16, 23] {
+        let mut stream = sent(&broker, &preface[..split]).await;
+        tokio::time::sleep(Duration::from_millis(50)).await;
+        stream.write_all(&preface[split..]).await.unwrap();
+        let mut head = [0; 9];
+        timeout(PATIENCE, stream.read_exact(&mut head)).await.unwrap().unwrap();
+        assert_eq!(head[3], SETTINGS, "{split}: {}", head.escape_ascii());
+    }
+    broker.broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_connection_is_closed_in_whatever_state_its_client_stalls() {
     let root = tempfile::tempdir().unwrap();
     let broker = TestBroker::start(root.path(), SHORT_LIMIT).await;

@@ -16,6 +16,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
 
+use crate::http::preface::Start;
 use rmq_util::platform;
 
 /// A write of at least this many bytes shows that the client reads a response. The acknowledgements of
@@ -161,6 +162,7 @@ impl Drop for Busy {
 /// A stream that reports progress while the client reads a long response.
 pub struct WatchedStream<S> {
     pub stream: S,
+    pub start: Start,
     pub activity: Arc<Activity>,
 }
 
@@ -179,7 +181,8 @@ impl<S: AsyncRead + Unpin> AsyncRead for WatchedStream<S> {
         cx: &mut Context<'_>,
         out: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_read(cx, out)
+        let Self { stream, start, .. } = &mut *self;
+        start.poll_read(Pin::new(stream), cx, out)
     }
 }
 

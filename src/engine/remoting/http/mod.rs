@@ -4,6 +4,7 @@
 //! length, and no frame is long enough to have a letter there.
 
 mod calls;
+pub(crate) mod preface;
 
 use std::error::Error;
 use std::io;
@@ -27,6 +28,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use self::calls::Calls;
+use self::preface::Start;
 use super::stalled::{Activity, Busy, Waiting, WatchedStream};
 use super::tls::ClientTls;
 use rmq_util::addresses::Ends;
@@ -284,7 +286,8 @@ pub(super) async fn serve_within(
     server.http2().max_concurrent_streams(MAX_REQUESTS);
     // After a stall, the client has cancelled calls that this server has not even read.
     server.http2().max_pending_accept_reset_streams(MAX_CANCELLED);
-    let stream = TokioIo::new(WatchedStream { stream, activity: activity.clone() });
+    let start = Start::default();
+    let stream = TokioIo::new(WatchedStream { stream, start, activity: activity.clone() });
     let mut serving = pin!(server.serve_connection(stream, service));
 
     let closing = async {
