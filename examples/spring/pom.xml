@@ -7,9 +7,17 @@
     <maven.compiler.release>25</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
   </properties>
-  <!-- The starter brings Spring Boot 2, which cannot read classes of Java 25. -->
   <dependencyManagement>
     <dependencies>
+      <!-- With Netty 4.2, the client cannot verify a server: it does not tell Netty the server's name. -->
+      <dependency>
+        <groupId>io.netty</groupId>
+        <artifactId>netty-bom</artifactId>
+        <version>4.1.141.Final</version>
+        <type>pom</type>
+        <scope>import</scope>
+      </dependency>
+      <!-- The starter brings Spring Boot 2, which cannot read classes of Java 25. -->
       <dependency>
         <groupId>org.springframework.boot</groupId>
         <artifactId>spring-boot-dependencies</artifactId>
