@@ -173,3 +173,16 @@ fn a_group_that_restarts_waits_for_no_election_timeout() {
         });
     }
 }
+
+/// A member in doubt helps to elect a leader only if nobody claims to lead.
+#[test]
+fn a_leader_whose_successor_fails_does_not_claim_to_lead() {
+    simulate(0, 3, async |mut group| {
+        let leader = start(&mut group).await;
+        let member = group.nodes[&leader].member.clone();
+        group.net.lock().stall((0..3).filter(|id| *id != leader), Duration::from_secs(20));
+        member.resign((leader + 1) % 3).await.unwrap();
+        sleep(Duration::from_secs(10)).await;
+        assert!(member.raft.is_leader() && !member.progress().leads);
+    });
+}

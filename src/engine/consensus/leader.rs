@@ -258,7 +258,7 @@ async fn offer_leadership(member: &Member) -> ! {
                 lacks_settings,
                 "this member is elected, but not ready; another one should lead"
             );
-            drop(member.raft.trigger().transfer_leader(next).await);
+            drop(member.resign(next).await);
         }
     }
 }

@@ -134,7 +134,7 @@ impl Member {
                 tokio::time::sleep(PROPOSAL_CHECK).await;
             }
             self.raft.client_write(settings).await.map_err(not_now)?;
-            self.raft.trigger().transfer_leader(next).await.map_err(io::Error::other)?;
+            self.resign(next).await?;
             let leads = self.raft.wait(None);
             let leads = leads.metrics(|now| now.current_leader == Some(next), "hand over").await;
             leads.map_err(io::Error::other)
@@ -143,6 +143,25 @@ impl Member {
             Ok(result) => result.map(|_| next),
             Err(_) => Err(not_now(format!("n{next} has not taken over in time"))),
         }
+    }
+
+    /// Asks `next` to lead. This member then proposes nothing more in its term, and sends no heartbeats.
+    pub async fn resign(&self, next: MemberId) -> io::Result<()> {
+        let term = self.progress().term;
+        self.raft.trigger().transfer_leader(next).await.map_err(io::Error::other)?;
+        let mut resignation = self.resignation.lock();
+        if resignation.is_none_or(|(earlier, _)| earlier != term) {
+            *resignation = Some((term, tokio::time::Instant::now()));
+        }
+        Ok(())
+    }
+
+    /// Whether this member has resigned in `term`, and its successor has had time to take over. The library
+    /// calls it the leader until an election is possible, but members in doubt must not wait for it.
+    pub(super) fn has_resigned(&self, term: u64) -> bool {
+        self.resignation.lock().is_some_and(|(resigned, at)| {
+            resigned == term && at.elapsed() > self.timing.scaled(HAND_OVER)
+        })
     }
 
     /// Records that the leader of `term` begins to hand over.

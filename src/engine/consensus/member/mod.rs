@@ -70,6 +70,8 @@ pub struct Member {
     pub lost: Mutex<BTreeSet<MemberId>>,
     /// The latest planned change of the leader: the term that it ends, and when it began (`members.rs`).
     pub(super) transfer: Mutex<Option<(u64, tokio::time::Instant)>>,
+    /// The latest term in which this member has asked another one to lead, and when (`members.rs`).
+    pub(super) resignation: Mutex<Option<(u64, tokio::time::Instant)>>,
     /// Held during a change of the members (`changes.rs`).
     changing: tokio::sync::Mutex<()>,
     pub timing: Timing,
@@ -147,6 +149,7 @@ impl Member {
             fetch_progress,
             lost: Mutex::default(),
             transfer: Mutex::default(),
+            resignation: Mutex::default(),
             changing: tokio::sync::Mutex::default(),
             timing,
             round_trips,
@@ -314,7 +317,7 @@ impl Member {
             log_end: self.storage.log.end(),
             last,
             term,
-            leads,
+            leads: leads && !self.has_resigned(term),
             doubt,
         }
     }
