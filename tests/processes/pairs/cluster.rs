@@ -174,7 +174,11 @@ impl PairCluster {
 
     /// Runs the command in the advice for `rule` that begins with `start`, and confirms its question.
     pub fn follow_advice(&self, rule: &str, start: &str) -> Ending {
-        let advice = self.advice(rule);
+        // Just after the start of a member, the advice can be to wait for an election.
+        let advice = until_ok(|| match self.advice(rule) {
+            advice if advice.starts_with("Wait ") => Err(advice),
+            advice => Ok(advice),
+        });
         let mut commands = advice.split('`').filter_map(|text| text.strip_prefix("rmq "));
         let command = commands.find(|command| command.starts_with(start)).expect(&advice);
         let ending = self.rmq(&format!("{command} --yes"));
