@@ -303,8 +303,8 @@ pub(crate) fn no_majority(facts: &ClusterFacts) -> Vec<Hit> {
 struct Responders {
     members: BTreeSet<String>,
     group_size: usize,
-    /// Number of responding members that take part in an election.
-    voting: usize,
+    /// The responding members that take part in an election.
+    voting: BTreeSet<String>,
     /// The voters before a change of the members that is open.
     former_voters: Vec<String>,
 }
@@ -316,10 +316,12 @@ fn leaderless(facts: &ClusterFacts, has_majority: bool) -> Vec<Hit> {
     for (broker, report) in facts.reports() {
         if let Some(place) = group_place(&report.figures.0) {
             let responders = groups.entry(&broker.at.name).or_default();
-            responders.members.insert(place.member);
+            responders.members.insert(place.member.clone());
             responders.group_size = responders.group_size.max(place.members.len());
             if let Ok(health) = HealthReport::from_runtime_info(&report.figures.0) {
-                responders.voting += usize::from(health.abstention.is_none());
+                if health.abstention.is_none() {
+                    responders.voting.insert(place.member);
+                }
                 if !health.former_voters.is_empty() {
                     responders.former_voters = health.former_voters;
                 }
@@ -361,7 +363,7 @@ fn leaderless(facts: &ClusterFacts, has_majority: bool) -> Vec<Hit> {
         } else if lacks_former_majority {
             Some(COMPLETE_CHANGE)
         } else {
-            (voting > group_size / 2).then_some(CHECK_LINKS)
+            (voting.len() > group_size / 2).then_some(CHECK_LINKS)
         };
         let mut hit = Hit::new(Severity::Error, name, found).with("BROKER", name);
         if let Some(fix) = other_fix {
