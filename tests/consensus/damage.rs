@@ -12,7 +12,7 @@ use tokio::time::sleep;
 
 use super::group::{Group, Machine, simulate};
 use super::local::Files;
-use super::logs::records;
+use super::logs::{LOG_FILE, records};
 use super::settings::Table;
 use crate::store::disk::Crash;
 use crate::support::damage::Damage;
@@ -186,23 +186,93 @@ fn a_member_does_not_follow_the_second_leader_of_a_term() {
     }
 }
 
+/// Leaves member 0 with the only copy of some messages, and without their entries. Starts all members, and
+/// recovers the group.
+async fn recover_after_lost_entries(group: &mut Group) {
+    group.machines[&0].disk.lose(Path::new(ENTRIES));
+    group.machines.insert(1, Machine::new());
+    group.start(0..3).await.unwrap();
+    sleep(ELECTIONS).await;
+    assert!(group.leader().is_none());
+    group.nodes.values().for_each(|node| node.recover_without([].into()));
+    sleep(ELECTIONS).await;
+    assert!(group.nodes[&2].log.send(100, 8));
+    sleep(ELECTIONS).await;
+}
+
 #[test]
-fn messages_that_no_raft_log_has_wait_for_the_operator_and_are_set_aside() {
+fn a_recovery_keeps_the_messages_that_no_raft_log_has() {
     simulate(0, 3, async |mut group| {
         group.has_real_stores = true;
         leave_member_2_behind(&mut group, None).await;
-        group.machines[&0].disk.lose(Path::new(ENTRIES));
-        group.machines.insert(1, Machine::new());
+        recover_after_lost_entries(&mut group).await;
+        assert!(set_aside(&group.machines[&0]).is_empty());
+        for node in group.nodes.values() {
+            let Files::Real(real) = &node.log.files else { unreachable!() };
+            let all = [0, 1, 2, 3, 4, 5, 6, 7, 100];
+            crate::support::waiting::until("the queue is whole", || real.consume() == all);
+        }
+        group.check().unwrap();
+    });
+}
+
+#[test]
+fn messages_that_are_on_one_disk_after_a_power_cut_outlast_their_entries() {
+    simulate(0, 3, async |mut group| {
+        group.flush = FlushMode::Async;
         group.start(0..3).await.unwrap();
-        sleep(ELECTIONS).await;
-        assert!(group.leader().is_none());
-        group.nodes.values().for_each(|node| node.recover_without([].into()));
-        group.until("a leader", async |group| group.leader().is_some()).await.unwrap();
-        assert!(group.nodes[&2].log.send(100, 8));
-        sleep(ELECTIONS).await;
-        assert_eq!(set_aside(&group.machines[&0]), [2, 3, 4, 5, 6, 7]);
+        group.settle().await.unwrap();
+        let [mut journal, far_behind] =
+            [0, 2].map(|id| group.machines[&id].after(Crash::Kill, &mut group.random));
+        group.acknowledge("a message").await.unwrap();
+        group.settle().await.unwrap();
+        let more_entries = group.machines[&1].after(Crash::Kill, &mut group.random);
+        for _ in 0..3 {
+            group.acknowledge("a message").await.unwrap();
+        }
+        group.settle().await.unwrap();
+        for id in 0..3 {
+            group.stop(id, None).await;
+        }
+
+        // Of the last messages, only the commit log of member 0 has reached a disk.
+        let newest = group.machines.remove(&0).unwrap();
+        journal.disk.put(Path::new(LOG_FILE), &newest.disk.content(Path::new(LOG_FILE)).unwrap());
+        journal.committed = newest.committed;
+        for (id, mut machine) in (0..).zip([journal, more_entries, far_behind]) {
+            machine.boots += 1;
+            group.machines.insert(id, machine);
+        }
+        group.start(0..3).await.unwrap();
+        group.settle().await.unwrap();
+        group.check().unwrap();
+    });
+}
+
+#[test]
+fn a_recovery_sets_messages_aside_if_the_new_leader_has_others_in_their_place() {
+    simulate(0, 3, async |mut group| {
+        group.has_real_stores = true;
+        group.start(0..3).await.unwrap();
+        group.settle().await.unwrap();
+        group.leader().unwrap().member.hand_over(Some(&[2])).await.unwrap();
+        group.settle().await.unwrap();
+        group.net.lock().cut.extend([(2, 0), (2, 1), (0, 2), (1, 2)]);
+        assert!(group.nodes[&2].log.send(50, 8));
+        sleep(Duration::from_millis(100)).await;
+        group.stop(2, None).await;
+        group.net.lock().cut.clear();
+        for _ in 0..3 {
+            group.acknowledge("a message").await.unwrap();
+        }
+        group.settle().await.unwrap();
+        group.stop(1, None).await;
+        group.stop(0, None).await;
+
+        recover_after_lost_entries(&mut group).await;
+        assert_eq!(set_aside(&group.machines[&0]), [2, 3, 4, 5]);
         let Files::Real(real) = &group.nodes[&0].log.files else { unreachable!() };
-        crate::support::waiting::until("the queue is cut", || real.consume() == [0, 1, 100]);
+        crate::support::waiting::until("the queue is cut", || real.consume() == [0, 1, 50, 100]);
     });
 }
 

@@ -77,7 +77,7 @@ pub struct Machine {
     pub committed: u64,
     /// Changes when the disk is restored from a copy.
     pub identity: u64,
-    boots: u64,
+    pub boots: u64,
 }
 
 impl Machine {

@@ -5,8 +5,9 @@
 //!
 //! If the members without doubt are no majority, because several machines lost power or the group is
 //! new, nobody can be elected. Then the member with the most complete log may lead, as soon as all
-//! members answer, except those that an operator has declared lost. If a damaged member still has
-//! committed messages that this log lacks, the group waits for the operator.
+//! members answer, except those that an operator has declared lost. A member whose commit log has
+//! more committed messages than that log first copies them to it. If this member is damaged, and has
+//! not just lost power, the group waits for the operator: confirmed settings can be lost with its entries.
 //!
 //! A member of a pair also waits for its witness, which may know of entries that both copies have lost.
 //! It does not wait if its own disk is intact, or if the stores of all members were copied.
@@ -21,8 +22,10 @@ use openraft::ServerState;
 use openraft::raft::VoteRequest;
 use tokio::time::Instant;
 
+use super::copying::copy_to;
 use super::doubt::{Doubt, Progress};
 use super::member::{Member, STORE_IS_COPY};
+use super::network::STORE_TIMEOUT;
 use super::network::addresses::{Locating, progress_of};
 use super::pair::{is_witness, local_witness};
 use super::peers::{Dial, Peer, Request, Response};
@@ -116,7 +119,7 @@ async fn end_doubt<D: Dial>(member: &Member, dial: D, mut members: BTreeMap<Memb
             }
         } else if have_all_responded && without_doubt <= members.len() / 2 && !has_leader {
             responses.retain(|response| !is_overruled(response.member));
-            lead_if_most_complete(member, &responses, &members).await
+            lead_if_most_complete(member, &responses, &members, &mut peers).await
         } else {
             end_if_caught_up(member, &responses, &mut goal)
         };
@@ -250,10 +253,11 @@ fn end_if_caught_up(
 
 /// Starts an election if no member has more entries than this one. If there are no entries yet, the
 /// member with the most messages founds the group.
-async fn lead_if_most_complete(
+async fn lead_if_most_complete<P: Peer>(
     member: &Member,
     others: &[Progress],
     members: &BTreeMap<MemberId, String>,
+    peers: &mut Peers<P>,
 ) -> io::Result<()> {
     let now = member.progress();
     if now.leads {
@@ -274,15 +278,26 @@ async fn lead_if_most_complete(
     // A damaged member objects if the best log lacks its committed messages. Members with longer commit
     // logs agree first, so that an objection holds the other members back.
     let is_damaged = member.storage.raft_log.lock().loss().is_some();
-    let objects = is_damaged && member.storage.committed_end() > best.log_end;
+    let has_orphans = member.storage.committed_end() > best.log_end;
+    let objects = is_damaged && has_orphans && !member.is_recovering();
     let may_object = |other: &Progress| {
-        other.doubt == Doubt::MayLack && other.log_end > best.log_end.max(now.log_end)
+        other.doubt == Doubt::MayLack
+            && other.log_end > best.log_end.max(now.log_end)
+            && !member.lost.lock().contains(&other.member)
     };
-    if (objects || others.iter().any(may_object)) && !member.is_recovering() {
+    if objects || others.iter().any(may_object) {
         return Ok(());
     }
 
     if now.doubt != Doubt::VotesFrom(best.last) {
+        if has_orphans {
+            // Each copy with the last entry can win the election.
+            let is_candidate =
+                |other: &&Progress| other.last == best.last && !is_witness(other.member);
+            for candidate in others.iter().filter(is_candidate) {
+                give_orphans(member, candidate, peers).await?;
+            }
+        }
         tracing::info!(
             best = best.member,
             last_entry = best.last.map(|id| id.index),
@@ -311,4 +326,24 @@ async fn lead_if_most_complete(
         member.set_doubt(Doubt::None);
     }
     Ok(())
+}
+
+/// Copies the committed messages that `candidate` lacks to it. If its log has other messages at their
+/// offsets, the group continues with those, and this member sets its own aside when it follows.
+async fn give_orphans<P: Peer>(
+    member: &Member,
+    candidate: &Progress,
+    peers: &mut Peers<P>,
+) -> io::Result<()> {
+    let Some((_, peer)) = peers.get_mut(&candidate.member) else { return Ok(()) };
+    let storage = &member.storage;
+    let timeout = member.timing.scaled(STORE_TIMEOUT);
+    let vote = Vote::new(candidate.term, storage.member);
+    match copy_to(timeout, peer, storage, vote, storage.committed_end()).await {
+        Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+            tracing::warn!(%error, "the group cannot keep the newest messages of this member");
+            Ok(())
+        }
+        result => result,
+    }
 }

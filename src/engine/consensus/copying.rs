@@ -1,11 +1,14 @@
-//! Copies the part of the commit log that has no entries: the messages from before a broker founded its
-//! group.
+//! Copies the parts of the commit log that have no entries.
+//!
+//! A leader copies the messages from before it founded its group. Before an election, a member copies the
+//! committed messages whose entries it has lost to the member that will lead (`catch_up.rs`).
 //!
 //! A member that has a part of them already, for example because it was a slave of this broker, only
-//! gets the rest. If a member has messages that the leader lacks, the copy fails and the member keeps
+//! gets the rest. If a member has other messages than the sender, the copy fails and the member keeps
 //! them.
 
 use std::io;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::peers::{OlderMessages, Peer, Request, Response};
@@ -13,13 +16,11 @@ use super::storage::Storage;
 use super::types::{Piece, Vote};
 use rmq_protocol::names::PhysicalOffset;
 
-/// Timeout for each piece.
-const TIMEOUT: Duration = Duration::from_secs(10);
 /// Number of bytes at the end of the log that are compared.
 const COMPARED: i64 = 64 << 10;
 
 impl Storage {
-    /// Describes the end of this member's log, for the leader that copies the rest.
+    /// Describes the end of this member's log, for the member that copies the rest.
     pub fn older_messages(&self) -> OlderMessages {
         let start = self.log.start();
         let end = self.log.end();
@@ -34,8 +35,27 @@ impl Storage {
         OlderMessages { end, last }
     }
 
-    /// Appends a piece that the leader `vote` copies to this member.
+    /// Appends a piece that the member with `vote` copies to this member.
     pub fn take_copy(&self, vote: Vote, piece: &Piece) -> io::Result<()> {
+        if vote.committed { self.take_older(vote, piece) } else { self.take_orphans(piece) }
+    }
+
+    /// Appends committed messages without entries. This member proposes entries for them when it is
+    /// elected, and before that it can neither cut them off nor append to them.
+    fn take_orphans(&self, piece: &Piece) -> io::Result<()> {
+        let raft_log = self.raft_log.lock();
+        let led = self.led.load(Ordering::Acquire);
+        if raft_log.vote().is_some_and(|saved| saved.leader_id.term == led) {
+            return Err(io::Error::other("this member is elected"));
+        }
+        self.append_copy(piece)?;
+        self.log.flush()?;
+        self.log.commit(piece.end());
+        Ok(())
+    }
+
+    /// Appends messages from before the group, which the leader with `vote` has sent.
+    fn take_older(&self, vote: Vote, piece: &Piece) -> io::Result<()> {
         let refuse = |reason| Err(io::Error::other(reason));
         let mut raft_log = self.raft_log.lock();
         if raft_log.last().is_some() {
@@ -48,34 +68,32 @@ impl Storage {
         }
 
         raft_log.set_older_messages()?;
+        self.append_copy(piece)
+    }
+
+    fn append_copy(&self, piece: &Piece) -> io::Result<()> {
         if self.log.start() == self.log.end() && self.log.end() != piece.start {
             self.log.restart_at(piece.start)?;
         }
         if self.log.end() != piece.start || !piece.is_intact() {
-            return refuse("a copied piece does not fit");
+            return Err(io::Error::other("a copied piece does not fit"));
         }
         self.log.replicate(piece.start, &piece.bytes)
     }
 }
 
-/// Copies the messages before `end` that `peer` lacks.
-pub async fn copy_to(
-    peer: &mut impl Peer,
-    storage: &Storage,
-    vote: Vote,
-    end: PhysicalOffset,
-) -> io::Result<()> {
-    copy_within(TIMEOUT, peer, storage, vote, end).await
-}
-
-/// Like [`copy_to`], with the timeout for each piece.
-pub(super) async fn copy_within(
+/// Copies the messages before `end` that `peer` lacks. `timeout` applies to each piece.
+///
+/// # Errors
+/// The kind is `InvalidData` if another attempt would fail too.
+pub(super) async fn copy_to(
     timeout: Duration,
     peer: &mut impl Peer,
     storage: &Storage,
     vote: Vote,
     end: PhysicalOffset,
 ) -> io::Result<()> {
+    let refusal = |reason: &str| io::Error::new(io::ErrorKind::InvalidData, reason);
     let log = &storage.log;
     if log.start() >= end {
         return Ok(());
@@ -87,10 +105,10 @@ pub(super) async fn copy_within(
     let mut at = match &theirs.last {
         None => log.start(),
         Some(last) => {
-            // The log of the member must be a prefix of the messages from before the group.
+            // The log of the member must be a prefix of the messages that are copied.
             let ours = log.read(last.start, last.len);
             if theirs.end > end || ours.is_none_or(|ours| !last.describes(&ours)) {
-                return Err(io::Error::other(
+                return Err(refusal(
                     "the member has other messages than this group: move its store to a safe place, and give it an empty one",
                 ));
             }
@@ -98,16 +116,16 @@ pub(super) async fn copy_within(
         }
     };
 
-    tracing::info!(from = %at, to = %end, "the messages from before the group are copied to a member");
+    tracing::info!(from = %at, to = %end, "messages without entries are copied to a member");
     while at < end {
         let bytes = log.first_piece(&(at..end));
-        let bytes = bytes
-            .ok_or_else(|| io::Error::other("old messages are deleted, or wait for a repair"))?;
+        let bytes =
+            bytes.ok_or_else(|| refusal("old messages are deleted, or wait for a repair"))?;
         let piece = Piece::new(at, bytes);
         at = piece.end();
         match peer.call(Request::Copy(vote, piece), timeout).await? {
             Response::Copied => {}
-            Response::Failed(reason) => return Err(io::Error::other(reason)),
+            Response::Failed(reason) => return Err(refusal(&reason)),
             _ => return Err(io::ErrorKind::InvalidData.into()),
         }
     }

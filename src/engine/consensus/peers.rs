@@ -17,7 +17,7 @@ use super::machine::LogStart;
 use super::types::{LogId, MemberId, Piece, Types, Vote, bytes_of};
 use rmq_protocol::names::PhysicalOffset;
 
-/// The end of the messages from before the group, on one member.
+/// The end of the commit log of a member that gets a copy.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct OlderMessages {
     /// The end of its log.
@@ -45,9 +45,10 @@ pub enum Request {
     Transfer(#[serde(with = "format")] TransferLeaderRequest<Types>),
     /// Requests the [`Progress`] of the member.
     Progress,
-    /// Asks which messages from before the group the member has (`copying.rs`).
+    /// Asks where the commit log of the member ends, before a copy (`copying.rs`).
     Older,
-    /// Sends the next piece of the messages from before the group.
+    /// Sends the next piece of the messages without entries. The vote is that of a leader, or an
+    /// uncommitted one if the sender has lost the entries.
     Copy(#[serde(with = "format")] Vote, Piece),
 }
 

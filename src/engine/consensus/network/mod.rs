@@ -30,7 +30,7 @@ use tokio::time::Instant;
 use self::ask_first::AskFirst;
 use self::disputes::Disputes;
 use self::pace::Paced;
-use super::copying::copy_within;
+use super::copying::copy_to;
 use super::machine::LogStart;
 use super::pair::copies::CopyTracker;
 use super::pair::is_witness;
@@ -289,7 +289,7 @@ impl<P: Peer> RaftNetworkV2<Types> for Link<P> {
 
             // Later snapshots only replace messages that are deleted.
             if snapshot.meta.last_log_id.is_some_and(|last| last.index == 0) {
-                copy_within(timeout * 3, &mut self.paced, &self.storage, vote, end).await?;
+                copy_to(timeout * 3, &mut self.paced, &self.storage, vote, end).await?;
             }
 
             let request = Request::Start(vote, snapshot.meta, snapshot.snapshot);
