@@ -318,14 +318,17 @@ impl Group {
         self.net.lock().controllers[&id].lock().stop(crash, &mut self.random);
     }
 
-    /// Whether another voter runs that has all entries of the running member `id`.
+    /// Whether another voter runs that has all entries of the running member `id`, and all tables. After a
+    /// snapshot, a member has the entries before it has copied the tables.
     pub fn is_copied(&self, id: u64) -> bool {
         let Some(last) = self.nodes.get(&id).map(|node| node.member.progress().last) else {
             return false;
         };
         let mut others = self.nodes.iter().filter(|(other, _)| **other != id);
         others.any(|(other, Node { member, .. })| {
-            member.voters().contains(other) && member.progress().last >= last
+            member.voters().contains(other)
+                && member.progress().last >= last
+                && member.storage.settings.is_complete()
         })
     }
 

@@ -1,6 +1,7 @@
 //! Stores that were restored from backups which nothing marks, and pairs that were moved to new disks.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::time::Duration;
 
 use rmq_consensus::local::LocalLog;
@@ -8,7 +9,7 @@ use tokio::time::sleep;
 
 use super::controllers::{CONTROLLERS, controller_at};
 use super::group::{Group, Machine, simulate};
-use super::logs::{content, records};
+use super::logs::{LOG_FILE, content, records};
 use super::pairs::{Pair, assert_nobody_leads, leave_alone_for_long, stop_controllers, with_pair};
 use crate::store::disk::Crash;
 
@@ -237,5 +238,65 @@ fn a_pair_that_was_stopped_in_turn_and_moved_serves_after_starts_in_each_order()
                 group.until_whole().await.unwrap();
             });
         }
+    }
+}
+
+#[test]
+fn a_restored_lone_leader_finds_the_other_copy_at_an_address_that_is_newer_than_its_backup() {
+    with_pair(async |mut pair| {
+        leave_alone_for_long(&mut pair).await;
+        let group = &mut pair.group;
+        let backup = back_up(group, pair.leader);
+        group.stop(pair.leader, None).await;
+        group.moved.extend(0..2);
+        group.start(0..2).await.unwrap();
+        group.until_whole().await.unwrap();
+        acknowledge(group, 3).await;
+        group.settle().await.unwrap();
+
+        group.stop(pair.leader, Some(Crash::Kill)).await;
+        stop_controllers(group);
+        group.machines.insert(pair.leader, backup);
+        group.start([pair.leader]).await.unwrap();
+        sleep(ELECTIONS).await;
+        assert!(!group.has_stopped_itself(0) && !group.has_stopped_itself(1));
+        group.start_controllers();
+        group.until_whole().await.unwrap();
+    });
+}
+
+#[test]
+fn a_recovered_lone_leader_gets_the_messages_whose_entries_the_other_copy_has_lost() {
+    for is_damaged in [false, true] {
+        with_pair(async |mut pair| {
+            let mut short_journal = back_up(&mut pair.group, pair.follower);
+            leave_alone_for_long(&mut pair).await;
+            let group = &mut pair.group;
+            let backup = back_up(group, pair.leader);
+            group.start([pair.follower]).await.unwrap();
+            group.until_whole().await.unwrap();
+            acknowledge(group, 3).await;
+            group.settle().await.unwrap();
+            let all = messages(group, pair.follower);
+            for id in [pair.follower, pair.leader] {
+                group.stop(id, None).await;
+            }
+
+            let newest = &group.machines[&pair.follower];
+            let log = newest.disk.content(Path::new(LOG_FILE)).unwrap();
+            short_journal.disk.put(Path::new(LOG_FILE), &log);
+            short_journal.committed = newest.committed;
+            // After a power cut, a short journal is no damage.
+            short_journal.boots += u64::from(!is_damaged);
+            group.machines.extend([(pair.leader, backup), (pair.follower, short_journal)]);
+            group.start(0..2).await.unwrap();
+            assert_nobody_leads(group).await;
+
+            group.nodes[&pair.leader].recover_without([].into());
+            sleep(Duration::from_millis(300)).await;
+            group.nodes[&pair.follower].recover_without([].into());
+            group.until_whole().await.unwrap();
+            assert!(messages(group, pair.leader).is_superset(&all));
+        });
     }
 }

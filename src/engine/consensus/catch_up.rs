@@ -278,8 +278,8 @@ async fn lead_if_most_complete<P: Peer>(
     // A damaged member objects if the best log lacks its committed messages. Members with longer commit
     // logs agree first, so that an objection holds the other members back.
     let is_damaged = member.storage.raft_log.lock().loss().is_some();
-    let has_orphans = member.storage.committed_end() > best.log_end;
-    let objects = is_damaged && has_orphans && !member.is_recovering();
+    let objects =
+        is_damaged && member.storage.committed_end() > best.log_end && !member.is_recovering();
     let may_object = |other: &Progress| {
         other.doubt == Doubt::MayLack
             && other.log_end > best.log_end.max(now.log_end)
@@ -290,14 +290,7 @@ async fn lead_if_most_complete<P: Peer>(
     }
 
     if now.doubt != Doubt::VotesFrom(best.last) {
-        if has_orphans {
-            // Each copy with the last entry can win the election.
-            let is_candidate =
-                |other: &&Progress| other.last == best.last && !is_witness(other.member);
-            for candidate in others.iter().filter(is_candidate) {
-                give_orphans(member, candidate, peers).await?;
-            }
-        }
+        give_orphans(member, &now, others, peers).await?;
         tracing::info!(
             best = best.member,
             last_entry = best.last.map(|id| id.index),
@@ -328,22 +321,33 @@ async fn lead_if_most_complete<P: Peer>(
     Ok(())
 }
 
-/// Copies the committed messages that `candidate` lacks to it. If its log has other messages at their
-/// offsets, the group continues with those, and this member sets its own aside when it follows.
+/// Copies the committed messages that they lack to the copies with the most entries, any of which can win
+/// the election. If one has other messages at these offsets and wins, this member sets its own aside.
 async fn give_orphans<P: Peer>(
     member: &Member,
-    candidate: &Progress,
+    now: &Progress,
+    others: &[Progress],
     peers: &mut Peers<P>,
 ) -> io::Result<()> {
-    let Some((_, peer)) = peers.get_mut(&candidate.member) else { return Ok(()) };
     let storage = &member.storage;
+    let copies = others.iter().filter(|other| !is_witness(other.member));
+    let most_entries = copies.clone().map(|other| other.last).fold(now.last, Option::max);
     let timeout = member.timing.scaled(STORE_TIMEOUT);
-    let vote = Vote::new(candidate.term, storage.member);
-    match copy_to(timeout, peer, storage, vote, storage.committed_end()).await {
-        Err(error) if error.kind() == io::ErrorKind::InvalidData => {
-            tracing::warn!(%error, "the group cannot keep the newest messages of this member");
-            Ok(())
+
+    // Without any entry, the member with the most messages founds the group.
+    for candidate in copies.filter(|other| other.last.is_some() && other.last == most_entries) {
+        let end = storage.committed_end();
+        let Some((_, peer)) = peers.get_mut(&candidate.member) else { continue };
+        if candidate.log_end >= end {
+            continue;
         }
-        result => result,
+        let vote = Vote::new(candidate.term, storage.member);
+        match copy_to(timeout, peer, storage, vote, end).await {
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+                tracing::warn!(%error, "the group cannot keep the newest messages of this member");
+            }
+            result => result?,
+        }
     }
+    Ok(())
 }

@@ -313,7 +313,18 @@ impl Member {
             return;
         }
 
+        // A leader that was alone needs no vote, so it waits until a copy with a longer commit log has
+        // given it the committed messages (`catch_up.rs`).
         let lost = self.lost.lock().clone();
+        let may_give_messages = |copy: &Progress| {
+            matches!(copy.doubt, Doubt::LostVote | Doubt::MayLack)
+                && copy.log_end > self.storage.log.end()
+                && !lost.contains(&copy.member)
+        };
+        if is_recovering && responses.iter().any(may_give_messages) {
+            return;
+        }
+
         let mut newest = self.storage.raft_log.lock().last();
         for (id, response) in latest {
             let is_kept_copy = sources.copies.contains(id) && !lost.contains(id);

@@ -111,7 +111,7 @@ impl Member {
         let config = Arc::new(raft_config(timing)?);
         let machine = Machine::new(storage.clone())?;
         let log = LogStore(storage.clone());
-        let addresses = Arc::new(Addresses::of(storage.member));
+        let addresses = Arc::new(Addresses::of(storage.clone()));
         // In controller mode, members announce their addresses, and configured addresses must not
         // apply.
         if storage.raft_log.lock().pair().is_some() {

@@ -16,6 +16,7 @@ use parking_lot::Mutex;
 use crate::doubt::{Doubt, Progress};
 use crate::pair::local_witness;
 use crate::peers::{Dial, Peer, Request, Response};
+use crate::storage::Storage;
 use crate::types::MemberId;
 
 /// Longest time for finding a member that is to be watched.
@@ -29,7 +30,7 @@ struct MemberAt {
 }
 
 pub(crate) struct Addresses {
-    own_id: MemberId,
+    storage: Arc<Storage>,
     pub configured: OnceLock<BTreeMap<MemberId, String>>,
     /// By member and recorded address: true if the member has responded at its configured address,
     /// false if at the recorded one.
@@ -39,9 +40,9 @@ pub(crate) struct Addresses {
 }
 
 impl Addresses {
-    pub fn of(own_id: MemberId) -> Self {
+    pub fn of(storage: Arc<Storage>) -> Self {
         Self {
-            own_id,
+            storage,
             configured: OnceLock::new(),
             has_moved: Mutex::default(),
             announced: Mutex::default(),
@@ -118,10 +119,15 @@ impl<D: Dial> Located<D> {
         // Ask at the configured address first, then at the recorded address.
         let id = member.id;
         let address = &member.address;
-        let own_id = addresses.own_id;
-        // A replaced member that still runs has not joined with the address of its successor.
-        let is_same =
-            |other: Progress| other.doubt != Doubt::None || other.members.get(&id) == Some(address);
+        let own_id = addresses.storage.member;
+        // A replaced member that still runs has not joined with the address of its successor, and lacks
+        // the entry with that address. A member with later entries may have recorded its new address.
+        let is_same = |other: Progress| {
+            let is_ahead = other.last > addresses.storage.raft_log.lock().last();
+            other.doubt != Doubt::None
+                || other.members.get(&id) == Some(address)
+                || (is_ahead && other.members.contains_key(&own_id))
+        };
         // A copy of a group on new addresses must not talk to the original.
         let knows_this = |other: Progress| {
             other.members.get(&own_id).is_none_or(|at| addresses.other(own_id, at).is_none())
@@ -159,7 +165,7 @@ pub(crate) async fn progress_of(
 impl<D: Dial> Peer for Located<D> {
     async fn call(&mut self, request: Request, timeout: Duration) -> io::Result<Response> {
         if let Some(host) = local_witness::host_of(self.member.id) {
-            return local_witness::answer(host, self.addresses.own_id, &request);
+            return local_witness::answer(host, self.addresses.storage.member, &request);
         }
         self.locate(timeout).await?.call(request, timeout).await
     }
