@@ -15,6 +15,7 @@ COPY LICENSE target/image/${TARGETARCH}/notices* /usr/share/doc/rmq/notices/
 ENV PATH=/bin:/home/rocketmq/rocketmq/bin ROCKETMQ_HOME=/home/rocketmq/rocketmq RMQ_LOG_DIR=/home/rocketmq/logs/rocketmqlogs
 USER 3000:3000
 WORKDIR /home/rocketmq/rocketmq/bin
+VOLUME /home/rocketmq/store
 EXPOSE 8080 8081 9876 10909 10911 10912
 HEALTHCHECK --interval=5s --timeout=4s --start-period=10s CMD ["/bin/rmq", "ready", "--quiet"]
 ENTRYPOINT ["/bin/rmq"]
@@ -34,6 +35,7 @@ USER 3000:3000
 WORKDIR /home/rocketmq/rocketmq/bin
 # `sh mqbroker` needs a script in place of the link to the binary.
 RUN rm ./* && rmq shims . >/dev/null
+VOLUME /home/rocketmq/store
 EXPOSE 8080 8081 9876 10909 10911 10912
 HEALTHCHECK --interval=5s --timeout=4s --start-period=10s CMD ["/bin/rmq", "ready", "--quiet"]
 ENTRYPOINT ["/usr/local/bin/entrypoint"]

@@ -517,7 +517,14 @@ spec:
             - name: tmp
               mountPath: /tmp
       volumes:
-        - name: store
-          emptyDir: {}
         - name: tmp
           emptyDir: {}
+  volumeClaimTemplates:
+    - metadata:
+        name: store
+        labels:
+          app.kubernetes.io/name: rmq
+          app.kubernetes.io/instance: rmq
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources: {requests: {storage: 1Gi}}

@@ -99,6 +99,14 @@ class Changes(unittest.TestCase):
     def test_witnesses_keep_their_votes(self) -> None:
         self.assertIn("volumeClaimTemplates", release(PAIRS)["StatefulSet"]["rmq-namesrv"]["spec"])
 
+    def test_new_name_servers_get_volumes_and_installed_ones_keep_theirs(self) -> None:
+        def has_volumes(resources: Resources) -> bool:
+            return "volumeClaimTemplates" in resources["StatefulSet"]["rmq-namesrv"]["spec"]
+
+        without = release("namesrv.persistence.enabled=false")
+        self.assertEqual([has_volumes(release(over=old)) for old in (None, release(), without)], [True, True, False])
+        self.refused("statefulset rmq-namesrv ", "namesrv.persistence.enabled=true", over=without)
+
     def test_the_last_broker_of_a_pair_keeps_running(self) -> None:
         old = release(PAIRS)
         old["Pod"]["rmq-broker-1-0"]["status"] = {}
@@ -185,7 +193,7 @@ class Changes(unittest.TestCase):
             "brokers.persistence.size=21G": "cannot shrink",
             "brokers.persistence.storageClass=fast": "keeps its class",
             "brokers.persistence.enabled=false": "WITHOUT THEIR DATA",
-            "namesrv.persistence.enabled=true": "statefulset rmq-namesrv ",
+            "namesrv.persistence.enabled=false": "statefulset rmq-namesrv ",
         }.items():
             self.refused(pattern, SLAVES, value, over=old)
 

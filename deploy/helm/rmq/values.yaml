@@ -9,7 +9,8 @@ namesrv:
   replicas: 2
   config: {}             # settings of the name servers, such as {orderMessageEnable: true}
   persistence:
-    enabled: false       # keep the key-value configuration (`rmq kv`, `rmq topic order`) when a pod is replaced; always on with pairs
+    # Keeps the key-value configuration and the list of absent masters when a pod is replaced; always on with pairs.
+    enabled: null        # default: true, unless the installed name servers have no volumes
     size: 1Gi
     storageClass: ""
   resources:
@@ -24,7 +25,7 @@ brokers:
   # failover: groups of brokers, which elect a new leader when theirs fails
   mode: masters
   copies: null           # brokers that have each message; default: 2 with slaves or pairs, 3 with failover
-  config: {}             # settings of the brokers, such as {flushDiskType: SYNC_FLUSH, fileReservedTime: 48}
+  config: {}             # settings of the brokers, such as {fileReservedTime: 720}
   # Before a broker stops, it accepts no new messages for this time, and serves clients until they know.
   # Clients ask for routes every 30 s.
   drainSeconds: 35

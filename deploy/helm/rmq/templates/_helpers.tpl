@@ -44,6 +44,11 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
 {{/* The persistence of the name servers, as a map. As witnesses of pairs, they must remember their votes. */}}
 {{- define "rmq.namesrvPersistence" -}}
 {{- $persistence := deepCopy .Values.namesrv.persistence -}}
+{{- /* Kubernetes cannot add a volume to a StatefulSet, so one that has none keeps running without. */ -}}
+{{- if not (kindIs "bool" $persistence.enabled) -}}
+  {{- $installed := get (include "rmq.installed" . | fromJson).StatefulSet (printf "%s-namesrv" (include "rmq.name" .)) -}}
+  {{- $_ := set $persistence "enabled" (or (empty $installed) (not (empty $installed.spec.volumeClaimTemplates))) -}}
+{{- end -}}
 {{- if eq .Values.brokers.mode "pairs" }}{{ $_ := set $persistence "enabled" true }}{{ end -}}
 {{- toYaml $persistence -}}
 {{- end }}
