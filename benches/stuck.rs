@@ -108,9 +108,10 @@ async fn start(gate: &Arc<Gate>, root: &std::path::Path) -> (Arc<Broker>, String
         settings: vec![("storePathRootDir".to_owned(), root.display().to_string())],
         ..BrokerOptions::default()
     };
-    let (config, ..) = options.load().expect("a configuration");
-    let broker =
-        Broker::start(GatedDisk::behind(gate), config, None, None, None).await.expect("a broker");
+    let config = options.load().expect("a configuration").config;
+    let broker = Broker::start(GatedDisk::behind(gate), config, Default::default(), None, None)
+        .await
+        .expect("a broker");
     (broker, format!("127.0.0.1:{port}"))
 }
 

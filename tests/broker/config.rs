@@ -244,7 +244,7 @@ async fn without_a_file_only_live_keys_change() {
     let topics = broker.broker.topics().version();
     let (code, remark) = update(&peer, "brokerPermission=4\n").await;
     assert_eq!(code, ResponseCode::Success, "{remark}");
-    assert!(remark.ends_with("(it was started without -c FILE)"), "{remark}");
+    assert!(remark.ends_with("kept in the broker's store"), "{remark}");
     // The version of the topics has changed, so that name servers accept the new registration.
     assert_eq!(broker.broker.topics().version().counter, topics.counter + 1);
     let (code, remark) = update(&peer, "brokerClusterName=other\n").await;

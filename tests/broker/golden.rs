@@ -252,10 +252,16 @@ async fn the_configuration_has_the_same_keys_and_defaults() {
         assert!(theirs.remove(key).is_some(), "{key} is not theirs");
     }
     // Defaults that differ on purpose.
-    for (key, default) in [("autoDeleteUnusedStats", "true"), ("flushCommitLogLeastPages", "0")] {
+    for (key, default) in [
+        ("autoDeleteUnusedStats", "true"),
+        ("cleanFileForciblyEnable", "onlyRead"),
+        ("flushCommitLogLeastPages", "0"),
+        ("flushDiskType", "SYNC_FLUSH"),
+    ] {
         assert_eq!(ours.remove(key).as_deref(), Some(default), "{key}");
         assert!(theirs.remove(key).is_some(), "{key} is not theirs");
     }
+    assert_eq!(ours.remove("keepUnreadHours").as_deref(), Some("168"));
     // Keys of version 5.
     ours.remove("timerWheelEnable");
     assert_eq!(ours.remove("priorityOrderAsc").as_deref(), Some("true"));

@@ -23,7 +23,7 @@ use crate::support::requests::{
 };
 use crate::support::waiting::in_task::until;
 
-async fn all_succeed(machine: &Machine, requests: impl IntoIterator<Item = Request>) {
+pub async fn all_succeed(machine: &Machine, requests: impl IntoIterator<Item = Request>) {
     for request in requests {
         let answer = machine.peer.call(request).await;
         assert_eq!(answer.response_code(), ResponseCode::Success, "{:?}", answer.remark);
@@ -47,18 +47,18 @@ async fn with_marked_group(clock: &std::sync::Arc<Clock>) -> Machine {
 }
 
 /// Two of these messages fill a log file.
-async fn fill(machine: &Machine, count: usize) {
+pub async fn fill(machine: &Machine, count: usize) {
     all_succeed(machine, (0..count).map(|number| send(FIRST, number, "x".repeat(3500)))).await;
     machine.running.dispatched();
 }
 
-fn consumed(offset: i64) -> Request {
+pub fn consumed(offset: i64) -> Request {
     let mut request = commit("g", FIRST, offset);
     request.fields.set("isProgress", "true");
     request
 }
 
-fn start(machine: &Machine) -> i64 {
+pub fn start(machine: &Machine) -> i64 {
     machine.running.broker.store().min_offset("T", QueueId(0)).0
 }
 
@@ -163,7 +163,7 @@ async fn no_log_file_expires_while_the_marks_are_lost() {
 }
 
 /// Fills the disk for a moment, so that the broker deletes every file that it may.
-async fn clean(machine: &Machine) {
+pub async fn clean(machine: &Machine) {
     machine.set_full(true).await;
     machine.set_full(false).await;
 }

@@ -68,7 +68,8 @@ async fn enough_free_bytes_outrank_the_ratios_unless_one_is_lowered() {
 async fn files_are_deleted_early_only_when_the_free_bytes_run_out() {
     for (free_mib, keeps) in [(2000, true), (1050, false)] {
         let root = tempfile::tempdir().unwrap();
-        let broker = on_crowded_disk(root.path(), free_mib, ENOUGH).await;
+        let settings = format!("{ENOUGH}\ncleanFileForciblyEnable=true");
+        let broker = on_crowded_disk(root.path(), free_mib, &settings).await;
         for _ in 0..3 {
             broker.store("T", 0, &vec![1; 600_000], "");
         }

@@ -423,7 +423,7 @@ async fn changes_others(key: &str) -> bool {
 fn another(value: &str) -> String {
     match value {
         "true" => "false".to_owned(),
-        "false" => "true".to_owned(),
+        "false" | "onlyRead" => "true".to_owned(),
         _ => value.parse::<i64>().map_or_else(|_| format!("{value}x"), |n| format!("{:02}", n + 1)),
     }
 }
@@ -447,7 +447,8 @@ async fn what_is_said_to_be_in_force_is() {
         let before = store.config();
         let config = running.broker.broker.config().clone();
         let mut after = config.as_ref().clone();
-        assert_eq!(after.set(key, &another(&config.value_of(key).unwrap())), Ok(()), "{key}");
+        let value = config.value_of(key).unwrap_or_else(|| "0".to_owned());
+        assert_eq!(after.set(key, &another(&value)), Ok(()), "{key}");
         if after.store_config() != config.store_config() {
             running.change(&format!("{key}={}", after.value_of(key).unwrap())).await;
             assert_ne!(store.config(), before, "the store does not take {key}");

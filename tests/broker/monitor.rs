@@ -10,7 +10,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use crate::broker::five::request;
-use crate::broker::support::{TestBroker, TestClient, consumer};
+use crate::broker::support::{OPERATOR, TestBroker, TestClient, consumer};
 use crate::support::ports::free_port;
 use crate::support::waiting::Wait;
 
@@ -126,7 +126,7 @@ async fn the_pages_tell_whether_a_broker_is_ready_and_can_be_switched_off() {
     assert!(status("/healthz").await.starts_with("HTTP/1.1 200 "));
     assert!(status("/readyz").await.starts_with("HTTP/1.1 503 "));
     let off = properties::parse("monitorEnable=false");
-    broker.broker.live_config().update(&off, |_| Ok(()), |_| ()).unwrap();
+    broker.broker.live_config().update(&off, OPERATOR, |_| Ok(()), |_| ()).unwrap();
     assert!(status("/metrics").await.starts_with("HTTP/1.1 404 "));
     assert!(status("/healthz").await.starts_with("HTTP/1.1 200 "));
     assert!(status("/readyz").await.starts_with("HTTP/1.1 503 "));

@@ -20,7 +20,7 @@ use rmq_remoting::server::Server;
 use rmq_util::properties;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
-use crate::broker::support::{TestBroker, TestClient, start_error};
+use crate::broker::support::{OPERATOR, TestBroker, TestClient, start_error};
 use crate::support::waiting::PATIENCE;
 use crate::support::waiting::Wait;
 use crate::support::waiting::in_task::until;
@@ -450,7 +450,7 @@ async fn producers_leave_a_broker_that_will_stop_if_another_has_the_topic() {
         wait.sleep("a broker is not registered").await;
     }
     let change = properties::parse("drainSeconds=3600");
-    leaving.live_config().update(&change, |_| Ok(()), |_| ()).unwrap();
+    leaving.live_config().update(&change, OPERATOR, |_| Ok(()), |_| ()).unwrap();
     let draining = tokio::spawn(async move { leaving.drain().await });
     while perm("Shared", "broker-a").await != Some(PERM_READ) {
         assert!(!draining.is_finished());

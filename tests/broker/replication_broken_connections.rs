@@ -100,6 +100,7 @@ fn is_prefix(slave: &TestBroker, master: &TestBroker) {
     let mut at = PhysicalOffset(0);
     let end = slave.max_physical_offset();
     assert!(end <= master.max_physical_offset());
+    assert!(slave.flush_log());
     while at < end {
         let copy = slave.log_bytes(at, end.since(at) as usize).unwrap();
         assert!(master.log_bytes(at, copy.len()).unwrap() == copy, "the logs differ behind {at}");

@@ -11,7 +11,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
 use crate::broker::replication::{Master, Slave, caught_up, log_of, slave_of};
-use crate::broker::support::TestBroker;
+use crate::broker::support::{OPERATOR, TestBroker};
 
 const ADMIN: (&str, &str) = ("the-admin", "12345678");
 
@@ -42,11 +42,11 @@ async fn a_list_says_which_addresses_get_the_log() {
     assert!(is_admitted(&master).await);
     for (list, admits) in [("10.0.0.1;10.0.1.*", false), ("10.0.0.1;127.0.0.*", true)] {
         let change = properties::parse(&format!("slaveAllowList={list}"));
-        master.broker.live_config().update(&change, |_| Ok(()), |_| ()).unwrap();
+        master.broker.live_config().update(&change, OPERATOR, |_| Ok(()), |_| ()).unwrap();
         assert_eq!(is_admitted(&master).await, admits, "{list}");
     }
     let wrong = properties::parse("slaveAllowList=10.0.0");
-    assert!(master.broker.live_config().update(&wrong, |_| Ok(()), |_| ()).is_err());
+    assert!(master.broker.live_config().update(&wrong, OPERATOR, |_| Ok(()), |_| ()).is_err());
     master.broker.stop().await;
 }
 

@@ -5,8 +5,10 @@ use std::sync::Arc;
 
 use rmq_broker::Broker;
 use rmq_broker::config::keys::BrokerConfig;
+use rmq_broker::config::saved::{Changer, SavedSettings, Written};
 use rmq_broker::config::start_error::StartError;
 use rmq_node::BrokerOptions;
+use rmq_node::settings::broker_options::LoadedConfig;
 use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::groups::heartbeat::{ConsumerData, HeartbeatData, SubscriptionData};
 use rmq_protocol::frame::{Frame, Request};
@@ -27,11 +29,13 @@ use crate::support::stores::{Message, group};
 use crate::support::waiting::{PATIENCE, until};
 use rmq_broker::state::catalog::table_file::TableFolder;
 
+pub const OPERATOR: Changer = Changer::Operator { is_master: true };
+
 /// Parses lines of `key=value` into a configuration.
 pub fn config(text: &str) -> BrokerConfig {
     let settings = properties::parse(text).into_iter().map(|line| (line.key, line.value)).collect();
     let options = BrokerOptions { settings, ..BrokerOptions::default() };
-    let (config, _, warnings) = options.load().unwrap();
+    let LoadedConfig { config, warnings, .. } = options.load().unwrap();
     assert_eq!(warnings, []);
     config
 }
@@ -43,7 +47,8 @@ pub fn tables_of(config: &BrokerConfig) -> TableFolder {
 
 /// Returns why a broker with `config` does not start.
 pub async fn start_error(config: BrokerConfig) -> StartError {
-    let started = Broker::start(Arc::new(OsDisk), config, None, None, None).await;
+    let started =
+        Broker::start(Arc::new(OsDisk), config, SavedSettings::default(), None, None).await;
     started.err().expect("the broker has started")
 }
 
@@ -107,8 +112,9 @@ impl TestBroker {
              serverChannelMaxIdleTimeSeconds=3600\n{properties}",
             root.display()
         );
-        let file = file.map(Path::to_owned);
-        let broker = Broker::start(disk, config(&text), file, None, None).await?;
+        let written = Written { file: file.map(Path::to_owned), ..Written::default() };
+        let broker =
+            Broker::start(disk, config(&text), SavedSettings::none(written), None, None).await?;
         Ok(Self { broker, address: format!("127.0.0.1:{port}") })
     }
 

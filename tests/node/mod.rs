@@ -5,6 +5,7 @@ use std::net::TcpListener;
 use std::path::PathBuf;
 
 use rmq_node::settings::Warning;
+use rmq_node::settings::broker_options::LoadedConfig;
 use rmq_node::settings::config_lint::fix::Plan;
 use rmq_node::settings::config_lint::lint;
 use rmq_node::settings::provenance::Source;
@@ -42,7 +43,7 @@ fn unknown_keys_are_reported_with_line_suggestion_and_value_in_force() {
     for name in FOUR_FILES {
         let text = std::fs::read_to_string(example_file(name)).unwrap();
         let options = with_example(name);
-        let (config, _, warnings) = options.load().unwrap();
+        let LoadedConfig { config, warnings, .. } = options.load().unwrap();
         assert_eq!(config.is_slave(), name.ends_with("-s.properties"));
         let mut unknown = Vec::new();
         for warning in &warnings {
@@ -118,12 +119,16 @@ fn a_file_gives_the_same_configuration_as_in_apache() {
     let (ours, _) = options.print_config(false).unwrap();
     let ours: std::collections::HashMap<&str, &str> =
         ours.lines().filter_map(|line| line.split_once('=')).collect();
-    let (_, _, warnings) = options.load().unwrap();
+    let warnings = options.load().unwrap().warnings;
     let mut compared = 0;
     for (key, value) in APACHE.lines().filter_map(|line| line.split_once('=')) {
         // Apache also shows unknown keys. Some defaults differ on purpose (all-differences.md).
-        let differing =
-            ["enablePropertyFilter", "autoDeleteUnusedStats", "flushCommitLogLeastPages"];
+        let differing = [
+            "enablePropertyFilter",
+            "autoDeleteUnusedStats",
+            "cleanFileForciblyEnable",
+            "flushCommitLogLeastPages",
+        ];
         let unknown = |w: &Warning| matches!(w, Warning::UnknownKey { key: k, .. } if k == key);
         if warnings.iter().any(unknown) || differing.contains(&key) {
             continue;
@@ -177,7 +182,7 @@ fn options_override_the_file_and_spaces_after_values_are_removed() {
         advertise: Some("10.0.0.2".to_owned()),
         ..BrokerOptions::default()
     };
-    let (config, _, warnings) = options.load().unwrap();
+    let LoadedConfig { config, warnings, .. } = options.load().unwrap();
     assert_eq!(warnings, []);
     assert_eq!(config.listen_port, 2222);
     assert_eq!(config.broker_address(), "10.0.0.2:2222");
@@ -223,7 +228,7 @@ fn unknown_keys_and_invalid_values_are_reported_with_the_value_in_force() {
         "brokerName = b \nlistenport=1\n\nautoCreateTopicEnable=yes\nmapedFileSizeCommitLog=1\nnonsense=1\n",
     );
     let options = BrokerOptions { config: Some(path.clone()), ..BrokerOptions::default() };
-    let (config, _, warnings) = options.load().unwrap();
+    let LoadedConfig { config, warnings, .. } = options.load().unwrap();
     assert_eq!(config.broker_name, "b");
     assert!(config.auto_create_topic_enable);
     let shown: Vec<String> = warnings.iter().map(Warning::to_string).collect();
@@ -274,8 +279,8 @@ fn keys_that_protect_messages_or_access_must_be_valid() {
 fn keys_of_name_servers_are_not_misspelt_keys_of_brokers() {
     let (_directory, path) = file("brokerName=b\nwriteAllowList=10.0.0.1\n");
     let problems = lint(std::slice::from_ref(&path)).unwrap();
-    assert_eq!(problems.len(), 1);
-    assert_eq!((problems[0].code, problems[0].line), ("unknown-key", Some(2)));
+    let places = Vec::from_iter(problems.iter().map(|problem| (problem.code, problem.line)));
+    assert_eq!(places, [("unknown-key", Some(2)), ("changed-default", None)]);
     assert!(problems[0].found.contains("name servers"), "{}", problems[0].found);
     assert!(!Plan::of(&path).unwrap().changes_something());
 }

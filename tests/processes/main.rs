@@ -21,6 +21,7 @@ mod killed;
 mod killed_store;
 #[cfg(target_os = "linux")]
 mod memory;
+mod message_groups;
 #[cfg(target_os = "linux")]
 mod mutated_frames;
 mod online_consumers;
@@ -30,6 +31,7 @@ mod ordinary_client;
 mod outcomes;
 mod pairs;
 mod pops;
+mod saved_settings;
 mod stalls;
 mod stopping;
 #[path = "../support/mod.rs"]

@@ -169,7 +169,9 @@ fn start_watcher(dir: &Path) -> io::Result<Child> {
 /// Starts the cluster on a free block of ports. Other runs avoid the block while the returned
 /// listener exists.
 async fn start(dir: &Path, mut options: UpOptions) -> CommandResult<(UpView, TcpListener)> {
-    options.settings.insert(0, ("consolePort".to_owned(), "0".to_owned()));
+    // The data ends with the cluster, so sends need not wait for the disk.
+    let defaults = [("consolePort", "0"), ("flushDiskType", "ASYNC_FLUSH")];
+    options.settings.splice(..0, defaults.map(|(key, value)| (key.to_owned(), value.to_owned())));
     let mut problem = CommandError::failed("no ports are free");
     for _ in 0..ATTEMPTS {
         let first = rand::random_range(PORTS) / BLOCK * BLOCK;

@@ -309,11 +309,9 @@ fn broker_lines(spec: &Spec, slot: &NodeSlot, port: Option<u16>, namesrv: &str) 
         lines.set("brokerId", &id.to_string());
     }
     lines.set("deleteWhen", "04");
-    lines.set("fileReservedTime", "48");
     if slot.broker_id.is_some() {
         lines.set("brokerRole", &slot.role.to_string());
     }
-    lines.set("flushDiskType", "ASYNC_FLUSH");
 
     lines.set("namesrvAddr", namesrv);
     lines.set("bindAddress", LOOPBACK);

@@ -8,6 +8,7 @@ use std::io;
 use std::path::PathBuf;
 
 use super::routes::Routes;
+use super::shared_queues::SharedQueues;
 use crate::config::keys::NamesrvConfig;
 use parking_lot::Mutex;
 use rmq_protocol::bodies::absence::{Absence, AbsentMaster};
@@ -17,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use crate::routes::Registration;
 use rmq_protocol::bodies::route::{ClusterInfo, MASTER_ID};
 use rmq_protocol::bodies::snapshots::AbsentBroker;
-use rmq_protocol::bodies::topic_config::TopicConfigTable;
+use rmq_protocol::bodies::topic_config::{PERM_WRITE, TopicConfigTable};
 use rmq_protocol::names::{BrokerName, TopicName};
 use rmq_util::clock::TimestampMs;
 use rmq_util::text::versioned;
@@ -56,6 +57,8 @@ struct Saved {
     /// Every master that has registered and is not forgotten, in the form in which its absence is reported.
     #[serde(default)]
     masters: BTreeMap<BrokerName, AbsentMaster>,
+    #[serde(default, skip_serializing_if = "SharedQueues::is_empty")]
+    shared_queues: SharedQueues,
 }
 
 impl Saved {
@@ -208,6 +211,28 @@ impl Absences {
         }
     }
 
+    /// Remembers the queues of the brokers in `routes`, for the time in which they are absent.
+    pub fn record_queues(&self, routes: &Routes) {
+        let Saved { shared_queues, retired, .. } = &mut *self.current.lock();
+        shared_queues.record(routes);
+        retired.iter().for_each(|name| shared_queues.forget_broker(name));
+    }
+
+    /// The writable queues of `topic` that its route lacks, because their brokers are away or wiped.
+    pub fn absent_queues(&self, routes: &Routes, topic: &str) -> BTreeMap<BrokerName, Option<i32>> {
+        let mut absent = self.current.lock().shared_queues.absent_from(routes, topic);
+        for queues in routes.queues_of(topic) {
+            if queues.perm & PERM_WRITE == 0 && routes.is_wiped(&queues.broker_name, topic) {
+                absent.insert(queues.broker_name.clone(), Some(queues.write_queue_nums));
+            }
+        }
+        absent
+    }
+
+    pub fn forget_topic(&self, topic: &str, cluster: Option<&str>) {
+        self.current.lock().shared_queues.forget_topic(topic, cluster);
+    }
+
     /// Returns the masters that are missing from `routes`. With a `topic`, returns only the masters
     /// that may have this topic, and leaves out their lists of topics.
     pub fn absent_masters(&self, routes: &Routes, topic: Option<&str>) -> Vec<AbsentMaster> {
@@ -312,6 +337,7 @@ impl Absences {
         current.vanished.retain(|absent| absent.label() != label);
         current.stopped_masters.retain(|absent| absent.label() != label);
         current.masters.remove(label);
+        current.shared_queues.forget_broker(label);
     }
 
     /// Sets whether the nodes called `name` can leave without being remembered.

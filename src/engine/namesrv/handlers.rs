@@ -29,6 +29,7 @@ use rmq_protocol::headers::register::{
 use rmq_protocol::headers::rmq_only::{IS_DRAINED, IS_RETIRED};
 use rmq_protocol::headers::route::{
     DeleteTopicInNamesrvHeader, FOR_CLIENT, GetRouteInfoHeader, GetTopicsByClusterHeader,
+    WITH_ABSENT_QUEUES,
 };
 use rmq_protocol::headers::topics::TopicHeader;
 use rmq_protocol::message::record::body_crc;
@@ -366,10 +367,12 @@ pub fn route(
         Some(Ends { peer: peer.parse().ok()?, local: local.parse().ok()? })
     });
     let caller = client.unwrap_or_else(|| connection.ends());
+    let with_absent_queues = request.fields().get(WITH_ABSENT_QUEUES)?.is_some();
 
     let reply = with_absent_masters(server, request, Some(&header.topic), || {
         // The version selects the order of the brokers: clients of RocketMQ 5 get Apache's order.
-        let route = server.encoded_route(&header.topic, form, &caller, request.version);
+        let route =
+            server.encoded_route(&header.topic, form, &caller, request.version, with_absent_queues);
         route.map_or_else(|| no_route(&header.topic), Response::with_body)
     });
     if reply.code == ResponseCode::Success { Ok(reply) } else { Err(reply) }
@@ -476,6 +479,7 @@ pub fn delete_topic(
     let cluster = header.cluster_name.as_ref().map(|name| name.as_str());
     let cluster = cluster.filter(|name| !name.is_empty());
     server.routes.write().delete_topic(&header.topic, cluster);
+    server.absences.forget_topic(&header.topic, cluster);
     tracing::info!(topic = %header.topic, cluster, peer = %connection.peer(), "topic deleted");
     Ok(Response::success())
 }

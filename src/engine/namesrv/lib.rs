@@ -20,12 +20,13 @@ mod pairs;
 mod route_cache;
 mod router;
 pub mod routes;
+mod shared_queues;
 
 #[cfg(test)]
 #[path = "../../../tests/support/isolation.rs"]
 mod isolation;
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::io;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -46,6 +47,7 @@ use crate::absences::{Absences, Leaving};
 use crate::config::keys::NamesrvConfig;
 use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::json::fastjson::Form;
+use rmq_protocol::bodies::route::TopicRouteData;
 use rmq_protocol::names::TopicName;
 use rmq_protocol::version::VERSION_5;
 use rmq_remoting::connection::{Connection, Router};
@@ -199,6 +201,7 @@ impl NameServer {
         form: Form,
         caller: &Ends,
         version: i32,
+        with_absent_queues: bool,
     ) -> Option<Bytes> {
         // Apache's local proxy passes the order on to SDKs, which place message groups by it.
         let is_like_apache = version >= VERSION_5 || self.config.current().route_order_of_apache;
@@ -207,10 +210,16 @@ impl NameServer {
         let (generation, mut route, is_for_caller) = {
             let routes = self.routes.read();
             let generation = routes.generation();
-            if let Some(body) = cache.get(generation, topic, form) {
+            let mut absent = BTreeMap::new();
+            if with_absent_queues {
+                absent = self.absences.absent_queues(&routes, topic);
+            }
+            if absent.is_empty()
+                && let Some(body) = cache.get(generation, topic, form)
+            {
                 return Some(body);
             }
-            let mut route = routes.route(topic)?;
+            let mut route = TopicRouteData { absent_queues: absent, ..routes.route(topic)? };
             let is_for_caller = routes.adapt_all(&mut route.broker_datas, caller);
             (generation, route, is_for_caller)
         };
@@ -223,8 +232,8 @@ impl NameServer {
         }
 
         let body = Bytes::from(route.encode_as(form));
-        // A route with addresses that depend on the caller cannot be shared.
-        if !is_for_caller {
+        // A route with addresses or queues that depend on the caller cannot be shared.
+        if !is_for_caller && route.absent_queues.is_empty() {
             cache.put(generation, topic.clone(), form, body.clone());
         }
         Some(body)
@@ -243,10 +252,12 @@ impl NameServer {
         }
     }
 
-    /// Runs `removal`, and remembers the brokers that it takes out of the routes.
+    /// Runs `removal`, and remembers the brokers that it takes out of the routes. The periodic check for
+    /// expired brokers also keeps the queues of all brokers up to date, for a restart of this name server.
     fn remove<T>(&self, how: Leaving, removal: impl FnOnce(&mut Routes) -> T) -> T {
         let mut routes = self.routes.write();
         let before = routes.cluster_info();
+        self.absences.record_queues(&routes);
         let result = removal(&mut routes);
         self.absences.record_departures(how, &before, &routes.cluster_info(), TimestampMs::now());
         self.absences.record_topics(routes.take_removed_topics());

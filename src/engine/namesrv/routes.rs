@@ -279,6 +279,39 @@ impl Routes {
         self.topics.get(topic).is_some_and(|brokers| brokers.find(broker).is_ok())
     }
 
+    /// Whether a master of `broker` has registered its topics. Each broker has a topic with its own name.
+    pub(super) fn knows_topics_of(&self, broker: &str) -> bool {
+        self.has_topic(broker, broker)
+            || self.brokers.get(broker).is_some_and(|data| data.master_addr().is_some())
+    }
+
+    pub(super) fn queues_of(&self, topic: &str) -> &[QueueData] {
+        self.topics.get(topic).map_or(&[], |on_brokers| &on_brokers.0)
+    }
+
+    pub(super) fn cluster_of(&self, broker: &str) -> Option<&ClusterName> {
+        self.brokers.get(broker).map(|data| &data.cluster)
+    }
+
+    /// Each topic with the number of writable queues on each broker that has any, also if the permission
+    /// was wiped.
+    pub(super) fn write_queues(
+        &self,
+    ) -> impl Iterator<Item = (&TopicName, Vec<(&BrokerName, i32)>)> {
+        self.topics.iter().map(|(topic, on_brokers)| {
+            let is_writable = |queues: &&QueueData| {
+                queues.perm & PERM_WRITE != 0 || self.is_wiped(&queues.broker_name, topic)
+            };
+            let writable = on_brokers.0.iter().filter(is_writable);
+            (topic, writable.map(|queues| (&queues.broker_name, queues.write_queue_nums)).collect())
+        })
+    }
+
+    /// Whether `topic` is read-only on `broker` only because the permission was wiped.
+    pub(super) fn is_wiped(&self, broker: &str, topic: &str) -> bool {
+        self.wiped.get(broker).is_some_and(|topics| topics.contains(topic))
+    }
+
     pub(super) fn take_removed_topics(&mut self) -> BTreeMap<BrokerName, BTreeSet<TopicName>> {
         std::mem::take(&mut self.removed_topics)
     }

@@ -10,6 +10,7 @@ use super::host::signals::StopSignals;
 use super::proxy::{Proxy, process};
 use super::run_dir::{self, Registration, StartedNode};
 use super::settings::Warning;
+use super::settings::broker_options::LoadedConfig;
 use super::{BrokerOptions, NodeKind, StartError, introduction, joining};
 use rmq_broker::Broker;
 use rmq_broker::config::keys::BrokerConfig;
@@ -39,19 +40,14 @@ impl BrokerNode {
         options: &BrokerOptions,
         on_wait: impl FnOnce(&str),
     ) -> Result<Self, StartError> {
-        let (config, settings, mut warnings) = options.load()?;
+        let LoadedConfig { config, saved, settings, mut warnings } = options.load()?;
         let mut signals = StopSignals::new().map_err(|error| StartError::Role(error.into()))?;
         refuse_used_store(config.root())?;
 
         let may_wait_for_group = config.enable_controller_mode;
         let (wait_begins, wait_has_begun) = oneshot::channel();
-        let launch = Broker::start(
-            Arc::new(OsDisk),
-            config.clone(),
-            options.config.clone(),
-            None,
-            Some(wait_begins),
-        );
+        let launch =
+            Broker::start(Arc::new(OsDisk), config.clone(), saved, None, Some(wait_begins));
         // Runs beside the launch, and never ends. A broker that waits for its group already has a
         // run record.
         let waiting = async {

@@ -120,7 +120,7 @@ impl StoreOptions {
         settings.push(("storePathRootDir".to_owned(), self.dir.display().to_string()));
         let options =
             BrokerOptions { config: self.config.clone(), settings, ..BrokerOptions::default() };
-        let (broker_config, ..) = options.load()?;
+        let broker_config = options.load()?.config;
         let mut config = broker_config.store_config();
         if self.config.is_none() {
             self.take_sizes(&mut config)?;

@@ -20,9 +20,11 @@ use super::host::signals::StopSignals;
 use super::proxy::{Proxy, process};
 use super::run_dir::{self, Registration, StartedNode};
 use super::settings::Warning;
+use super::settings::broker_options::LoadedConfig;
 use super::{BrokerOptions, NamesrvOptions, NodeKind, StartError};
 use rmq_broker::Broker;
 use rmq_broker::config::keys::BrokerConfig;
+use rmq_broker::config::saved::SavedSettings;
 use rmq_broker::config::start_error::listen_address;
 use rmq_namesrv::NameServer;
 use rmq_namesrv::config::keys::NamesrvConfig;
@@ -64,6 +66,7 @@ pub struct StandaloneOptions {
 /// The checked configuration of a server that does not run yet.
 pub struct Prepared {
     broker: BrokerConfig,
+    saved: SavedSettings,
     namesrv: NamesrvConfig,
     file: Option<PathBuf>,
     warnings: Vec<Warning>,
@@ -100,7 +103,7 @@ impl StandaloneOptions {
             strict: self.strict,
         };
 
-        let (mut broker, _, warnings) = broker.load()?;
+        let LoadedConfig { config: mut broker, saved, warnings, .. } = broker.load()?;
         let address = listen_address(&broker, broker.listen_port).map_err(explain)?;
         let address = run_dir::reachable(address);
         broker.namesrv_addr = Some(address.to_string());
@@ -117,7 +120,7 @@ impl StandaloneOptions {
         let (mut namesrv, _) = namesrv.load()?;
         namesrv.config_store_path = changes;
         namesrv.kv_config_path = directory.join("kvConfig.json");
-        Ok(Prepared { broker, namesrv, file: self.config.clone(), warnings, address })
+        Ok(Prepared { broker, saved, namesrv, file: self.config.clone(), warnings, address })
     }
 
     /// The rules for the key `advertise`. By default, a client gets the address that it already uses,
@@ -203,7 +206,7 @@ impl Prepared {
             let broker = Broker::start(
                 Arc::new(OsDisk),
                 self.broker.clone(),
-                self.file.clone(),
+                self.saved.clone(),
                 Some(&share),
                 None,
             );

@@ -12,8 +12,10 @@ use rmq_client::session::config::{ClientConfig, NamesrvAddrs};
 use rmq_util::platform;
 use rmq_util::tasks::spawn_blocking;
 
-/// Small files, and no refusals because the machine of the test is slow or its disk nearly full.
-const SETTINGS: [(&str, &str); 7] = [
+/// Small files, no wait for the disk, and no refusals because the machine of the test is slow or its disk
+/// nearly full.
+const SETTINGS: [(&str, &str); 8] = [
+    ("flushDiskType", "ASYNC_FLUSH"),
     ("mappedFileSizeCommitLog", "16777216"),
     ("maxHashSlotNum", "5000"),
     ("maxIndexNum", "20000"),

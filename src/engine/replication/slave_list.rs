@@ -85,6 +85,11 @@ impl SlaveList {
         Row { list: self, address, link }
     }
 
+    /// Whether a connected slave has not copied the log up to `end` yet.
+    pub fn any_lacks(&self, end: PhysicalOffset) -> bool {
+        self.0.lock().values().any(|link| link.lock().reported.is_some_and(|copied| copied < end))
+    }
+
     pub fn all(&self) -> Vec<(SocketAddr, Link)> {
         self.0.lock().iter().map(|(address, link)| (*address, *link.lock())).collect()
     }

@@ -61,6 +61,7 @@ pub use self::append::overdue::FlowRules;
 pub use self::append::replica::Replica;
 pub use self::append::replica::error::ReplicaError;
 pub use self::append::waiting_groups::{AppendedBy, WaitingAppends};
+pub use self::cleaning::oldest_file::Spared;
 pub use self::cleaning::rules::{CleaningRules, Moment};
 pub use self::disk::Replacing;
 pub use self::disk::mmap::{WritableRegion, release_free_memory, resolve_without_plugins};

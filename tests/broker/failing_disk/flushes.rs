@@ -72,7 +72,7 @@ async fn offsets_are_saved_after_the_retries_that_they_pass_are_flushed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_progress_is_saved_if_the_log_cannot_be_flushed() {
-    let shop = GatedShop::open("flushDelayOffsetInterval=1\n").await;
+    let shop = GatedShop::open("flushDiskType=ASYNC_FLUSH\nflushDelayOffsetInterval=1\n").await;
     shop.ok(message(ORDER, LEVEL)).await;
     shop.set_fault(Some(Fault::Flushes));
     shop.skip(HOUR);

@@ -173,7 +173,10 @@ async fn a_setting_for_a_missing_feature_is_refused() {
     let root = tempfile::tempdir().unwrap();
     write(root.path(), "broker.conf", "enableRemoteEscape=true\n");
     let problems = lint(&[root.path().join("broker.conf")]).unwrap();
-    assert_eq!(Vec::from_iter(problems.iter().map(|problem| problem.code)), ["missing-feature"]);
+    assert_eq!(
+        Vec::from_iter(problems.iter().map(|problem| problem.code)),
+        ["missing-feature", "changed-default"]
+    );
     // The broker would save the setting, and not start again.
     let broker = TestBroker::start(root.path(), "").await;
     let change = request(RequestCode::UpdateBrokerConfig, "").with_body("enableRemoteEscape=true");

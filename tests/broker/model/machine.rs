@@ -18,8 +18,10 @@ use crate::store::disk::faults::Failing;
 use crate::store::disk::{Crash, Hook, Image, MemDisk, Op, Verdict};
 use crate::support::damage::{Files, RECORD_MAGIC};
 
-/// Only the test cleans, and nobody is asked about open transactions.
-const SETTINGS: &str = "flushDiskType=SYNC_FLUSH\nmappedFileSizeCommitLog=8192\n\
+/// With this setting, a machine cleans as by default.
+pub const SPARES_UNREAD: &str = "cleanFileForciblyEnable=onlyRead\n";
+/// Only the test cleans, a full disk deletes unread messages, and nobody is asked about open transactions.
+const SETTINGS: &str = "cleanFileForciblyEnable=true\nmappedFileSizeCommitLog=8192\n\
     messageDelayLevel=1m\ncleanResourceInterval=3600000\ndeleteCommitLogFilesInterval=0\n\
     deleteConsumeQueueFilesInterval=0\ntransactionCheckInterval=3600000\nmessageIndexEnable=false\n\
     destroyMapedFileIntervalForcibly=0\n";

@@ -96,6 +96,11 @@ fn no_history_loses_a_message() {
 }
 
 #[test]
+fn by_default_no_power_cut_and_no_full_disk_costs_an_unread_message() {
+    check(steps::with_defaults, &[1, 2]);
+}
+
+#[test]
 fn no_promotion_loses_a_message() {
     check(steps::with_promotion, &[0, 1]);
 }

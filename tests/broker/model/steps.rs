@@ -123,6 +123,8 @@ pub enum Step {
     Promote,
     /// Only histories with this step run with `ASYNC_FLUSH`. Their machines never lose power.
     FlushLater,
+    /// Only histories with this step clean as by default. No group may then lose a message to a full disk.
+    SpareUnread,
     Policy(PolicyStep),
     /// A step that only a group with automatic failover can take.
     Member(MemberStep),
@@ -203,6 +205,13 @@ pub fn with_promotion(seed: u64) -> Vec<Step> {
 }
 
 /// Steps for a single master. One history in three has a slave that is promoted.
+/// A history with the default settings for flushes and cleaning.
+pub fn with_defaults(seed: u64) -> Vec<Step> {
+    let random = &mut StdRng::seed_from_u64(seed);
+    let steps = (1..STEPS).map(|_| step(random));
+    [Step::SpareUnread].into_iter().chain(steps).collect()
+}
+
 pub fn random(seed: u64) -> Vec<Step> {
     let random = &mut StdRng::seed_from_u64(seed);
     let mut steps = steps(random, seed % 2 == 1);

@@ -239,7 +239,7 @@ fn a_backup_has_the_policies_and_none_of_the_purged_messages() {
         assert_eq!(rows(world, "topic sizes Orders")[0]["keptBy"][0], "billing");
     }
     assert_eq!(rows(&source, "group losses")[0]["messages"], 3);
-    source.ok("broker config set fileReservedTime=0");
+    source.ok("broker config set fileReservedTime=0 --yes");
     assert!(code_and_text(&source, "doctor").1.contains("group-holds-disk"));
 }
 

@@ -150,7 +150,9 @@ fn a_file_is_judged_as_a_whole_and_with_the_warnings_of_a_start() {
     let problems = |file: &str| -> Vec<Value> {
         serde_json::from_slice(&world.run(&format!("doctor config {file} -o json")).stdout).unwrap()
     };
-    let [spelling, address, right] = problems("broker.conf").try_into().unwrap();
+    let mut found = problems("broker.conf");
+    found.retain(|problem| problem["code"] != "changed-default");
+    let [spelling, address, right] = found.try_into().unwrap();
     assert!(spelling["found"].as_str().unwrap().ends_with("uses mappedFileSizeCommitLog=52428800"));
     assert_eq!(spelling["fix"], "remove the line; line 2 sets mappedFileSizeCommitLog");
     assert_eq!(address["key"], "brokerIP1");

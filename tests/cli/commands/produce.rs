@@ -319,22 +319,6 @@ fn a_priority_selects_the_queue_of_a_priority_topic() {
 }
 
 #[test]
-fn a_send_by_key_warns_while_the_keys_of_an_absent_master_move() {
-    let world = World::without_cluster();
-    world.ok("up --masters 2");
-    world.ok("topic create Orders --queues 2");
-    let lines = ["produce Orders x --message-group a", "produce Orders x --hash-key a"];
-    for line in lines {
-        assert!(!String::from_utf8_lossy(&world.run(line).stderr).contains("overtake"));
-    }
-
-    world.ok("stop broker-b");
-    for line in lines {
-        assert_ends(&world.run(line), 0, "broker-b is absent");
-    }
-}
-
-#[test]
 fn a_body_of_the_largest_size_is_sent_although_it_cannot_be_compressed() {
     let world = World::with_cluster();
     world.ok("topic create Orders --queues 1");

@@ -21,7 +21,7 @@ pub const ALL: [(&str, Check); 5] = [
     ("offset skip", the_printed_undo_restores_the_lag),
     ("offset reset --from-file", saved_offsets_restore_the_lag),
     ("broker add-write", add_write_reverts_wipe_write),
-    ("broker config set", a_slave_with_another_value_is_named),
+    ("broker config set", a_slave_gets_the_value_too),
     ("consume during a purge", deleted_messages_are_reported),
 ];
 
@@ -85,16 +85,11 @@ fn add_write_reverts_wipe_write(cluster: &mut RelayedCluster, truth: &Truth) -> 
     Ok(())
 }
 
-fn a_slave_with_another_value_is_named(cluster: &mut RelayedCluster, _: &Truth) -> Verdict {
+fn a_slave_gets_the_value_too(cluster: &mut RelayedCluster, _: &Truth) -> Verdict {
     if !cluster.setup.has_any(&[Slave, NewSlave, SlaveBehind]) {
         return Ok(());
     }
-    let ending = succeed(cluster, "broker config set fileReservedTime=90")?;
-    if !ending.stderr.contains(&cluster.address("slave-b")) || !ending.stderr.contains("--slaves") {
-        return Err(format!("the slave is not named: {ending}"));
-    }
-
-    succeed(cluster, "broker config set fileReservedTime=90 --slaves")?;
+    succeed(cluster, "broker config set fileReservedTime=90")?;
     let settings = cluster.peer("slave-b").ask(&Request::of(GetBrokerConfig));
     if !str::from_utf8(settings.body()).unwrap().contains("fileReservedTime=90") {
         return Err("the slave has the old value".to_owned());

@@ -1,12 +1,14 @@
 //! `rmq broker config set`: change a setting of running brokers.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 
 use crate::setting_changes::{
     self, KeyChange, Setting, SettingChange, WITH_SEVERAL, check_distinct,
 };
+use rmq_admin::cluster::load;
 use rmq_admin::servers::BrokerAt;
-use rmq_admin::servers::setting_scope::{SettingScope, Slaves, belongs_to_node};
+use rmq_admin::servers::retention::Retention;
+use rmq_admin::servers::setting_scope::{SettingScope, Slaves};
 use rmq_admin::toolkit::masters::missed::Missed;
 use rmq_admin::view::BrokerConfigRow;
 use rmq_admin::{Admin, ResultSummary};
@@ -21,14 +23,17 @@ use rmq_client::session::abilities::ServerKind;
 use rmq_node::settings;
 use rmq_util::config_keys::SetError;
 use rmq_util::config_keys::apache;
+use rmq_util::config_keys::scope::belongs_to_node;
 
 /// Change the configuration of running brokers
 ///
-/// The brokers also save the new value in their configuration files. Some keys take effect only
-/// after a restart; until then, the column AFTER shows the old value.
+/// The brokers also save the new value in their configuration files, or without one in their stores.
+/// Some keys take effect only after a restart; until then, the column AFTER shows the old value. A
+/// change that would delete stored messages asks for confirmation.
 ///
-/// The command changes the masters, and all members of failover groups. A key that belongs to one node, such as
-/// a port or a path, reaches only the masters. --broker with an address changes only that node.
+/// The command changes the masters, their slaves, and all members of failover groups. A key that belongs to
+/// one node, such as a port or a path, reaches only the masters. --broker with an address changes that node;
+/// the slaves of an rmq master then copy the change.
 #[derive(Debug, clap::Args)]
 pub struct BrokerConfigSet {
     /// Keys and new values; a server gets all of them in one request
@@ -36,7 +41,7 @@ pub struct BrokerConfigSet {
     settings: Vec<Setting>,
     #[command(flatten)]
     target: TargetArgs,
-    /// Also change the slaves of masters without failover
+    /// Change brokerPermission on the slaves of masters without failover too
     #[arg(long)]
     slaves: bool,
     /// Show the planned changes without applying them
@@ -67,7 +72,7 @@ impl BrokerConfigSet {
         run.record_for_absent_masters(self.keys().map(|key| Missed::Setting(key.to_owned())));
 
         let masters = run.add_to_scope(self.target.view_of_masters(admin).await?);
-        let SettingScope { nodes, left_out, incomplete } = self.scope(admin, masters).await?;
+        let SettingScope { nodes, incomplete } = self.scope(admin, masters).await?;
         self.refuse_shared_identity(&nodes)?;
         let configs = admin.configs_of(nodes.clone()).await;
         self.check_keys(admin, &configs).await?;
@@ -84,18 +89,21 @@ impl BrokerConfigSet {
             }
         }
 
-        self.warn_of_slaves(admin, left_out).await;
         for gap in ResultSummary::of(&incomplete).gaps {
             admin.add_gap(gap);
         }
-        if self.dry_run || changes.iter().all(KeyChange::changes_nothing) {
+        if changes.iter().all(KeyChange::changes_nothing) {
+            return setting_changes::print(cli, changes);
+        }
+        let deletes_messages = self.warn_of_deletions(run, &nodes, &configs).await;
+        if self.dry_run {
             return setting_changes::print(cli, changes);
         }
 
         // Without a question, this asks only if the brokers belong to several clusters.
         run.confirm_with_cluster_check(
             &Vec::from_iter(nodes.iter().map(|node| node.name.as_str())),
-            None,
+            deletes_messages.then_some("Change the settings, and delete these messages?"),
         )?;
         let outcomes = admin.set_on_brokers(&nodes, &self.settings).await;
         changes.iter_mut().for_each(|change| change.add_outcomes(&outcomes));
@@ -157,21 +165,45 @@ impl BrokerConfigSet {
         Ok(())
     }
 
-    /// Warns of the `slaves` that do not have the new values.
-    async fn warn_of_slaves(&self, admin: &Admin, slaves: Vec<BrokerAt>) {
-        let slaves = admin.configs_of(slaves).await;
-        for setting @ (key, _) in &self.settings {
-            let behind = slaves.iter().filter(|slave| !slave.config.contains(setting));
-            let names = Vec::from_iter(
-                behind.map(|slave| format!("{} ({})", slave.address, slave.broker_name)),
-            );
-            if !names.is_empty() {
-                admin.warn(format!(
-                    "these slaves keep their value of {key}, unless you add --slaves: {}",
-                    names.join(", ")
-                ));
+    /// Names the `nodes` that would delete stored messages with the new values. Returns whether there is one.
+    async fn warn_of_deletions(
+        &self,
+        run: &ChangeRun<'_>,
+        nodes: &[BrokerAt],
+        configs: &[BrokerConfigRow],
+    ) -> bool {
+        let mut deletes_messages = false;
+        for (node, row) in nodes.iter().zip(configs) {
+            let mut config = BTreeMap::from_iter(row.config.iter().cloned());
+            let before = Retention::of(&config);
+            // A written retention ends the default of keepUnreadHours. A written keepUnreadHours
+            // stays, but the broker shows both alike.
+            if self.keys().any(|key| key == "fileReservedTime") {
+                config.remove("keepUnreadHours");
             }
+            config.extend(self.settings.iter().cloned());
+            let after = Retention::of(&config);
+            if row.error.is_some() || after == before {
+                continue;
+            }
+
+            // Without its statistics, the broker may have old messages on a full disk.
+            let statistics = run.admin.broker_runtime(&node.address, None).await;
+            let (disk_ratio, oldest_hours) = match statistics.as_ref().map(load) {
+                Ok(load) => (load.disk_ratio, load.retention_hours),
+                Err(_) => (None, Some(f64::INFINITY)),
+            };
+            let disk_percent = (disk_ratio.unwrap_or(1.0) * 100.0).ceil() as i64;
+            let Some(oldest_hours) = oldest_hours else { continue };
+            let messages = match after.deletes_more_than(&before, disk_percent, oldest_hours) {
+                None => continue,
+                Some(0) => "its oldest messages, whatever their age".to_owned(),
+                Some(hours) => format!("stored messages that are older than {hours} h"),
+            };
+            run.cli.out.warn(&format!("{} ({}) will delete {messages}", node.name, node.address));
+            deletes_messages = true;
         }
+        deletes_messages
     }
 
     /// Fails if the brokers with these `configs` do not have one of the keys.

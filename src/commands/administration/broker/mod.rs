@@ -70,7 +70,7 @@ impl Command for Broker {
     const EXAMPLES: &'static [&'static str] = &[
         "rmq broker -n localhost:9876",
         "rmq broker -n localhost:9876 --port 10931 --set brokerName=broker-b --set storePathRootDir=store-b",
-        "rmq broker --explain-config --set flushDiskType=SYNC_FLUSH -o wide",
+        "rmq broker --explain-config --set flushDiskType=ASYNC_FLUSH -o wide",
     ];
     const EXITS: &'static [Kind] = &[Kind::Failed, Kind::NotFound];
     const JSON: &'static [JsonForm] = &[JsonForm::rows::<Setting>("with --explain-config")];

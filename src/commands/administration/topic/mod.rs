@@ -22,17 +22,25 @@ use rmq_cli::invocation::Cli;
 use rmq_protocol::bodies::route::QueueData;
 use rmq_protocol::bodies::topic_config::{PERM_READ, PERM_WRITE};
 
-/// Warns of messages that would be stranded. Outside a preview, asks for a confirmation.
+/// Warns of messages that would be stranded or overtaken. Outside a preview, asks for a confirmation.
 pub(crate) fn confirm_stranding(
     cli: &Cli,
     stranding: &Stranding,
     is_preview: bool,
 ) -> CommandResult {
     stranding.risks.iter().chain(&stranding.losses).for_each(|text| cli.out.warn(text));
-    if is_preview || stranding.losses.is_empty() {
-        return Ok(());
+    for topic in &stranding.reordered {
+        cli.out.warn(&format!("message groups of {topic} move to other queues, where new messages can overtake unconsumed ones; to keep their order, stop the producers until `rmq group lag` shows no lag"));
     }
-    cli.confirm("Remove the queues with these messages?")
+    if is_preview {
+        Ok(())
+    } else if !stranding.losses.is_empty() {
+        cli.confirm("Remove the queues with these messages?")
+    } else if !stranding.reordered.is_empty() {
+        cli.confirm("Move these message groups?")
+    } else {
+        Ok(())
+    }
 }
 
 /// Formats permission bits as `RW`, `R`, `W` or `-`.

@@ -107,9 +107,8 @@ impl TopicSettings {
             let after = with_retention(new_type.added_to(queues), new_retention.as_deref());
             plan.rows.push(ChangeRow::planned(&master.name, &master.address, before, Some(after)));
 
-            let readable_before = old.as_ref().map(|old| (old.read_queue_nums, old.perm));
             // Records whether the new queues or permission would make stored messages unreadable.
-            plan.stranding.add(admin, master, readable_before, spec).await;
+            plan.stranding.add(admin, master, old.as_ref(), spec).await;
         }
         Ok(plan)
     }

@@ -94,6 +94,7 @@ impl View for Setting {
                     Source::Option => "option",
                     Source::Environment => "environment",
                     Source::Computed => "computed",
+                    Source::Store => "store",
                 };
                 source.to_owned()
             }),

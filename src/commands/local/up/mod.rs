@@ -164,7 +164,7 @@ impl Command for Up {
     const EXAMPLES: &'static [&'static str] = &[
         "rmq up --topic Orders",
         "rmq up --name pair --topology 2m-2s-sync --namesrvs 2",
-        "rmq up --name safe --secure --masters 3 --set flushDiskType=SYNC_FLUSH",
+        "rmq up --name safe --secure --masters 3 --set fileReservedTime=720",
     ];
     const EXITS: &'static [Kind] = &[Kind::Failed, Kind::Unreachable, Kind::Interrupted];
     const JSON: &'static [JsonForm] = &[JsonForm::one::<UpView>("")];

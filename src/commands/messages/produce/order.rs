@@ -1,7 +1,7 @@
 //! Warns if messages with the same key cannot keep their order.
 //!
-//! The queue of a key depends on the queues in the route. While a master is absent, the route lacks
-//! its queues, so keys move to other queues, and later move back.
+//! The queue of a key depends on the queues in the route. If a master is absent, and the name servers
+//! do not remember its queues, keys move to other queues, and later move back.
 
 use rmq_cli::error::CommandResult;
 use rmq_cli::invocation::Cli;
@@ -19,6 +19,7 @@ pub(super) async fn warn_of_absent_masters(cli: &Cli, topic: &TopicName) -> Comm
 
     // A drained master had no writable queues, and one with a slave is still in the route.
     let absent = view.absent().iter();
+    let absent = absent.filter(|master| !route.absent_queues.contains_key(&master.name));
     for master in absent.filter(|master| !master.is_drained && master.why != Absence::OnlyCopies) {
         cli.out.warn(&format!(
             "{} is absent, so messages can overtake earlier ones with the same key; with \

@@ -182,6 +182,7 @@ impl Retries {
             return Ok(None);
         }
         data.order_topic_conf = None;
+        data.absent_queues.clear();
         let part = TopicRoute::new(&retries, data);
         if !part.writable.is_empty() {
             return Ok(Some(part));

@@ -11,6 +11,7 @@ pub(super) mod pages;
 pub mod policies;
 mod proxy;
 pub(super) mod result_summary;
+pub mod retention;
 pub mod setting_scope;
 
 use self::outcome::{Failure, Outcome};

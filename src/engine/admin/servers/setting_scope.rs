@@ -1,7 +1,7 @@
 //! Decides which nodes a change of the broker configuration reaches.
 //!
-//! Any member of a failover group can become its leader, so all members get a setting, unless the key belongs
-//! to one node. Slaves often differ from their masters on purpose, and get a setting only on request.
+//! Any member of a failover group can become its leader, and any slave can be promoted, so they all get a
+//! setting, unless the key belongs to one node. Slaves get `brokerPermission` only on request.
 
 use std::collections::BTreeMap;
 
@@ -10,34 +10,7 @@ use super::outcome::{Failure, Outcome};
 use crate::Admin;
 use crate::cluster::group_place;
 use rmq_client::error::Result;
-
-/// Keys that identify a node, or say where it is.
-const KEYS_OF_NODE: [&str; 16] = [
-    "advertise",
-    "asyncLearner",
-    "bindAddress",
-    "brokerElectionPriority",
-    "brokerIP1",
-    "brokerIP2",
-    "brokerId",
-    "brokerRole",
-    "dLegerSelfId",
-    "haMasterAddress",
-    "metricsLabel",
-    "metricsPromExporterHost",
-    "regionId",
-    "remotingAccessAddr",
-    "rocketmqHome",
-    "useEpollNativeSelector",
-];
-
-/// Whether `key` has another value on each node: its identity, addresses, ports and paths.
-pub fn belongs_to_node(key: &str) -> bool {
-    KEYS_OF_NODE.contains(&key)
-        || key.ends_with("Port")
-        || key.ends_with("Ports")
-        || key.contains("Path")
-}
+use rmq_util::config_keys::scope::{PERMISSION, belongs_to_node};
 
 /// Whether a broker with this configuration is a member of a failover group.
 pub fn has_failover(config: &BTreeMap<String, String>) -> bool {
@@ -45,7 +18,7 @@ pub fn has_failover(config: &BTreeMap<String, String>) -> bool {
     is_on("enableDLegerCommitLog") || is_on("enableControllerMode")
 }
 
-/// Whether a change includes the slaves of masters without failover.
+/// Whether a change of `brokerPermission` includes the slaves of masters without failover.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Slaves {
     Included,
@@ -56,8 +29,6 @@ pub enum Slaves {
 pub struct SettingScope {
     /// The nodes that get the setting, each master before its copies.
     pub nodes: Vec<BrokerAt>,
-    /// The slaves that keep their value.
-    pub left_out: Vec<BrokerAt>,
     /// A failure for each failover group that has a member which the change cannot reach.
     pub incomplete: Vec<Outcome>,
 }
@@ -87,10 +58,8 @@ impl Admin {
             }
 
             scope.nodes.push(master);
-            if has_failover(&config) || slaves == Slaves::Included {
+            if has_failover(&config) || key != PERMISSION || slaves == Slaves::Included {
                 scope.nodes.extend(copies);
-            } else {
-                scope.left_out.extend(copies);
             }
         }
         Ok(scope)

@@ -1,7 +1,7 @@
-//! Finds the messages that a change of a topic would make unreadable for consumers.
+//! Finds the messages that a change of a topic would make unreadable for consumers, or put out of order.
 
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use super::change::TopicSpec;
@@ -10,7 +10,7 @@ use crate::servers::BrokerAt;
 use crate::toolkit::transfer::cluster_handle::ClusterHandle;
 use crate::toolkit::transfer::tables::Committed;
 use rmq_client::error::Result;
-use rmq_protocol::bodies::topic_config::{PERM_READ, TopicType};
+use rmq_protocol::bodies::topic_config::{PERM_READ, PERM_WRITE, TopicConfig, TopicType};
 use rmq_protocol::names::{MessageQueue, TopicName};
 
 /// Descriptions of the harm that changes of topics can do.
@@ -18,6 +18,8 @@ use rmq_protocol::names::{MessageQueue, TopicName};
 pub struct Stranding {
     /// Stored messages are affected, so the changes need a confirmation.
     pub losses: Vec<String>,
+    /// The topics with unconsumed messages whose message groups move. That needs a confirmation too.
+    pub reordered: BTreeSet<TopicName>,
     pub risks: Vec<String>,
     /// The offsets of each master, by its address. They are read once for all topics.
     committed: BTreeMap<String, Committed>,
@@ -28,13 +30,12 @@ pub struct Stranding {
 }
 
 impl Stranding {
-    /// Examines the change to `new` on `master`. `old` has the current number of read queues and
-    /// the current permission.
+    /// Examines the change to `new` on `master`, where the topic has the `old` settings.
     pub async fn add(
         &mut self,
         admin: &Admin,
         master: &BrokerAt,
-        old: Option<(i32, i32)>,
+        old: Option<&TopicConfig>,
         new: &TopicSpec,
     ) {
         let place = format!("topic {} on {}", new.topic, master.name);
@@ -42,7 +43,8 @@ impl Stranding {
             self.risks.push(format!("{place} has write queues that consumers do not read"));
         }
 
-        let Some((queues, perm)) = old else { return };
+        let Some(old) = old else { return };
+        let queues = old.read_queue_nums;
         if new.read_queues < queues {
             // Transactions come first: a message that is committed meanwhile then counts as unconsumed.
             self.add_transactions(admin, master, &new.topic, &place).await;
@@ -61,15 +63,24 @@ impl Stranding {
             }
         }
 
-        // Producers choose the queue of a key by the number of queues, so more queues move keys.
-        if new.write_queues > queues && self.may_lose_order(admin, master, &new.topic, queues).await
+        // The queue of a key depends on the number of writable queues. A topic that is closed everywhere
+        // and opened again moves no key, but that cannot be known here.
+        let writable = |queues: i32, perm: i32| if perm & PERM_WRITE == 0 { 0 } else { queues };
+        if old.has_ordered_messages() {
+            if writable(new.write_queues, new.perm) != writable(old.write_queue_nums, old.perm)
+                && self.has_unconsumed_anywhere(admin, &new.topic).await
+            {
+                self.reordered.insert(new.topic.clone());
+            }
+        } else if new.write_queues > queues
+            && self.may_lose_order(admin, master, &new.topic, queues).await
         {
             self.risks.push(format!("with more queues, new messages of {place} can overtake unconsumed ones with the same key; to keep their order, stop the producers until `rmq group lag` shows no lag"));
         }
 
         // Removing the read permission is the usual way to pause all consumers, so it is only a
         // risk.
-        if perm & !new.perm & PERM_READ != 0 {
+        if old.perm & !new.perm & PERM_READ != 0 {
             let count = self.unconsumed(admin, master, &new.topic, 0..queues).await;
             self.risks.extend(describe_unreadable(&place, count));
         }
@@ -114,6 +125,25 @@ impl Stranding {
         if let Some(count) = by_topic.get("") {
             self.risks.push(format!("{risk}: up to {count}"));
         }
+    }
+
+    /// Whether any master may have unconsumed messages of `topic`. A change on one master also moves the
+    /// keys of the others.
+    async fn has_unconsumed_anywhere(&mut self, admin: &Admin, topic: &TopicName) -> bool {
+        let Ok((route, view)) = admin.for_auxiliary_query().route_and_view(topic).await else {
+            return true;
+        };
+        if !view.absent().is_empty() {
+            return true;
+        }
+        for master in view.masters().present() {
+            let queues = route.queue_datas.iter().find(|queues| queues.broker_name == master.name);
+            let ids = 0..queues.map_or(0, |queues| queues.read_queue_nums);
+            if !matches!(self.unconsumed(admin, &master, topic, ids).await, Ok(0)) {
+                return true;
+            }
+        }
+        false
     }
 
     async fn may_lose_order(

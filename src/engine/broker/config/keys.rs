@@ -1,20 +1,20 @@
 //! Defines the configuration keys of a broker, and the typed configuration made from them.
 //!
 //! `util/config_keys/` explains the rows of the table. The keys and defaults are the same as in Apache's
-//! broker (`config.md` 6.2 to 6.5), except those whose description says that only rmq has them.
+//! broker (`config.md` 6.2 to 6.5), except where the description says otherwise.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use super::{BrokerRole, FlushDiskType, HourList};
+use super::{BrokerRole, EarlyDeletion, FlushDiskType, HourList};
 use rmq_protocol::delay_level::DEFAULT_DELAY_LEVELS;
 use rmq_remoting::exporter::Exporter;
 use rmq_remoting::tls::TlsSettings;
 use rmq_util::addresses::AddressList;
 use rmq_util::addresses::advertised::Advertised;
 use rmq_util::config_keys;
-use rmq_util::config_keys::values::Secret;
+use rmq_util::config_keys::values::{Defaulted, Secret};
 use rmq_util::monitor::ConfiguredLabels;
 use rmq_util::platform;
 
@@ -215,7 +215,7 @@ config_keys! {
     "maxMessageSize" max_message_size: i32 = 4_194_304, Bytes, Start, "Longest message body.";
     "messageDelayLevel" message_delay_level: String = DEFAULT_DELAY_LEVELS.to_owned(), None, Start, "Delays of the delay levels.";
     // The store: writing to disk
-    "flushDiskType" flush_disk_type: FlushDiskType = FlushDiskType::AsyncFlush, None, Start, "SYNC_FLUSH answers after the message is on disk.";
+    "flushDiskType" flush_disk_type: FlushDiskType = FlushDiskType::SyncFlush, None, Start, "SYNC_FLUSH acknowledges a message when it is on disk, ASYNC_FLUSH before (Apache: ASYNC_FLUSH).";
     "syncFlushTimeout" sync_flush_timeout: i32 = 5000, Milliseconds, Live, "Patience of a send with SYNC_FLUSH.";
     "slaveTimeout" slave_timeout: i32 = 3000, Milliseconds, Live, "Patience of a send with SYNC_MASTER.";
     "flushIntervalCommitLog" flush_interval_commit_log: i32 = 500, Milliseconds, Live, "Between flushes of the commit log.";
@@ -244,11 +244,12 @@ config_keys! {
     "isEnableBatchPush" enable_batch_push: bool = false, None, Never, "Replicate in batches (DLedger).";
     // The store: cleaning
     "deleteWhen" delete_when: HourList = HourList(vec![4]), Hours, Live, "Hours of the day at which expired files are deleted, separated by `;`. With `never`, only a full disk deletes them.";
-    "fileReservedTime" file_reserved_time: i32 = 72, Hours, Live, "How long files are kept.";
+    "fileReservedTime" file_reserved_time: Defaulted<i32> = Defaulted::to(72), Hours, Live, "How long files are kept.";
+    "keepUnreadHours" keep_unread_hours: Option<i32> = None, Hours, Live, "How much longer files stay for the unread messages of active consumer groups, while the disk is below diskMaxUsedSpaceRatio. Default: 168, or 0 if fileReservedTime is set (rmq only).";
     "diskMaxUsedSpaceRatio" disk_max_used_space_ratio: i32 = 75, Percent, Live, "Disk use above which old files go at once.";
     "diskSpaceCleanForciblyRatio" disk_space_clean_forcibly_ratio: i32 = 85, Percent, Live, "Disk use above which files go before their time (a key of Apache 5; a system property in 4.9).";
     "diskSpaceWarningLevelRatio" disk_space_warning_level_ratio: i32 = 90, Percent, Live, "Disk use from which messages are refused (a key of Apache 5; a system property in 4.9).";
-    "cleanFileForciblyEnable" clean_file_forcibly_enable: bool = true, None, Live, "Delete files early when the disk is nearly full.";
+    "cleanFileForciblyEnable" clean_file_forcibly_enable: EarlyDeletion = EarlyDeletion::OnlyRead, None, Live, "Delete files early when the disk is nearly full: true, false, or onlyRead to spare unread messages (Apache: true).";
     "deleteUnreadWhenDiskFull" delete_unread_when_disk_full: bool = false, None, Live, "On a full disk, delete the unread messages that groups keep, instead of refusing sends (rmq only).";
     "diskSpaceEnoughBytes" disk_space_enough_bytes: u64 = 0, Bytes, Start, "Free space with which a disk does not count as full, unless one of the three disk ratios is lowered; 0 for none (rmq only).";
     "cleanResourceInterval" clean_resource_interval: i32 = 10000, Milliseconds, Live, "From one round of cleaning to the next.";
@@ -322,6 +323,12 @@ impl BrokerConfig {
     /// Text of GET_BROKER_CONFIG (26): a line `key=value` for every key that has a value.
     pub fn to_text(&self) -> String {
         self.entries().map(|(key, value)| format!("{key}={value}\n")).collect()
+    }
+
+    /// `keepUnreadHours`, or its default. A retention that somebody has written is meant exactly.
+    pub fn hours_for_unread(&self) -> i32 {
+        let default = if self.file_reserved_time.is_written { 0 } else { 7 * 24 };
+        self.keep_unread_hours.unwrap_or(default)
     }
 
     /// Whether one of the switches of ACL 2.0 is on.

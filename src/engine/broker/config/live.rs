@@ -1,24 +1,28 @@
 //! Holds the configuration in use, and changes it while the broker runs.
 //!
-//! The configuration is persisted in the file given at startup. Each change is first written to
-//! this file and then takes effect. The comments and the order of the file are kept. If a key is
-//! only read at startup, its new value is written to the file, but the running broker continues to
-//! use and show the old value. Invariant: a change is rejected if the broker could not start with
-//! it.
+//! Each change is first written to the store (`saved.rs`) and to the file given at startup, and then takes
+//! effect. The comments and the order of the file are kept. If a key is only read at startup, the running
+//! broker continues to use and show the old value. Invariant: a change is rejected if the broker could
+//! not start with it.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
 use std::path::PathBuf;
 
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
+use super::BrokerRole;
 use super::ports::{MainPort, NeededPorts};
 use super::rules::{ConfigError, Overruled};
+use super::saved::{self, Changer, SavedSettings, SharedChange};
 use super::start_error::StartError;
-use super::{BrokerRole, drained};
 use crate::config::keys::BrokerConfig;
 use rmq_protocol::bodies::data_version::DataVersion;
-use rmq_util::config_keys::running::{ChangedKeys, Current, RunningConfig};
+use rmq_util::clock::TimestampMs;
+use rmq_util::config_keys::running::{ChangedKeys, Current, PendingConfig, RunningConfig};
+use rmq_util::config_keys::scope::is_saved_in_store;
 use rmq_util::config_keys::{SetError, apache};
 use rmq_util::properties::{self, Property};
 
@@ -48,6 +52,8 @@ pub struct LiveConfig {
     config: RunningConfig<BrokerConfig>,
     version: watch::Sender<DataVersion>,
     file: Option<PathBuf>,
+    /// Locked after `config`.
+    saved: Mutex<SavedSettings>,
     main_port: MainPort,
 }
 
@@ -56,8 +62,10 @@ pub struct LiveConfig {
 pub struct Changed {
     /// The changed keys.
     pub keys: ChangedKeys,
-    /// The file with the changed values; `None` if they last only until the broker stops.
+    /// The configuration file with the changed values; `None` if only the store has them.
     pub saved_in: Option<PathBuf>,
+    /// The changed keys that last only until the broker stops.
+    pub transient: Vec<String>,
 }
 
 /// Why a change was rejected. The configuration stays as it was.
@@ -81,7 +89,7 @@ pub enum ChangeError {
     /// The new value would have no effect because of another key.
     #[error("{0}")]
     Overruled(Overruled),
-    /// The key is only read at startup, and the broker has no file that keeps the value until then.
+    /// The key is only read at startup, and neither a file nor the store keeps the value until then.
     #[error("`{0}` is read at the start only, and this broker was started without -c FILE")]
     NoFile(String),
     /// The file cannot be updated.
@@ -95,9 +103,40 @@ pub enum ChangeError {
 }
 
 impl LiveConfig {
-    pub(crate) fn new(config: BrokerConfig, file: Option<PathBuf>, main_port: MainPort) -> Self {
+    pub(crate) fn new(config: BrokerConfig, saved: SavedSettings, main_port: MainPort) -> Self {
         let version = watch::Sender::new(DataVersion::start());
-        Self { config: RunningConfig::new(config), version, file, main_port }
+        let file = saved.written.file.clone();
+        let saved = Mutex::new(saved);
+        Self { config: RunningConfig::new(config), version, file, saved, main_port }
+    }
+
+    /// Saves what the start has changed in the saved settings. Call it when the store is locked. A
+    /// broker must also start on a full disk, so the next change tries again after a failure.
+    pub(crate) fn begin(&self, is_new_store: bool) {
+        if let Err(error) = self.saved.lock().begin(self.current().root(), is_new_store) {
+            tracing::warn!(%error, "the name and the changed settings of the broker are not saved");
+        }
+    }
+
+    /// The changes that slaves copy.
+    pub(crate) fn shared_changes(&self) -> BTreeMap<String, SharedChange> {
+        self.saved.lock().shared()
+    }
+
+    /// Returns those of the master's `changes` that replace the values of this broker.
+    pub(crate) fn newer_of(
+        &self,
+        mut changes: BTreeMap<String, SharedChange>,
+    ) -> Result<BTreeMap<String, SharedChange>, ChangeError> {
+        let mut saved = self.saved.lock();
+        changes.retain(|key, change| !self.is_fixed(key) && saved.weigh(key, change));
+        self.save_in_store(&mut saved).map(|()| changes)
+    }
+
+    fn save_in_store(&self, saved: &mut SavedSettings) -> Result<(), ChangeError> {
+        let config = self.current();
+        let failed = |source| ChangeError::File { path: saved::path_in(config.root()), source };
+        saved.save(config.root()).map_err(failed)
     }
 
     /// The current configuration.
@@ -131,6 +170,7 @@ impl LiveConfig {
     pub fn update(
         &self,
         given: &[Property],
+        changer: Changer,
         check_start: impl Fn(&BrokerConfig) -> Result<(), StartError>,
         apply: impl FnOnce(&BrokerConfig),
     ) -> Result<Changed, ChangeError> {
@@ -148,10 +188,8 @@ impl LiveConfig {
         if change.entries.is_empty() && !change.keys.unknown.is_empty() {
             return Err(ChangeError::NothingKnown(change.keys.to_string()));
         }
-        let at_start = change.keys.at_start.first();
-        if self.file.is_none()
-            && let Some(key) = at_start
-        {
+        let is_transient = |key: &String| self.file.is_none() && !is_saved_in_store(key);
+        if let Some(key) = change.keys.at_start.iter().find(|key| is_transient(key)) {
             return Err(ChangeError::NoFile(key.clone()));
         }
 
@@ -171,34 +209,49 @@ impl LiveConfig {
         // `true`: the running broker keeps the replication port that it has opened.
         change.current.settle(true)?;
 
-        if at_start.is_some() {
+        if !change.keys.at_start.is_empty() {
             check_start(&change.next_start)?;
             let ports = NeededPorts::of(&change.next_start, self.main_port)?;
             ports.check_distinct()?;
         }
 
-        // Saves the change before it takes effect.
-        if let Some(path) = &self.file {
-            let error = |source| ChangeError::File { path: path.clone(), source };
-            change.save(path).map_err(error)?;
-        }
-        let mut saved_in = self.file.clone();
-        // A broker without a configuration file remembers a removed write permission in its store,
-        // so that a drain survives a restart.
-        if change.keys.live.iter().any(|key| key == "brokerPermission") {
-            let path = drained::path(&change.current);
-            match drained::save(&change.current, self.file.is_some()) {
-                Ok(true) if change.entries.len() == 1 => saved_in = Some(path),
-                Ok(_) => {}
-                Err(source) => return Err(ChangeError::File { path, source }),
-            }
-        }
-
+        let saved_in = self.save(&change, changer)?;
         apply(&change.current);
         let keys = change.keys.clone();
+        let changed = change.entries.iter().map(|(key, _)| key.clone());
+        let transient = changed.filter(is_transient).collect();
         change.apply();
         self.version.send_modify(|version| *version = version.next());
-        Ok(Changed { keys, saved_in })
+        Ok(Changed { keys, saved_in, transient })
+    }
+
+    /// Saves `change`. Returns the configuration file, if it has the change. The store comes first: a
+    /// saved change that the file lacks ends at the next start.
+    fn save(
+        &self,
+        change: &PendingConfig<'_, BrokerConfig>,
+        changer: Changer,
+    ) -> Result<Option<PathBuf>, ChangeError> {
+        let mut saved = self.saved.lock();
+        let mut next = saved.clone();
+        for (key, value) in &change.entries {
+            next.record(key, value.trim(), changer, TimestampMs::now());
+        }
+
+        // The file of a slave belongs to its operator, so copied changes stay out of it.
+        let file = self.file.clone().filter(|_| matches!(changer, Changer::Operator { .. }));
+        let file_keeps_all =
+            file.is_some() && change.entries.iter().all(|(key, _)| next.is_kept_by_file(key));
+        match self.save_in_store(&mut next) {
+            // The change may be the one that frees a full disk.
+            Err(error) if file_keeps_all => tracing::warn!(%error, "only the file has the change"),
+            result => result?,
+        }
+        if let Some(path) = &file {
+            change.save(path).map_err(|source| ChangeError::File { path: path.clone(), source })?;
+        }
+        *saved = next;
+        Ok(file)
     }
 
     /// Replaces `brokerIP1` and `listenPort` in `given` by a value of `advertise`, and returns the replaced keys.
@@ -255,30 +308,40 @@ impl LiveConfig {
     pub(crate) fn to_text(&self) -> String {
         let mut config = BrokerConfig::clone(&self.current());
         config.enable_dleger_commit_log &= !config.enable_controller_mode;
+        config.keep_unread_hours = Some(config.hours_for_unread());
         config.to_text()
     }
 
-    fn refuse_fixed(&self, given: &[Property]) -> Result<(), ChangeError> {
+    fn is_fixed(&self, key: &str) -> bool {
         let config = self.current();
         let listed = config.config_black_list.as_deref().unwrap_or_default();
-        let fixed: Vec<&str> =
-            listed.split(';').map(str::trim).chain(FIXED_KEYS.iter().copied()).collect();
-        match given.iter().find(|property| fixed.contains(&property.key.as_str())) {
+        FIXED_KEYS.contains(&key) || listed.split(';').any(|listed| listed.trim() == key)
+    }
+
+    fn refuse_fixed(&self, given: &[Property]) -> Result<(), ChangeError> {
+        match given.iter().find(|property| self.is_fixed(&property.key)) {
             Some(property) => Err(ChangeError::Fixed(property.key.clone())),
             None => Ok(()),
         }
     }
 }
 
+impl Changed {
+    /// Whether `key` has a new value that is in force.
+    pub fn is_live(&self, key: &str) -> bool {
+        self.keys.live.iter().any(|changed| changed == key)
+    }
+}
+
 impl fmt::Display for Changed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let saved = match &self.saved_in {
-            Some(path) if path.ends_with(drained::FILE) => {
-                "kept in the broker's store (it was started without -c FILE)".to_owned()
-            }
             Some(path) => format!("kept in {}", path.display()),
-            None if self.keys.live.is_empty() && self.keys.unused.is_empty() => String::new(),
-            None => "until the broker stops (it was started without -c FILE)".to_owned(),
+            None if self.transient.is_empty() => "kept in the broker's store".to_owned(),
+            None => format!(
+                "{} only until the broker stops (it was started without -c FILE)",
+                self.transient.join(" and ")
+            ),
         };
         let mut parts = vec![self.keys.to_string(), saved];
         parts.retain(|part| !part.is_empty());

@@ -2,11 +2,11 @@
 //! involve several of them. This file has the types of their values.
 
 mod controller_mode;
-pub(crate) mod drained;
 pub mod keys;
 pub mod live;
 pub mod ports;
 pub mod rules;
+pub mod saved;
 pub mod start_error;
 pub mod startable;
 
@@ -31,6 +31,17 @@ named_value! {
     AsyncFlush "ASYNC_FLUSH",
     /// After it is flushed to disk.
     SyncFlush "SYNC_FLUSH"
+}
+
+named_value! {
+    /// Which log files are deleted before their retention when the disk is nearly full.
+    EarlyDeletion, "true, false or onlyRead", str::eq_ignore_ascii_case,
+    /// All, except those that the mark of a consumer group keeps.
+    Any "true",
+    /// None.
+    Never "false",
+    /// Those whose messages somebody has read, and no active consumer group still needs.
+    OnlyRead "onlyRead"
 }
 
 /// The text of a list without hours.

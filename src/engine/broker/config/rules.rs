@@ -7,9 +7,10 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::{BrokerRole, FlushDiskType};
+use super::{BrokerRole, EarlyDeletion, FlushDiskType};
 use crate::config::keys::BrokerConfig;
 use rmq_consensus::pair::is_witness;
+use rmq_protocol::bodies::topic_config::PERM_WRITE;
 use rmq_protocol::delay_level::{DelayLevelError, DelayLevels};
 use rmq_protocol::frame::MAX_FRAME_LEN;
 use rmq_store::{CleaningRules, FlushMode, StoreConfig, share_of_memory};
@@ -261,6 +262,11 @@ impl BrokerConfig {
                 "aclEnable=true: accounts and white lists count beside the users of ACL 2.0"
             );
         }
+        if self.broker_permission & PERM_WRITE == 0 {
+            tracing::warn!(
+                "the broker takes no messages until `rmq broker config set brokerPermission=6`"
+            );
+        }
         if self.longest_body() < self.max_message_size {
             tracing::warn!(target: INPUT_LOG, "maxMessageSize counts as {}: consumers cannot read longer messages", self.longest_body());
         }
@@ -312,16 +318,17 @@ impl BrokerConfig {
 impl BrokerConfig {
     /// The rules for deleting old files.
     pub fn cleaning_rules(&self) -> CleaningRules {
-        const HOUR_S: u64 = 3600;
         let ms = |ms: i32| Duration::from_millis(u64::try_from(ms).unwrap_or_default());
-        let hours = u64::try_from(self.file_reserved_time).unwrap_or_default();
+        let hours = |hours: i32| Duration::from_hours(u64::try_from(hours).unwrap_or_default());
         CleaningRules {
             hours: self.delete_when.0.clone(),
-            keep: Duration::from_secs(hours * HOUR_S),
+            keep: hours(self.file_reserved_time.value),
+            keep_unread: hours(self.hours_for_unread()),
             // Apache limits this value to the same range.
             max_used_ratio: ratio(self.disk_max_used_space_ratio, 10, 95),
             forcible_ratio: ratio(self.disk_space_clean_forcibly_ratio, 1, 100),
-            forcible: self.clean_file_forcibly_enable,
+            forcible: self.clean_file_forcibly_enable != EarlyDeletion::Never,
+            spares_unread: self.clean_file_forcibly_enable == EarlyDeletion::OnlyRead,
             interval: ms(self.clean_resource_interval.max(1)),
             log_pause: ms(self.delete_commit_log_files_interval),
             queue_pause: ms(self.delete_consume_queue_files_interval),
@@ -415,6 +422,16 @@ mod tests {
     }
 
     #[test]
+    fn only_the_default_retention_waits_for_unread_messages() {
+        for (text, hours) in
+            [("", 168), ("fileReservedTime=72", 0), ("fileReservedTime=72\nkeepUnreadHours=5", 5)]
+        {
+            let (config, _) = settled(text).expect("starts");
+            assert_eq!(config.cleaning_rules().keep_unread.as_secs(), hours * 3600, "{text}");
+        }
+    }
+
+    #[test]
     fn every_key_accepts_the_text_that_it_shows() {
         let (config, _) = settled("namesrvAddr=a:1;b:2, c:3\n").expect("starts");
         assert_eq!(config.namesrv_addr.as_deref(), Some("a:1;b:2, c:3"));
@@ -422,6 +439,6 @@ mod tests {
         for (key, value) in config.entries() {
             assert_eq!(reparsed.set(key, &value), Ok(()), "{key}={value}");
         }
-        assert_eq!(reparsed, config);
+        assert_eq!(reparsed.to_text(), config.to_text());
     }
 }

@@ -29,6 +29,16 @@ pub enum StartError {
         /// Why the file cannot be used.
         source: io::Error,
     },
+    /// The file with the changed settings cannot be read. The defaults could delete messages.
+    #[error(
+        "cannot read the changed settings in {path}: {source}; restore the file, or remove it and give the settings and brokerName with --set"
+    )]
+    SavedSettings {
+        /// The file.
+        path: PathBuf,
+        /// Why the file cannot be used.
+        source: io::Error,
+    },
     /// Access control is on, but `rocketmqHome`, the directory with its files, is not set.
     #[error("aclEnable=true needs rocketmqHome: the directory with conf/plain_acl.yml")]
     NoHome,

@@ -8,7 +8,8 @@ use std::ops::Range;
 use crate::Broker;
 use crate::filter::message_filter::MessageFilter;
 use crate::operations::lite::standing::Standing;
-use crate::operations::policies::keeping::{kept_topics, readers_of};
+use crate::operations::policies::keeping::{kept_topics, readers_of, waits_for_operator};
+use crate::operations::progress::activity::first_unread;
 use crate::operations::progress::{is_of_users, oldest_unfinished};
 use crate::operations::state_logs;
 use crate::state::appends::hidden_messages::is_withdrawn;
@@ -165,9 +166,12 @@ impl<'b> LossCounter<'b> {
         self.0.pops.get(topic, group)?.inspect(&self.0.offsets, queue, read)
     }
 
+    fn is_master(self) -> bool {
+        !self.0.config().is_slave() || *self.0.pops.is_ready.borrow()
+    }
+
     fn counts_losses_of(self, group: &str) -> bool {
-        let is_master = !self.0.config().is_slave() || *self.0.pops.is_ready.borrow();
-        is_master && is_of_users(&self.0.groups, group)
+        self.is_master() && is_of_users(&self.0.groups, group)
     }
 
     /// Calls `visit` for each stored queue of each topic in which a group has offsets, or which it keeps.
@@ -187,18 +191,50 @@ impl<'b> LossCounter<'b> {
             self.begin_unknown_queues();
         }
         self.for_each_queue(|place @ (_, topic, queue)| {
-            let max = store.max_offset(topic, queue);
-            if oldest_unfinished(offsets, store, place) < max {
-                let kept = store.min_offset_after(topic, queue, end).unwrap_or_else(|error| {
-                    tracing::warn!(%error, topic, %queue, "all unread messages of a queue count as expired");
-                    max
-                });
+            if oldest_unfinished(offsets, store, place) < store.max_offset(topic, queue) {
+                let kept = self.first_kept(topic, queue, end);
                 self.count(place, LossCause::Expired, QueueOffset(0)..kept);
             }
         });
+        self.count_unhandled(end);
 
         state_logs::before_deletion(self.0, end);
         self.publish();
+    }
+
+    /// The first offset of a queue when the log begins at `end`.
+    fn first_kept(self, topic: &str, queue: QueueId, end: PhysicalOffset) -> QueueOffset {
+        let store = &self.0.store;
+        store.min_offset_after(topic, queue, end).unwrap_or_else(|error| {
+            tracing::warn!(%error, topic, %queue, "all unread messages of a queue count as expired");
+            store.max_offset(topic, queue)
+        })
+    }
+
+    /// Counts the pending dead letters before `end` for their groups. Given-up transactions belong to no
+    /// consumer group, and count for that of the tools.
+    fn count_unhandled(self, end: PhysicalOffset) {
+        let Broker { offsets, store, .. } = self.0;
+        let topics = store.topics().into_iter().map(|(topic, _)| topic);
+        for topic in topics.filter(|topic| waits_for_operator(topic)) {
+            let owner = topic.strip_prefix(DEAD_LETTER_TOPIC_PREFIX);
+            if !self.is_master() || owner.is_some_and(|owner| !self.counts_losses_of(owner)) {
+                continue;
+            }
+            let group = owner.unwrap_or(TOOLS_GROUP);
+            for queue in store.queue_ids(&topic) {
+                let lost = first_unread(self.0, &topic, queue)..self.first_kept(&topic, queue, end);
+                if lost.is_empty() {
+                    continue;
+                }
+                let cause = LossCause::Expired;
+                let time = store.now();
+                let loss = Loss { cause, offsets: lost, messages: 0, time, acknowledged: false };
+                let count = |part: Range<QueueOffset>| part.end.since(part.start);
+                let messages = offsets.losses.add((group, &topic, queue), &loss, count);
+                tracing::warn!(%topic, messages, "messages expire that no operator has handled");
+            }
+        }
     }
 
     /// On a slave: gives groups their first offset in the queues that the master has added since

@@ -12,6 +12,7 @@ use crate::handlers::clients;
 use crate::handlers::failover::shared;
 use crate::operations::policies::limits;
 use crate::operations::policies::purge;
+use crate::operations::progress::activity::sample_readers;
 use crate::operations::progress::sample_paces;
 use crate::operations::state_logs;
 use rmq_util::tasks::spawn_blocking;
@@ -114,6 +115,7 @@ fn update_progress_and_losses(broker: &Broker, now: Instant) {
         broker.loss_counter().check_queues();
         broker.offsets.losses.remove_old(broker.store.now());
     }
+    sample_readers(broker);
     broker.loss_counter().publish();
     broker.audit.write();
 }

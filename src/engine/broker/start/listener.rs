@@ -15,7 +15,7 @@ use crate::state::timers::levels::Delay;
 use crate::state::waiting::long_poll::Wakeups;
 use crate::stats::Stats;
 use rmq_protocol::names::PhysicalOffset;
-use rmq_store::{Arrival, ArrivalListener, Arrivals};
+use rmq_store::{Arrival, ArrivalListener, Arrivals, Spared};
 
 /// Notified by the store when messages become readable.
 pub(super) struct Listener {
@@ -61,9 +61,13 @@ impl ArrivalListener for Listener {
         }
     }
 
-    fn removing(&self, end: PhysicalOffset) -> bool {
+    fn removing(&self, end: PhysicalOffset, spared: Spared) -> bool {
         // Cleaning can begin while the broker starts.
         let Some(broker) = self.broker.get().and_then(Weak::upgrade) else { return false };
+        // A slave that misses a file can never catch up, so only a full disk is more urgent.
+        if broker.acknowledged.slaves.any_lacks(end) && !broker.store.is_short_of_room() {
+            return false;
+        }
         if broker.config().is_slave() {
             state_logs::follow(&broker);
         }
@@ -71,7 +75,7 @@ impl ArrivalListener for Listener {
         // must not fill the disk.
         purge::follow_or_warn(&broker);
 
-        let may_delete = !keeping::holds_log(&broker, end) && self.timers.keep_before(end);
+        let may_delete = !keeping::holds_log(&broker, end, spared) && self.timers.keep_before(end);
         if may_delete {
             broker.loss_counter().before_cleaning(end);
         }

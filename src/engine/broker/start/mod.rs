@@ -12,7 +12,6 @@ mod joining;
 mod listener;
 
 use std::num::NonZeroU64;
-use std::path::PathBuf;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
@@ -27,6 +26,7 @@ use crate::config::BrokerRole;
 use crate::config::keys::BrokerConfig;
 use crate::config::live::LiveConfig;
 use crate::config::ports::{MainPort, NeededPorts, exporter_address};
+use crate::config::saved::SavedSettings;
 use crate::config::start_error::{
     CLIENT_PORT, SECOND_CLIENT_PORT, STABLE_PORT, StartError, listen_address, not_bound,
 };
@@ -133,15 +133,15 @@ impl Role {
 }
 
 impl Broker {
-    /// Opens the tables and the store, and starts to serve. Changes of the configuration are saved in
-    /// `config_file`. With `share`, the broker opens a single port. If it cannot serve, the store is closed again.
+    /// Opens the tables and the store, and starts to serve. `config` must include the `saved`
+    /// settings. With `share`, the broker opens a single port. If it cannot serve, the store is closed again.
     /// `on_wait` is notified if a new broker in controller mode has to wait for its group.
     ///
     /// The future is boxed, so that the tasks of the broker are compiled in this optimised crate.
     pub fn start(
         disk: Arc<dyn Disk>,
         mut config: BrokerConfig,
-        config_file: Option<PathBuf>,
+        saved: SavedSettings,
         share: Option<SharePort<'_>>,
         on_wait: Option<oneshot::Sender<()>>,
     ) -> BoxFuture<'_, Result<Arc<Self>, StartError>> {
@@ -152,8 +152,6 @@ impl Broker {
                 .map_err(|source| StartError::Store { path: config.root().to_owned(), source })?;
             controller_mode::check_store(&config)?;
 
-            // A broker that was drained starts without the permission to write.
-            super::config::drained::restore(&mut config)?;
             config.tls = config.tls.clone().with_file()?;
             config.use_tls |= config.tls.is_client();
             let tls = ServerTls::open(config.tls.clone())?;
@@ -166,7 +164,7 @@ impl Broker {
             let was_master = !config.is_slave();
             let main_port = if share.is_some() { MainPort::Shared } else { MainPort::Own };
             NeededPorts::of(&config, main_port)?.check_distinct()?;
-            let live_config = LiveConfig::new(config, config_file, main_port);
+            let live_config = LiveConfig::new(config, saved, main_port);
             // A member of a failover group is a slave until it is elected.
             if has_controller {
                 live_config.enter_controller_mode();
@@ -289,6 +287,7 @@ impl Broker {
             self.store.max_physical_offset().0 > 0
         };
 
+        self.live_config.begin(!was_used);
         self.tables().check(was_used);
         // Adopts the offsets of light queues if Apache has run on this store since rmq.
         light::apache::take_over(self)?;

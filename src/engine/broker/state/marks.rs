@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use parking_lot::RwLock;
 use serde::{Deserialize, Serialize};
 
+use rmq_protocol::bodies::policy::LogHolder;
 use rmq_protocol::names::{GroupName, TopicName};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,9 +33,19 @@ pub struct Marks {
     list: RwLock<MarkList>,
     /// Whether the log has a newer list, which cannot be read now.
     is_outdated: AtomicBool,
+    /// The messages for which cleaning has last kept the oldest log file.
+    holder: RwLock<Option<LogHolder>>,
 }
 
 impl Marks {
+    pub fn holder(&self) -> Option<LogHolder> {
+        self.holder.read().clone()
+    }
+
+    pub fn set_holder(&self, holder: Option<LogHolder>) {
+        *self.holder.write() = holder;
+    }
+
     pub fn is_outdated(&self) -> bool {
         self.is_outdated.load(Ordering::Acquire)
     }

@@ -75,6 +75,12 @@ impl TopicCounters {
         found(&self.reads, group, topic)?.lock().get(&queue)?.last_pull
     }
 
+    /// The last pull of each queue of `topic`.
+    pub(crate) fn last_pulls(&self, group: &str, topic: &str) -> Vec<(QueueId, LastPull)> {
+        let Some(queues) = found(&self.reads, group, topic) else { return Vec::new() };
+        queues.lock().iter().filter_map(|(queue, reads)| Some((*queue, reads.last_pull?))).collect()
+    }
+
     /// See [`QueueReads::early_pullers`].
     pub(crate) fn early_pullers(&self, group: &str, topic: &str, queue: QueueId) -> BTreeSet<u64> {
         let Some(queues) = found(&self.reads, group, topic) else { return BTreeSet::new() };

@@ -66,7 +66,8 @@ pub enum QueueChoice {
     Id(QueueId),
     /// Exactly this queue.
     Queue(MessageQueue),
-    /// The queue selected by the hash of this key, as in Apache's `SelectMessageQueueByHash`.
+    /// The queue selected by the hash of this key, as in Apache's `SelectMessageQueueByHash`. While the
+    /// master of that queue is away, the send fails instead of overtaking earlier messages with the key.
     HashKey(String),
 }
 
@@ -489,13 +490,22 @@ pub fn choose(
     not_on: Option<&BrokerName>,
 ) -> Result<MessageQueue> {
     let mut queues = route.writable.iter();
+    let is_ordered = route.data.order_topic_conf.as_ref().is_some_and(|order| !order.is_empty());
     let found = match choice {
         QueueChoice::Any => route.next_queue(not_on),
         QueueChoice::Id(id) => queues.find(|queue| queue.queue_id == *id),
         QueueChoice::Queue(wanted) => queues.find(|queue| {
             queue.broker_name == wanted.broker_name && queue.queue_id == wanted.queue_id
         }),
-        QueueChoice::HashKey(key) => by_hash(&route.writable, key),
+        QueueChoice::HashKey(key) if is_ordered => by_hash(&route.writable, key),
+        QueueChoice::HashKey(key) => match route.data.queue_at(|queues| index_of(key, queues)) {
+            Some((broker, id)) => {
+                let queue =
+                    queues.find(|queue| (&queue.broker_name, queue.queue_id.0) == (&broker, id));
+                Some(queue.ok_or(ClientError::NoBroker { broker })?)
+            }
+            None => None,
+        },
     };
 
     found.cloned().ok_or_else(|| {
@@ -514,9 +524,14 @@ pub fn choose(
     })
 }
 
-/// Selects a queue as Java does: the key's hash code modulo the number of queues, without its sign.
+/// The index of a queue as Java selects it: the key's hash code modulo the number of `queues`, without its
+/// sign.
+fn index_of(key: &str, queues: i32) -> i32 {
+    (string_hash(key) % queues).abs()
+}
+
 fn by_hash<'q>(queues: &'q [MessageQueue], key: &str) -> Option<&'q MessageQueue> {
-    let count = i64::try_from(queues.len()).ok().filter(|count| *count > 0)?;
-    let index = (i64::from(string_hash(key)) % count).unsigned_abs();
+    let count = i32::try_from(queues.len()).ok().filter(|count| *count > 0)?;
+    let index = index_of(key, count);
     queues.get(usize::try_from(index).ok()?)
 }

@@ -106,6 +106,10 @@ impl Merge for TopicRouteData {
         }
 
         self.order_topic_conf = self.order_topic_conf.take().or(other.order_topic_conf);
+        for (broker, queues) in other.absent_queues {
+            let known = self.absent_queues.entry(broker).or_default();
+            *known = queues.max(*known);
+        }
         for (broker, mapping) in other.topic_queue_mapping_by_broker.unwrap_or_default() {
             let mappings = self.topic_queue_mapping_by_broker.get_or_insert_default();
             mappings.entry(broker).or_insert(mapping);

@@ -5,6 +5,8 @@ use std::collections::BTreeSet;
 use super::{bytes, duration_text, listed, losses, policies};
 use crate::facts::{Broker, BrokerReport, ClusterFacts};
 use crate::rule::{Hit, Severity};
+use rmq_protocol::bodies::health::HealthReport;
+use rmq_protocol::bodies::policy::LogHolder;
 use rmq_protocol::bodies::topic_config::PERM_WRITE;
 use rmq_protocol::names::BrokerName;
 use rmq_util::addresses::odd_address::OddAddress;
@@ -22,6 +24,8 @@ const REFUSING_MARK: i64 = 90;
 const DISPATCH_WARNING: i64 = 16 << 20;
 const DISPATCH_ERROR: i64 = 256 << 20;
 
+const HELD_BY_GROUP: &str = "Start the consumers of <GROUP>, or free or enlarge the disk. To give up the unread messages, run `rmq offset reset <GROUP> <TOPIC> --to last`";
+const HELD_WITHOUT_READER: &str = "Consume <TOPIC>, or free or enlarge the disk. To give up the messages, run `rmq topic purge <TOPIC>`";
 /// Replaces the advice to delete messages earlier if other findings advise keeping them longer.
 const KEEP_UNREAD: &str = "Enlarge the disk, or remove other files from it. Deleting log files would lose messages that consumer groups have not read";
 
@@ -201,6 +205,9 @@ pub(crate) fn disk(facts: &ClusterFacts) -> Vec<Hit> {
         let forcible = report.setting("diskSpaceCleanForciblyRatio", FORCIBLE_MARK);
         let cleaning = report.setting("diskMaxUsedSpaceRatio", CLEANING_MARK);
 
+        let health = HealthReport::from_runtime_info(&report.figures.0);
+        let holder = health.ok().and_then(|health| health.log_holder);
+
         let mut reported = None;
         for (key, what) in
             [("commitLogDiskRatio", "commit log"), ("consumeQueueDiskRatio", "consume queues")]
@@ -210,6 +217,8 @@ pub(crate) fn disk(facts: &ClusterFacts) -> Vec<Hit> {
             let reaches = |mark: i64| percent >= mark as f64;
             let (severity, effect) = if reaches(refusing) {
                 (Severity::Error, format!("the broker rejects messages from {refusing} % on"))
+            } else if holder.is_some() {
+                (Severity::Warning, format!("the broker will reject messages at {refusing} %"))
             } else if reaches(forcible) {
                 (Severity::Warning, format!("the broker deletes files early from {forcible} % on"))
             } else if reaches(cleaning) {
@@ -225,9 +234,21 @@ pub(crate) fn disk(facts: &ClusterFacts) -> Vec<Hit> {
                 continue;
             }
 
-            let found = format!("the disk of the {what} is {percent:.0} % full; {effect}");
+            let mut found = format!("the disk of the {what} is {percent:.0} % full; {effect}");
+            if let Some(holder) = &holder {
+                found = format!("{found}; {holder}");
+            }
             let hit = Hit::new(severity, broker.label(), found).with("BROKER", &broker.at.address);
-            hits.push(if has_unread(&broker.at.name) { hit.with_fix(KEEP_UNREAD) } else { hit });
+            hits.push(match &holder {
+                Some(LogHolder { topic, group: Some(group) }) => {
+                    hit.with("TOPIC", topic).with("GROUP", group).with_fix(HELD_BY_GROUP)
+                }
+                Some(LogHolder { topic, group: None }) => {
+                    hit.with("TOPIC", topic).with_fix(HELD_WITHOUT_READER)
+                }
+                None if has_unread(&broker.at.name) => hit.with_fix(KEEP_UNREAD),
+                None => hit,
+            });
         }
     }
     hits

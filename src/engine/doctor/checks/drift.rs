@@ -5,11 +5,12 @@ use std::collections::BTreeSet;
 use super::listed;
 use crate::facts::ClusterFacts;
 use crate::rule::{Hit, Severity};
-use rmq_admin::servers::setting_scope::{belongs_to_node, has_failover};
+use rmq_admin::servers::setting_scope::has_failover;
 use rmq_admin::toolkit::masters::drift::{Drift, Overdue};
 use rmq_admin::toolkit::masters::missed::{Missed, Purge, PurgeEnd};
 use rmq_admin::toolkit::masters::object::{Kind, SECRET};
 use rmq_admin::toolkit::masters::{Master, Masters};
+use rmq_util::config_keys::scope::belongs_to_node;
 
 /// Settings in which masters often differ on purpose, because their machines differ.
 const BY_CAPACITY: [&str; 4] = ["queues", "readQueues", "perm", "limits"];

@@ -7,6 +7,7 @@ use crate::facts::ClusterFacts;
 use crate::rule::{Hit, Severity};
 use rmq_admin::groups::snapshot::GroupState;
 use rmq_admin::groups::trouble::LossRow;
+use rmq_admin::servers::retention::Retention;
 use rmq_protocol::bodies::groups::offsets::TOPIC_GROUP_SEPARATOR;
 use rmq_protocol::bodies::policy::{OwnerKind, retention_of};
 use rmq_protocol::bodies::snapshots::LossCause;
@@ -131,16 +132,16 @@ pub(crate) fn expiring(facts: &ClusterFacts) -> Vec<Hit> {
                 continue;
             };
 
-            // The second arguments are the defaults, for a broker that does not return the setting.
-            let hours = report.setting("fileReservedTime", 72);
-            let mark = report.setting("diskSpaceCleanForciblyRatio", 85);
+            let percent =
+                (report.figures.disk_use("commitLogDiskRatio").unwrap_or(0.0) * 100.0) as i64;
+            let of_broker = Retention::of(&report.config);
+            let hours = of_broker.hours_for_unread(percent);
+            let mark = of_broker.forcible_percent;
             let retention = policies::of(facts, at, OwnerKind::Topic, topic)
                 .and_then(|of_topic| retention_of(&of_topic.policies));
             let kept_ms = hours
                 .saturating_mul(MS_PER_HOUR)
                 .min(retention.map_or(i64::MAX, |time| time.as_millis() as i64));
-            let percent =
-                (report.figures.disk_use("commitLogDiskRatio").unwrap_or(0.0) * 100.0) as i64;
 
             let broker = &at.name;
             let found = match kept_ms.saturating_sub(age_ms) {
@@ -148,7 +149,7 @@ pub(crate) fn expiring(facts: &ClusterFacts) -> Vec<Hit> {
                     format!("unread messages of {topic} on {broker} can be deleted at any time")
                 }
                 _ if percent >= mark.saturating_sub(NEAR_MARK)
-                    && !report.is_set("cleanFileForciblyEnable", "false") =>
+                    && of_broker.deletes_unread_early =>
                 {
                     format!(
                         "unread messages of {topic} on {broker} are deleted when the disk is {mark} % full; it is at {percent} %"

@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::bytes;
 use crate::facts::{Broker, BrokerReport, ClusterFacts};
 use crate::rule::{Hit, Severity};
-use rmq_admin::cluster::{group_place, log_end};
+use rmq_admin::cluster::{group_place, load, log_end};
+use rmq_admin::servers::retention::Retention;
+use rmq_admin::servers::setting_scope::has_failover;
 use rmq_admin::view::GroupPlace;
 use rmq_protocol::bodies::health::{Alone, CONTRADICTION, HealthReport, PairHealth};
 use rmq_protocol::bodies::pair::WaitingBroker;
@@ -19,6 +21,30 @@ const SEE_STOPPED: &str = "The slave cannot catch up: follow `rmq explain slave-
 const CHECK_LINKS: &str = "Wait 5 s for the election. If the finding stays, check that the members reach each other at their ports in dLegerPeers, or at haListenPort in a pair, and start the missing members";
 const COMPLETE_CHANGE: &str = "Start the missing members. The next leader completes the change";
 const RECOVER_DIVERGED: &str = "Run `rmq cluster recover <BROKER>`. The group then lacks the acknowledged messages that only the store of the diverged member has";
+
+/// Finds the slaves whose commit log begins after that of their master, as long as the older messages have
+/// not expired.
+pub(crate) fn began_later(facts: &ClusterFacts) -> Vec<Hit> {
+    let start_of = |report: &BrokerReport| report.figures.number("commitLogMinOffset");
+    let mut hits = Vec::new();
+    for (master, of_master) in facts.masters().filter(|(_, report)| !has_failover(&report.config)) {
+        let retention = Retention::of(&of_master.config).hours as f64;
+        let age = load(&of_master.figures.0).retention_hours;
+        let Some(start) = start_of(of_master) else { continue };
+        if age.is_none_or(|hours| hours >= retention) {
+            continue;
+        }
+        for (slave, report) in facts.reports().filter(|(node, _)| node.at.name == master.at.name) {
+            if let Some(later) = start_of(report).filter(|later| *later > start) {
+                let lacking = bytes(later - start);
+                let found =
+                    format!("it lacks the oldest {lacking} of the commit log of its master");
+                hits.push(Hit::new(Severity::Warning, slave.label(), found));
+            }
+        }
+    }
+    hits
+}
 
 /// Finds the slaves whose commit log ends before that of their master.
 pub(crate) fn behind(facts: &ClusterFacts) -> Vec<Hit> {

@@ -295,6 +295,28 @@ fn disks_and_dispatch() {
 }
 
 #[test]
+fn a_disk_that_unread_messages_fill() {
+    let mut facts = healthy();
+    set_statistic(&mut facts, 0, "commitLogDiskRatio", "0.86");
+    set_statistic(&mut facts, 0, "logHeldForTopic", "Orders");
+    set_statistic(&mut facts, 0, "logHeldForGroup", "billing");
+    let hits = crate::checks::brokers::disk(&facts);
+    assert!(format!("{hits:?}").contains("Orders that the consumer group billing has not read"));
+}
+
+#[test]
+fn a_slave_that_began_later_is_named_until_the_older_messages_expire() {
+    let mut facts = healthy();
+    let hours_ago = |hours: i64| (TimestampMs::now().0 - hours * 3_600_000).to_string();
+    set_statistic(&mut facts, 0, "commitLogMinOffset", "0");
+    set_statistic(&mut facts, 1, "commitLogMinOffset", "4096");
+    set_statistic(&mut facts, 0, "earliestMessageTimeStamp", &hours_ago(1));
+    finds(&facts, "slave-began-later", Warning, "a:1");
+    set_statistic(&mut facts, 0, "earliestMessageTimeStamp", &hours_ago(73));
+    assert_eq!(found(&facts), []);
+}
+
+#[test]
 fn slaves_that_are_not_in_step() {
     for (master, slave, code, severity) in [
         (1000, 900, "slave-behind", Warning),

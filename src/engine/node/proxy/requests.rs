@@ -20,7 +20,7 @@ use rmq_protocol::bodies::groups::lock_batch::LockBatchBody;
 use rmq_protocol::bodies::json::fastjson::Form;
 use rmq_protocol::bodies::route::TopicRouteData;
 use rmq_protocol::frame::{Frame, Response};
-use rmq_protocol::headers::route::GetRouteInfoHeader;
+use rmq_protocol::headers::route::{GetRouteInfoHeader, WITH_ABSENT_QUEUES};
 use rmq_protocol::names::{BrokerName, GroupName, retry_topic};
 use rmq_protocol::request::codes::{Execution, RequestCode};
 use rmq_protocol::request::ext::FieldList;
@@ -233,6 +233,9 @@ impl ClientTask {
         };
 
         let mut route = TopicRouteData::clone(&route).for_rocketmq_4();
+        if forwarded.frame.fields().get(WITH_ABSENT_QUEUES)?.is_none() {
+            route.absent_queues.clear();
+        }
         let addresses =
             route.broker_datas.iter_mut().flat_map(|data| data.broker_addrs.values_mut());
         addresses.for_each(|address| address.clone_from(&self.address));

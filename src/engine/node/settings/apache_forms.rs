@@ -85,7 +85,9 @@ fn rewritten(key: &str, value: &str) -> Option<Rewritten> {
 /// Whether `key` takes `true` or `false`.
 pub(crate) fn is_switch(key: &str) -> bool {
     let known = BrokerConfig::key(key).or(NamesrvConfig::key(key)).or(ProxyConfig::key(key));
-    known.is_some_and(|known| known.expected == bool::EXPECTED && !known.strict)
+    // rmq has added a third value to this switch.
+    key == "cleanFileForciblyEnable"
+        || known.is_some_and(|known| known.expected == bool::EXPECTED && !known.strict)
 }
 
 /// Rewrites a list of hours. Apache ignores a final `;`, and an hour such as 24 never matches.

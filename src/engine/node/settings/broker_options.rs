@@ -1,7 +1,7 @@
 //! Builds the configuration of a broker from options and a file. Records the origin of each
 //! setting.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use super::java::Pairs;
 use super::provenance::{Provenance, Setting};
@@ -11,6 +11,7 @@ use crate::host::outgoing_address;
 use crate::settings;
 use rmq_broker::config;
 use rmq_broker::config::keys::BrokerConfig;
+use rmq_broker::config::saved::{self, SavedSettings, Written};
 use rmq_util::config_keys::apache;
 
 /// Options of `rmq broker`.
@@ -43,27 +44,35 @@ pub const FIXED_PLACES: &[(&str, &str)] = &[
     ("abortFile", rmq_store::ABORT_FILE),
 ];
 
-/// The configuration, the origins of its values, and the warnings about it.
-type LoadedConfig = (BrokerConfig, Vec<Setting>, Vec<Warning>);
+/// The configuration of a broker that is about to start.
+#[derive(Debug)]
+pub struct LoadedConfig {
+    pub config: BrokerConfig,
+    /// The settings from the store that `config` includes.
+    pub saved: SavedSettings,
+    /// The origins of the values.
+    pub settings: Vec<Setting>,
+    pub warnings: Vec<Warning>,
+}
 
 impl BrokerOptions {
     /// Returns the configuration. With `strict`, fails if there are warnings.
     pub fn load(&self) -> Result<LoadedConfig, StartError> {
-        let (config, settings, warnings) = self.loaded()?;
-        settings::refuse_warnings(self.strict, &warnings)?;
-        Ok((config, settings, warnings))
+        let loaded = self.loaded()?;
+        settings::refuse_warnings(self.strict, &loaded.warnings)?;
+        Ok(loaded)
     }
 
     /// Returns all settings with their values and origins, and the warnings. Warnings are not
     /// errors here, even with `strict`.
     pub fn explain(&self) -> Result<(Vec<Setting>, Vec<Warning>), StartError> {
-        let (_, settings, warnings) = self.loaded()?;
+        let LoadedConfig { settings, warnings, .. } = self.loaded()?;
         Ok((settings, warnings))
     }
 
     /// Returns the output of `-p`, or with `important` that of `-m`, and the warnings.
     pub fn print_config(&self, important: bool) -> Result<(String, Vec<Warning>), StartError> {
-        let (config, _, warnings) = self.load()?;
+        let LoadedConfig { config, warnings, .. } = self.load()?;
         let wanted = |key: &str| !important || IMPORTANT_KEYS.contains(&key);
         let lines = config.entries().filter(|(key, _)| wanted(key));
         Ok((lines.map(|(key, value)| format!("{key}={value}\n")).collect(), warnings))
@@ -86,17 +95,46 @@ impl BrokerOptions {
         Ok((given, warnings))
     }
 
-    /// Builds the configuration from defaults, file and options. Ignores `strict`.
+    /// Reads the saved settings of the store in `root`, and adds those that apply to `given`.
+    fn add_saved(
+        &self,
+        given: &mut Vec<Given>,
+        root: &Path,
+        default_name: &str,
+    ) -> Result<SavedSettings, StartError> {
+        let mut written = Written { file: self.config.clone(), ..Written::default() };
+        for Given { key, value, origin } in given.iter() {
+            written.values.insert(key.clone(), value.trim().to_owned());
+            // The file overrides Java's system properties.
+            if matches!(origin, Origin::Option(option) if *option != "-D") {
+                written.options.insert(key.clone());
+            }
+        }
+
+        let saved = SavedSettings::read(root, written, default_name)
+            .map_err(|error| StartError::Role(error.into()))?;
+        for (key, value) in saved.in_force() {
+            // Until the name of the machine changes, it is the origin of the name.
+            if (key, value) != ("brokerName", default_name) {
+                let origin = Origin::Store(saved::path_in(root));
+                given.push(Given { key: key.to_owned(), value: value.to_owned(), origin });
+            }
+        }
+        Ok(saved)
+    }
+
+    /// Builds the configuration from defaults, file, options and the store. Ignores `strict`.
     fn loaded(&self) -> Result<LoadedConfig, StartError> {
         let mut config = BrokerConfig::default();
         let (mut given, mut first_warnings) = self.given()?;
         let root = given.iter().rfind(|given| given.key == "storePathRootDir");
+        let root = root.map_or(config.root(), |root| root.value.as_ref()).to_owned();
         // If rmq has opened this store before, most settings for features that rmq lacks cause only
         // a warning, so that an upgrade does not stop a broker that has run with them.
-        let was_served =
-            rmq_store::was_served(root.map_or(config.root(), |root| root.value.as_ref()));
+        let was_served = rmq_store::was_served(&root);
 
         first_warnings.extend(settings::check_supported(&given, &apache::BROKER, was_served)?);
+        let saved = self.add_saved(&mut given, &root, &config.broker_name)?;
         given.splice(..0, own_addresses(&given, config.namesrv_addr.as_deref()));
 
         let (applied, warnings) = settings::apply_all(
@@ -120,7 +158,7 @@ impl BrokerOptions {
             .collect();
         warnings.extend(findings.iter().map(|finding| Warning::Other(finding.to_string())));
         let settings = provenance.describe(&config);
-        Ok((config, settings, warnings))
+        Ok(LoadedConfig { config, saved, settings, warnings })
     }
 }
 

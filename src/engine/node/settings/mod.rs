@@ -57,6 +57,8 @@ pub enum Origin {
     Option(&'static str),
     /// Derived from the network route to this name server.
     Route(String),
+    /// Saved in this file of the store.
+    Store(PathBuf),
 }
 
 impl fmt::Display for Origin {
@@ -65,6 +67,7 @@ impl fmt::Display for Origin {
             Self::File { path, line } => write!(f, "{} line {line}", path.display()),
             Self::Option(option) => f.write_str(option),
             Self::Route(name_server) => write!(f, "the route to {name_server}"),
+            Self::Store(path) => write!(f, "{}", path.display()),
         }
     }
 }

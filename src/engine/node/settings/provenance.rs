@@ -39,6 +39,8 @@ pub enum Source {
     Environment,
     /// Computed from other settings or from this machine.
     Computed,
+    /// Saved in the store: a change of the running broker, or the name that it got by default.
+    Store,
 }
 
 /// Keys whose default comes from an environment variable.
@@ -123,6 +125,7 @@ fn described(origin: &Origin) -> (Source, Option<String>) {
     match origin {
         Origin::File { path, line } => (Source::File, Some(format!("{}:{line}", path.display()))),
         Origin::Option(option) => (Source::Option, Some((*option).to_owned())),
+        Origin::Store(path) => (Source::Store, Some(path.display().to_string())),
         Origin::Route(name_server) => {
             (Source::Computed, Some(format!("the local address of connections to {name_server}")))
         }

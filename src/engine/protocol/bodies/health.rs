@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::str::FromStr;
 
 use super::BodyError;
+use super::policy::LogHolder;
 use rmq_util::clock::TimestampMs;
 
 const DAMAGED_BYTES: &str = "damagedBytes";
@@ -20,6 +21,8 @@ const TABLES_REPAIRED: &str = "tablesMended";
 const TABLES_LOST: &str = "tablesLost";
 const TABLES_UNSAVED: &str = "tablesUnsaved";
 const PURGES_MISSED: &str = "purgesMissed";
+const LOG_HELD_FOR_TOPIC: &str = "logHeldForTopic";
+const LOG_HELD_FOR_GROUP: &str = "logHeldForGroup";
 const LOG_SHORTENED_AT: &str = "logShortenedAt";
 const BROADCASTS_AHEAD: &str = "broadcastsAhead";
 const NAMESRV_UNREACHED: &str = "namesrvUnreached";
@@ -64,6 +67,8 @@ pub struct HealthReport {
     pub tables_unsaved: Vec<String>,
     /// Whether a purge could not be applied, so that its messages may be readable.
     pub misses_purges: bool,
+    /// While the disk is short of space: the messages that keep the broker from freeing any.
+    pub log_holder: Option<LogHolder>,
     /// When this master took over with a shorter log. Only set together with `broadcasts_ahead`.
     pub log_shortened_at: Option<TimestampMs>,
     /// `TOPIC@GROUP` for broadcasting groups whose members can be ahead of that log.
@@ -190,6 +195,10 @@ impl HealthReport {
         put(LOG_SHORTENED_AT, self.log_shortened_at.map(|time| time.0.to_string()));
         put(BROADCASTS_AHEAD, list(&self.broadcasts_ahead, ","));
         put(PURGES_MISSED, self.misses_purges.then(|| "true".to_owned()));
+        if let Some(LogHolder { topic, group }) = &self.log_holder {
+            put(LOG_HELD_FOR_TOPIC, Some(topic.to_string()));
+            put(LOG_HELD_FOR_GROUP, group.as_ref().map(ToString::to_string));
+        }
 
         put(NAMESRV_UNREACHED, list(&self.unreached_name_servers, ";"));
         put(CERTIFICATE_EXPIRES, self.certificate_expires.map(|time| time.0.to_string()));
@@ -246,6 +255,10 @@ impl HealthReport {
             log_shortened_at: parse(info, LOG_SHORTENED_AT)?.map(TimestampMs),
             broadcasts_ahead: list(BROADCASTS_AHEAD, ','),
             misses_purges: info.contains_key(PURGES_MISSED),
+            log_holder: info.get(LOG_HELD_FOR_TOPIC).map(|topic| LogHolder {
+                topic: topic.as_str().into(),
+                group: info.get(LOG_HELD_FOR_GROUP).map(|group| group.as_str().into()),
+            }),
             unreached_name_servers: list(NAMESRV_UNREACHED, ';'),
             certificate_expires: parse(info, CERTIFICATE_EXPIRES)?.map(TimestampMs),
             abstention: info.get(GROUP_ABSTAINS).cloned(),
@@ -271,7 +284,9 @@ fn number<T: FromStr>(key: &str, text: &str) -> Result<T, BodyError> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Alone, HealthReport, PairHealth, RuntimeInfo, ScrubProgress, TimestampMs};
+    use super::{
+        Alone, HealthReport, LogHolder, PairHealth, RuntimeInfo, ScrubProgress, TimestampMs,
+    };
 
     fn info_of(report: &HealthReport) -> RuntimeInfo {
         let mut info = RuntimeInfo::new();
@@ -303,6 +318,7 @@ mod tests {
             log_shortened_at: None,
             broadcasts_ahead: Vec::new(),
             misses_purges: true,
+            log_holder: Some(LogHolder { topic: "T".into(), group: Some("g".into()) }),
             unreached_name_servers: names(&["n:1", "n:2"]),
             certificate_expires: Some(TimestampMs(7)),
             abstention: Some("why".into()),
@@ -316,7 +332,7 @@ mod tests {
         assert_eq!(
             pairs.join(" "),
             "certificateExpires=7 damagedBytes=1 groupAbstains=why groupFormerVoters=n0,n1 \
-             groupMembersDiverged=n1 groupSlowLinks=n2:900 \
+             groupMembersDiverged=n1 groupSlowLinks=n2:900 logHeldForGroup=g logHeldForTopic=T \
              lostMessages=4 lostMessagesAt=T namesrvUnreached=n:1;n:2 purgesMissed=true \
              rebuiltQueueEntries=3 repairedBytes=2 replicationStopped=true scrubPasses=5 \
              scrubRemainingBytes=6 tablesLost=c tablesMended=a,b tablesUnsaved=d"

@@ -89,6 +89,11 @@ pub struct TopicRouteData {
     #[doc(hidden)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub topic_queue_mapping_by_broker: Option<BTreeMap<BrokerName, RouteMapping>>,
+    /// The number of writable queues on each broker that has left the route, or whose write permission
+    /// was wiped; `None` if the number is unknown. Only name servers of rmq send it, and only on request.
+    #[doc(hidden)]
+    #[serde(rename = "rmqAbsentQueues", skip_serializing_if = "BTreeMap::is_empty")]
+    pub absent_queues: BTreeMap<BrokerName, Option<i32>>,
 }
 
 impl TopicRouteData {
@@ -104,8 +109,8 @@ impl TopicRouteData {
     }
 
     /// The broker and the queue in which Apache's proxy in cluster mode places the message group `key`.
-    /// Unlike there, a broker counts while it has no master, so that a failover moves no message group.
-    /// A broker of the order configuration counts even if the route lacks it.
+    /// Unlike there, a broker counts while it has no master or is absent, so that neither a failover nor a
+    /// restart moves a message group.
     #[doc(hidden)]
     pub fn queue_for(&self, key: &str) -> Option<(BrokerName, i32)> {
         let configured = self.order_topic_conf.iter().flat_map(|text| text.split(';'));
@@ -114,21 +119,36 @@ impl TopicRouteData {
             Some((name, queues.parse().ok()?))
         }));
         if brokers.is_empty() {
-            let writable = self.queue_datas.iter().filter(|data| data.perm & PERM_WRITE != 0);
-            brokers.extend(writable.map(|data| (data.broker_name.as_str(), data.write_queue_nums)));
+            return self.queue_at(|queues| jump_hash(key, queues));
         }
         brokers.retain(|(_, queues)| *queues > 0);
         brokers.sort();
+        queue_among(&brokers, |queues| jump_hash(key, queues))
+    }
 
-        let mut index =
-            jump_hash(key, brokers.iter().map(|(_, queues)| *queues).fold(0, i32::saturating_add));
-        for (name, queues) in brokers {
-            if index < queues {
-                return Some((name.into(), index));
+    /// The queue at the `index` for the number of writable queues, including those of absent brokers. While
+    /// that number is unknown, the result is an absent broker, so that the send fails.
+    #[doc(hidden)]
+    pub fn queue_at(&self, index: impl FnOnce(i32) -> i32) -> Option<(BrokerName, i32)> {
+        let mut brokers = Vec::new();
+        for (name, queues) in self.writable_brokers() {
+            match queues {
+                Some(queues) => brokers.push((name.as_str(), queues)),
+                None => return Some((name.clone(), 0)),
             }
-            index -= queues;
         }
-        None
+        queue_among(&brokers, index)
+    }
+
+    /// The brokers with writable queues, present or absent, and the numbers of these queues.
+    fn writable_brokers(&self) -> BTreeMap<&BrokerName, Option<i32>> {
+        let absent = self.absent_queues.iter().map(|(name, queues)| (name, *queues));
+        let writable = self.queue_datas.iter().filter(|data| data.perm & PERM_WRITE != 0);
+        let present = writable.map(|data| (&data.broker_name, Some(data.write_queue_nums)));
+        let mut brokers = BTreeMap::from_iter(absent);
+        brokers.extend(present);
+        brokers.retain(|_, queues| queues.is_none_or(|queues| queues > 0));
+        brokers
     }
 
     /// Lists the queues in the order of Apache's name server. Some clients place message groups by it.
@@ -142,9 +162,7 @@ impl TopicRouteData {
     /// score (rendezvous hashing).
     #[doc(hidden)]
     pub fn writable_broker_for(&self, key: &str) -> Option<&BrokerName> {
-        let is_writable =
-            |queues: &&QueueData| queues.perm & PERM_WRITE != 0 && queues.write_queue_nums > 0;
-        let names = self.queue_datas.iter().filter(is_writable).map(|queues| &queues.broker_name);
+        let names = self.writable_brokers().into_keys();
         names.max_by_key(|name| <[u8; 16]>::from(Md5::digest(format!("{name} {key}"))))
     }
 
@@ -152,6 +170,25 @@ impl TopicRouteData {
     pub fn broker(&self, name: &str) -> Option<&BrokerData> {
         self.broker_datas.iter().find(|broker| broker.broker_name.as_str() == name)
     }
+}
+
+/// Counts through the queues of `brokers` up to the `index` for their total number.
+fn queue_among(
+    brokers: &[(&str, i32)],
+    index: impl FnOnce(i32) -> i32,
+) -> Option<(BrokerName, i32)> {
+    let total = brokers.iter().map(|(_, queues)| *queues).fold(0, i32::saturating_add);
+    if total == 0 {
+        return None;
+    }
+    let mut index = index(total);
+    for (name, queues) in brokers {
+        if index < *queues {
+            return Some(((*name).into(), index));
+        }
+        index -= queues;
+    }
+    None
 }
 
 /// Every broker and cluster a name server knows.

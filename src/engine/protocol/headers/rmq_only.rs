@@ -71,6 +71,10 @@ header! {
     }
 }
 
+/// With this field, GET_BROKER_RUNTIME_INFO (28) has a key of the same name with the changes of the
+/// configuration that slaves copy, as JSON.
+pub const CHANGED_SETTINGS: &str = "rmqChangedSettings";
+
 /// With this field, GET_BROKER_RUNTIME_INFO (28) also has the statistics about damage that are 0.
 pub const ALL_DAMAGE_STATS: &str = "damage";
 

@@ -34,3 +34,6 @@ header! {
 /// Field of a request for a route (rmq only): the remote and the local address of the client on whose
 /// behalf a broker asks, separated by a space.
 pub const FOR_CLIENT: &str = "forClient";
+
+/// Field of a request for a route (rmq only): the route should also have the queues of absent brokers.
+pub const WITH_ABSENT_QUEUES: &str = "withAbsentQueues";

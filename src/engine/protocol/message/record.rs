@@ -451,12 +451,17 @@ fn text<'a>(field: &'static str, bytes: &'a [u8]) -> Result<&'a str, RecordError
     std::str::from_utf8(bytes).map_err(|_| RecordError::Text { field })
 }
 
+/// The `sysFlag` of a record, without decoding it. `None` if the record is cut short.
+pub fn peek_sys_flag(record: &[u8]) -> Option<i32> {
+    Some(i32::from_be_bytes(*record.get(SYS_FLAG_AT..)?.first_chunk()?))
+}
+
 /// Topic, queue and offset of a record, several times faster than [`Record::decode`]. Checks nothing
 /// else. `None` if the record is cut short or belongs to no queue.
 #[inline]
 pub fn peek_place(record: &[u8]) -> Option<(&[u8], QueueId, QueueOffset)> {
     let int = |at: usize| Some(i32::from_be_bytes(*record.get(at..)?.first_chunk()?));
-    let flags = int(SYS_FLAG_AT).filter(|flags| sys_flag::is_queued(*flags))?;
+    let flags = peek_sys_flag(record).filter(|flags| sys_flag::is_queued(*flags))?;
     let hosts = host_len(flags & sys_flag::BORN_HOST_V6 != 0)
         + host_len(flags & sys_flag::STORE_HOST_V6 != 0);
 

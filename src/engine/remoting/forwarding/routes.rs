@@ -8,7 +8,7 @@ use futures_util::future::BoxFuture;
 use super::last_known::{LastKnown, LookupResult};
 use rmq_protocol::bodies::route::TopicRouteData;
 use rmq_protocol::frame::Request;
-use rmq_protocol::headers::route::{FOR_CLIENT, GetRouteInfoHeader};
+use rmq_protocol::headers::route::{FOR_CLIENT, GetRouteInfoHeader, WITH_ABSENT_QUEUES};
 use rmq_protocol::name_rules::check_topic;
 use rmq_protocol::names::TopicName;
 use rmq_protocol::request::codes::RequestCode;
@@ -17,7 +17,9 @@ use rmq_util::addresses::Ends;
 /// Builds the request for the route of `topic`.
 pub fn route_request(topic: &str) -> Request {
     let header = GetRouteInfoHeader { topic: topic.into(), accept_standard_json_only: Some(true) };
-    Request::with_header(RequestCode::GetRouteInfoByTopic, &header)
+    let mut request = Request::with_header(RequestCode::GetRouteInfoByTopic, &header);
+    request.fields.set(WITH_ABSENT_QUEUES, true.to_string());
+    request
 }
 
 /// Routes by their topic, and by the client for which the `advertise` rules have chosen their addresses.

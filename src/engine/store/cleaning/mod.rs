@@ -7,7 +7,7 @@
 //! never deleted. A log file is also kept until all its messages are in the consume queues and the
 //! index.
 
-mod oldest_file;
+pub mod oldest_file;
 pub mod rescued;
 pub mod rules;
 pub mod trusted_clock;
@@ -18,7 +18,7 @@ use std::time::Instant;
 
 use parking_lot::Mutex;
 
-use self::oldest_file::{Deletion, OldestFile, decide};
+use self::oldest_file::{Deletion, OldestFile, Spared, decide};
 use self::rules::{CleaningRules, Moment};
 use self::trusted_clock::TrustedClock;
 use super::append::space::FreeSpace;
@@ -195,30 +195,29 @@ impl Cleaning {
                 is_dispatched: end <= self.dispatched.to(),
                 is_removed_by_hand,
                 is_expired,
+                waits_for_consumers: !is_requested
+                    && modified.is_some_and(|at| rules.waits_for_consumers(at, now, used)),
+                spares_unread: rules.spares_unread,
                 is_space_coming: round.is_waiting(rules),
             };
 
-            match decide(file) {
-                Deletion::Delete => {}
-                Deletion::DeleteIfPurged if self.is_all_purged(end) => {}
+            let spared = match decide(file) {
+                Deletion::Delete(spared) => spared,
+                Deletion::DeleteIfPurged if self.is_all_purged(end) => Spared::Marked,
                 Deletion::DeleteIfPurged | Deletion::Keep => break,
-            }
+            };
             assert!(file.is_dispatched, "the messages before {end} are not in their queues");
 
             // This thread must not count as a reader of the deleted file.
             let readers = first.readers();
             let path = first.path.clone();
             drop(first);
-            if !self.listener.removing(end) {
+            if !self.listener.removing(end, spared) {
                 break;
             }
 
-            // After a power cut, queues without their units would count from an earlier offset.
             if queues_flushed_to < end {
-                queues_flushed_to = self.dispatched.to();
-                if let Err(error) = self.checkpointer.flush_and_save() {
-                    tracing::warn!(%error, "the queues are not flushed before cleaning");
-                }
+                queues_flushed_to = self.flush_queues();
             }
             if !self.log.segments.remove_first()? {
                 break;
@@ -244,6 +243,16 @@ impl Cleaning {
         }
         round.warn_of_slow_readers(rules);
         Ok(removed)
+    }
+
+    /// Flushes the queues before their log files go. After a power cut, queues without their units would
+    /// count from an earlier offset. Returns the end of the messages that this has covered.
+    fn flush_queues(&self) -> PhysicalOffset {
+        let dispatched = self.dispatched.to();
+        if let Err(error) = self.checkpointer.flush_and_save() {
+            tracing::warn!(%error, "the queues are not flushed before cleaning");
+        }
+        dispatched
     }
 
     /// Whether purges have left no readable message before `end`. The state logs of the broker do not

@@ -11,6 +11,9 @@ pub struct CleaningRules {
     pub hours: Vec<u8>,
     /// `fileReservedTime`: time after its last write at which a file expires.
     pub keep: Duration,
+    /// `keepUnreadHours`: further time for which consumers can hold an expired file, while the disk is
+    /// below `max_used_ratio`.
+    pub keep_unread: Duration,
     /// `diskMaxUsedSpaceRatio`: used share of a disk above which expired files are deleted at any
     /// hour, 0 to 1.
     pub max_used_ratio: f64,
@@ -19,6 +22,8 @@ pub struct CleaningRules {
     pub forcible_ratio: f64,
     /// `cleanFileForciblyEnable`: whether files may be deleted before they expire.
     pub forcible: bool,
+    /// Whether unread messages hold a file that would be deleted before it expires.
+    pub spares_unread: bool,
     /// `cleanResourceInterval`: time between two rounds.
     pub interval: Duration,
     /// `deleteCommitLogFilesInterval`: pause after each deleted commit log file.
@@ -38,9 +43,11 @@ impl Default for CleaningRules {
         Self {
             hours: vec![4],
             keep: Duration::from_secs(72 * 3600),
+            keep_unread: Duration::from_hours(7 * 24),
             max_used_ratio: 0.75,
             forcible_ratio: 0.85,
             forcible: true,
+            spares_unread: true,
             interval: Duration::from_secs(10),
             log_pause: Duration::from_millis(100),
             queue_pause: Duration::from_millis(100),
@@ -98,9 +105,25 @@ impl CleaningRules {
 
     /// Whether a file last written at `modified` is expired at `now`.
     pub fn is_expired(&self, modified: TimestampMs, now: TimestampMs) -> bool {
-        let keep = i64::try_from(self.keep.as_millis()).unwrap_or(i64::MAX);
-        now.since(modified) >= keep
+        is_older(self.keep, modified, now)
     }
+
+    /// Whether consumers can still hold an expired file that was last written at `modified`.
+    pub fn waits_for_consumers(
+        &self,
+        modified: TimestampMs,
+        now: TimestampMs,
+        used: Option<f64>,
+    ) -> bool {
+        let needs_space = used.is_some_and(|used| used > self.max_used_ratio);
+        !needs_space
+            && !self.is_short_of_room(used)
+            && !is_older(self.keep.saturating_add(self.keep_unread), modified, now)
+    }
+}
+
+fn is_older(age: Duration, modified: TimestampMs, now: TimestampMs) -> bool {
+    now.since(modified) >= i64::try_from(age.as_millis()).unwrap_or(i64::MAX)
 }
 
 #[cfg(test)]

@@ -10,6 +10,7 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 
 use crate::append::group::{Appended, Entry};
+use crate::cleaning::oldest_file::Spared;
 use crate::config::StoreConfig;
 use crate::error::StoreError;
 use crate::index::Index;
@@ -77,8 +78,7 @@ pub trait ArrivalListener: Send + Sync {
 
     /// Called on the cleaning thread before the log is deleted up to `end`; may append messages again.
     /// Returns whether the log may be deleted.
-    fn removing(&self, end: PhysicalOffset) -> bool {
-        let _ = end;
+    fn removing(&self, _end: PhysicalOffset, _spared: Spared) -> bool {
         true
     }
 

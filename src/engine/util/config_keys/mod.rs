@@ -8,6 +8,7 @@
 pub mod apache;
 pub mod protection;
 pub mod running;
+pub mod scope;
 pub mod values;
 
 pub use self::values::ConfigValue;

@@ -14,12 +14,13 @@ const SWITCHES: [(&str, &str); 5] = [
 ];
 /// The keys that decide where a server listens, whom it admits, and when it deletes messages. They are
 /// no switches, so any value can protect more than the default.
-const LIMITS: [&str; 9] = [
+const LIMITS: [&str; 10] = [
     "bindAddress",
     "metricsPromExporterHost",
     "slaveAllowList",
     "writeAllowList",
     "fileReservedTime",
+    "keepUnreadHours",
     "deleteWhen",
     "cleanFileForciblyEnable",
     "diskMaxUsedSpaceRatio",

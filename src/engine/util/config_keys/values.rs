@@ -118,6 +118,33 @@ impl<T: ConfigValue> ConfigValue for Option<T> {
     }
 }
 
+/// A value whose default means more than the same value in a file or an option.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Defaulted<T> {
+    pub value: T,
+    /// Whether somebody has set the key.
+    pub is_written: bool,
+}
+
+impl<T> Defaulted<T> {
+    pub const fn to(value: T) -> Self {
+        Self { value, is_written: false }
+    }
+}
+
+impl<T: ConfigValue> ConfigValue for Defaulted<T> {
+    const EXPECTED: &'static str = T::EXPECTED;
+    const STRICT: bool = T::STRICT;
+
+    fn parse(text: &str) -> Option<Self> {
+        T::parse(text).map(|value| Self { value, is_written: true })
+    }
+
+    fn text(&self) -> Option<String> {
+        self.value.text()
+    }
+}
+
 /// Defines an enum whose values have names. `$equal` compares a text with a name. Invalid values
 /// are never ignored: a misspelt SYNC_FLUSH could lose messages.
 #[macro_export]

@@ -37,7 +37,7 @@ use rmq_util::clock::TimestampMs;
 use self::receivers::Receivers;
 use super::Finding;
 use super::expected::{Expected, Fate, Message, queue_of_key};
-use super::machine::{Clock, Machine};
+use super::machine::{Clock, Machine, SPARES_UNREAD};
 use super::members::{Change, Members, Ports, term_of};
 use super::steps::{GROUPS, Group, Kind, MemberStep, Step, Stop, TOPICS, WANTED_TAG};
 use crate::broker::grpc_client;
@@ -79,6 +79,8 @@ pub struct History {
     handles: Vec<(Group, usize, AckMessageHeader)>,
     /// The groups that keep their unread messages.
     marked: Vec<Group>,
+    /// Whether all groups keep them, without a mark.
+    spares_unread: bool,
     receivers: Receivers,
     patience: Duration,
     /// Whether the leader is stepping down, and may therefore refuse a send.
@@ -128,6 +130,10 @@ impl History {
         if matches!(steps.first(), Some(Step::FlushLater)) {
             role += "flushDiskType=ASYNC_FLUSH\n";
         }
+        let spares_unread = matches!(steps.first(), Some(Step::SpareUnread));
+        if spares_unread {
+            role += SPARES_UNREAD;
+        }
         let (machine, members) = if steps.iter().any(|step| matches!(step, Step::Member(_))) {
             let is_pair =
                 steps.iter().any(|step| matches!(step, Step::Member(MemberStep::LeaveAlone)));
@@ -155,6 +161,7 @@ impl History {
             seen: BTreeMap::new(),
             cleanable: 0,
             marked: Vec::new(),
+            spares_unread,
             receivers: Receivers::default(),
             transactions,
             timers,
@@ -210,7 +217,7 @@ impl History {
         let term = term_of(&self.machine);
         let electing = tokio::spawn(self.members.as_ref().unwrap().elect_follower(term));
         let mut message = Message::new(topic, QueueId(0), WANTED_TAG, 0, Fate::Unknown);
-        message.kept_for.clone_from(&self.marked);
+        message.kept_for = self.keepers();
         self.steps_down = true;
         self.send(message, Kind::Plain).await?;
         self.steps_down = false;
@@ -218,6 +225,10 @@ impl History {
         self.members.as_mut().unwrap().settle(&mut self.machine, term).await;
         self.expected.crashed();
         Ok(())
+    }
+
+    fn keepers(&self) -> Vec<Group> {
+        if self.spares_unread { GROUPS.to_vec() } else { self.marked.clone() }
     }
 
     /// Starts a slave, and waits until it knows where the groups have started.
@@ -331,7 +342,7 @@ impl History {
             Step::Send { topic, queue, tag, key, kind } => {
                 let mut message =
                     Message::new(topic, self.queue(topic, queue), tag, key, Fate::Unknown);
-                message.kept_for.clone_from(&self.marked);
+                message.kept_for = self.keepers();
                 self.send(message, kind).await?;
             }
             Step::Decide { transaction, commit } => self.decide(transaction, commit).await,
@@ -361,7 +372,7 @@ impl History {
                     slave.set_full(false).await;
                 }
             }
-            Step::FlushLater => {}
+            Step::FlushLater | Step::SpareUnread => {}
             Step::Policy(step) => self.change_policy(step).await?,
             Step::Promote => self.promote().await?,
             Step::Member(step) => self.change_members(step).await?,

@@ -299,8 +299,7 @@ impl Plan {
 
                 // Find the messages that the change would make unreadable.
                 if let Some(new) = &new {
-                    let before = old.map(|old| (old.read_queue_nums, old.perm));
-                    self.stranding.add(admin, master, before, &new.spec(name, *old)).await;
+                    self.stranding.add(admin, master, *old, &new.spec(name, *old)).await;
                 }
                 self.put_topic(master, name, *old, new);
             }

@@ -27,8 +27,8 @@ use crate::servers::BrokerAt;
 use rmq_client::error::{ClientError, Result};
 use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
 use rmq_protocol::bodies::growing::{GroupModes, Readers, TopicAge};
-use rmq_protocol::bodies::policy::{is_set_by_broker, kept_by_name};
-use rmq_protocol::bodies::topic_config::{PERM_WRITE, TopicConfig, TopicType};
+use rmq_protocol::bodies::policy::kept_by_name;
+use rmq_protocol::bodies::topic_config::{PERM_WRITE, TopicConfig};
 use rmq_protocol::names::{BrokerName, GroupName, TopicName};
 
 /// What [`Masters::read`] asks for.
@@ -217,17 +217,10 @@ impl Masters {
         self.has_ordered_messages(topic) || self.all.iter().any(is_ordered_on)
     }
 
-    /// Whether the settings of `topic` show that its producers send in order. Brokers set attributes of
-    /// their own in a topic that has got messages with a message group.
+    /// Whether the settings of `topic` show that its producers send in order.
     pub(crate) fn has_ordered_messages(&self, topic: &str) -> bool {
-        let shows_order = |settings: &TopicConfig| {
-            settings.order
-                || settings.is_lite()
-                || settings.message_type() == Some(TopicType::Fifo)
-                || settings.attributes.keys().any(|name| is_set_by_broker(name))
-        };
-        self.orders.contains_key(topic)
-            || self.all.iter().filter_map(|master| master.topic(topic)).any(shows_order)
+        let mut settings = self.all.iter().filter_map(|master| master.topic(topic));
+        self.orders.contains_key(topic) || settings.any(TopicConfig::has_ordered_messages)
     }
 
     /// How `subject` has changed while `master` was absent.

@@ -189,6 +189,7 @@ impl Retirement {
             };
             route.broker_datas.retain(|broker| broker.broker_name != self.name);
             route.queue_datas.retain(|queues| queues.broker_name != self.name);
+            route.absent_queues.remove(&self.name);
             self.later_routes.insert(topic.clone(), route);
         }
         Ok(queue_of_key(&self.later_routes[&topic], &topic, key))

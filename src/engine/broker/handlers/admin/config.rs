@@ -1,11 +1,13 @@
 //! Handles the requests that show (request code 26) or change (25) the configuration of the running
 //! broker.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::Broker;
 use crate::config::keys::BrokerConfig;
-use crate::config::live::ChangeError;
+use crate::config::live::{ChangeError, Changed};
+use crate::config::saved::{Changer, SharedChange};
 use crate::config::startable;
 use crate::operations::hand_over;
 use rmq_protocol::bodies::Body;
@@ -20,7 +22,7 @@ use rmq_protocol::request::ext::Header;
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_remoting::connection::Connection;
 use rmq_util::config_keys::running::KeyList;
-use rmq_util::properties;
+use rmq_util::properties::{self, Property};
 
 /// GET_BROKER_CONFIG (26).
 pub fn get(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Response {
@@ -48,21 +50,13 @@ pub fn update(
         announced = broker.live_config.announce_instead(&mut given).map_err(refusal)?;
     }
 
-    let apply = |config: &BrokerConfig| broker.store.reconfigure(&config.store_config());
-    let changed = broker.live_config.update(&given, startable::check, apply).map_err(refusal)?;
+    let changer = Changer::Operator { is_master: !broker.config().is_slave() };
+    let changed = change(broker, &given, changer).map_err(refusal)?;
     tracing::info!(%changed, peer = %connection.peer(), "configuration changed");
 
-    let is_changed = |key| changed.keys.live.iter().any(|changed| changed == key);
-    // Name servers read the topics again only if their version has changed.
-    if is_changed("brokerPermission") || is_changed("advertise") {
-        broker.topics.touch();
-    }
-    if is_changed("autoCreateTopicEnable") {
-        broker.topics.create_built_in(&broker.config());
-    }
     // Making the broker writable cancels its retirement, so consumers return to the messages that
     // it has handed over.
-    if is_changed("brokerPermission") && broker.config().broker_permission & PERM_WRITE != 0 {
+    if changed.is_live("brokerPermission") && broker.config().broker_permission & PERM_WRITE != 0 {
         hand_over::cancel(broker)?;
     }
 
@@ -71,6 +65,32 @@ pub fn update(
         remark = KeyList::Announced.prepend(&announced, &remark);
     }
     Ok(Response { remark: Some(remark.into()), ..Response::success() })
+}
+
+/// On a slave: applies those of the `changes` of its master that are new. Blocks.
+pub fn copy(broker: &Broker, changes: BTreeMap<String, SharedChange>) -> Result<(), ChangeError> {
+    let mut result = Ok(());
+    for (key, SharedChange { value, time }) in broker.live_config.newer_of(changes)? {
+        let given = [Property { key, value, line: 1 }];
+        match change(broker, &given, Changer::Master(time)) {
+            Ok(changed) => tracing::info!(%changed, "configuration copied from the master"),
+            Err(error) => result = Err(error),
+        }
+    }
+    result
+}
+
+fn change(broker: &Broker, given: &[Property], changer: Changer) -> Result<Changed, ChangeError> {
+    let apply = |config: &BrokerConfig| broker.store.reconfigure(&config.store_config());
+    let changed = broker.live_config.update(given, changer, startable::check, apply)?;
+    // Name servers read the topics again only if their version has changed.
+    if changed.is_live("brokerPermission") || changed.is_live("advertise") {
+        broker.topics.touch();
+    }
+    if changed.is_live("autoCreateTopicEnable") {
+        broker.topics.create_built_in(&broker.config());
+    }
+    Ok(changed)
 }
 
 fn refusal(error: ChangeError) -> Response {

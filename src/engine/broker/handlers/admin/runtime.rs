@@ -9,6 +9,7 @@ use std::time::Duration;
 use super::stats::reads_fields_of_5;
 use crate::Broker;
 use crate::handlers::failover::pair;
+use crate::operations::policies::keeping::holder_of_full_disk;
 use crate::state::catalog::offsets::key_of;
 use crate::state::catalog::reading_modes::ReadingMode;
 use crate::state::catalog::table_file::TableFile;
@@ -20,7 +21,7 @@ use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::health::{HealthReport, ScrubProgress};
 use rmq_protocol::bodies::lists::KvTable;
 use rmq_protocol::frame::{Frame, Response};
-use rmq_protocol::headers::rmq_only::{ALL_DAMAGE_STATS, RMQ_VERSION};
+use rmq_protocol::headers::rmq_only::{ALL_DAMAGE_STATS, CHANGED_SETTINGS, RMQ_VERSION};
 use rmq_protocol::version::{CURRENT_VERSION, CURRENT_VERSION_NAME};
 use rmq_remoting::connection::Connection;
 use rmq_store::{DiskSpace, StoreError};
@@ -41,6 +42,9 @@ pub fn info(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Response {
 
     if matches!(request.fields().get(RMQ_VERSION), Ok(Some(_))) {
         table.put(RMQ_VERSION, env!("CARGO_PKG_VERSION"));
+    }
+    if matches!(request.fields().get(CHANGED_SETTINGS), Ok(Some(_))) {
+        table.put(CHANGED_SETTINGS, serde_json::json!(broker.live_config.shared_changes()));
     }
     if reads_fields_of_5(request) {
         keys_of_version_5(broker, &mut table);
@@ -93,6 +97,7 @@ fn health(broker: &Broker, request: &Frame) -> HealthReport {
         tables_lost: tables(TableFile::is_destroyed),
         tables_unsaved: tables(TableFile::has_failed_to_save),
         misses_purges: broker.store.misses_purges(),
+        log_holder: holder_of_full_disk(broker),
         unreached_name_servers: broker.registration.failing(),
         certificate_expires: broker.tls.expires(),
         abstention: member.and_then(|member| member.abstention()),

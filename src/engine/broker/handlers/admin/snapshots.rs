@@ -8,6 +8,7 @@ use crate::Broker;
 use crate::handlers::pull::query::await_dispatch;
 use crate::operations::lite::standing::has_finished;
 use crate::operations::lite::stuck::held_lite_topics;
+use crate::operations::policies::keeping::waits_for_operator;
 use crate::operations::policies::limits::report;
 use crate::operations::progress::lag::{Lag, LightLag};
 use crate::operations::progress::observer::{Circumstances, Evidence, Observation, Observer};
@@ -124,7 +125,9 @@ fn group_on_broker(broker: &Broker, group: GroupName, topics: Vec<TopicName>) ->
 
     let mut losses = broker.offsets.losses.of_group(&group);
     for (topic, _, loss) in &mut losses {
-        loss.acknowledged |= loss.cause == LossCause::Expired && consumers.has_left(&group, topic);
+        // No member subscribes to the dead letters of its group.
+        let has_left = consumers.has_left(&group, topic) && !waits_for_operator(topic);
+        loss.acknowledged |= loss.cause == LossCause::Expired && has_left;
     }
 
     GroupOnBroker {

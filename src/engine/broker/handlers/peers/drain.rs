@@ -1,7 +1,8 @@
 //! Lets producers leave a broker that is about to stop, so that no send fails.
 //!
 //! Producers fetch new routes every 30 s. The broker therefore registers its topics as read-only, and keeps
-//! serving until all producers have noticed that. Topics that no other broker can accept stay writable.
+//! serving until all producers have noticed that. Topics that no other broker can accept stay writable,
+//! and so do topics with ordered messages, whose keys would move to other queues.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -43,7 +44,10 @@ impl Broker {
 
         // Finds the topics that producers can also send to another broker.
         let mut elsewhere = BTreeSet::new();
-        for topic in self.topics.snapshot().entries.keys() {
+        for (topic, settings) in &self.topics.snapshot().entries {
+            if settings.has_ordered_messages() {
+                continue;
+            }
             // The rest of the time is for the producers.
             if until.saturating_duration_since(Instant::now()) < time / 2 {
                 break;

@@ -3,7 +3,8 @@
 //!
 //! The slave copies the tables every 10 s, and when a replicated message has an unknown topic. If a
 //! table cannot be copied, the slave keeps the old version of this table until the next attempt, and
-//! still copies the other settings.
+//! still copies the other settings. It also copies the changes of the master's configuration
+//! (`config/saved.rs`).
 //!
 //! In a group that elects its master, the slave copies the tables with progress every second.
 //! The settings are entries of the group (`failover/settings.rs`).
@@ -28,6 +29,8 @@ use super::queue_ends;
 use super::queue_ends::Page;
 use super::report::Report;
 use crate::Broker;
+use crate::config::live::ChangeError;
+use crate::handlers::admin::config;
 use crate::state::catalog::slave_progress::FirstPull;
 use crate::state::tables::master_copy::{CopiedProgress, Copying, MasterCopy};
 use crate::state::tables::{Kind, NotApplied};
@@ -35,7 +38,7 @@ use rmq_protocol::bodies::health::HealthReport;
 use rmq_protocol::bodies::lists::KvTable;
 use rmq_protocol::bodies::{Body, BodyError};
 use rmq_protocol::frame::Request;
-use rmq_protocol::headers::rmq_only::WITH_AGES;
+use rmq_protocol::headers::rmq_only::{CHANGED_SETTINGS, WITH_AGES};
 use rmq_protocol::names::{PhysicalOffset, TopicName};
 use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
@@ -72,6 +75,8 @@ enum CopyError {
     MasterLacks,
     #[error("{0}")]
     NotAdopted(NotApplied),
+    #[error("a changed setting of the master does not apply: {0}")]
+    Setting(#[from] ChangeError),
 }
 
 /// Progress that the slave has copied, and that waits until the log has the records that it counts.
@@ -312,6 +317,7 @@ impl Round<'_> {
         let mut at_once = CopiedProgress { adoptions: Vec::new(), moves };
         let mut behind_log = CopiedProgress { adoptions: Vec::new(), moves };
 
+        let mut info = None;
         let requesting = async {
             for table in self.tables_to_copy(Kind::Progress) {
                 let copy = self.request_table(table).await?;
@@ -320,7 +326,7 @@ impl Round<'_> {
             }
             if waiting.as_ref().is_none_or(|waiting| waiting.master != self.master) {
                 // Requested after the progress, so that all records that it counts are before this end.
-                let log_end = log_end_in(&self.runtime_info().await?)?;
+                let log_end = log_end_in(info.insert(self.runtime_info().await?))?;
                 let master = self.master.to_owned();
                 *waiting = Some(WaitingProgress { master, progress: behind_log, log_end });
             }
@@ -345,6 +351,10 @@ impl Round<'_> {
             Ok(())
         });
         adopting.await?.map_err(CopyError::NotAdopted)?;
+        if let Some(info) = info {
+            let copied = self.copy_configuration(&info).await;
+            self.ok_or_record(copied);
+        }
         requested
     }
 
@@ -416,8 +426,20 @@ impl Round<'_> {
     }
 
     async fn runtime_info(&self) -> Result<KvTable, CopyError> {
-        let response = self.call(&Request::of(RequestCode::GetBrokerRuntimeInfo)).await?;
-        Ok(KvTable::decode(&response)?)
+        let mut request = Request::of(RequestCode::GetBrokerRuntimeInfo);
+        request.fields.set(CHANGED_SETTINGS, true.to_string());
+        Ok(KvTable::decode(&self.call(&request).await?)?)
+    }
+
+    /// Applies the changes of the configuration that a master of rmq has listed in its runtime `info`.
+    async fn copy_configuration(&self, info: &KvTable) -> Result<(), CopyError> {
+        let Some(changes) = info.table.get(CHANGED_SETTINGS) else { return Ok(()) };
+        let changes: BTreeMap<_, _> = serde_json::from_str(changes)
+            .map_err(|error| BodyError::new::<KvTable>(error.to_string()))?;
+        if !changes.is_empty() {
+            self.blocking(move |broker| config::copy(broker, changes)).await??;
+        }
+        Ok(())
     }
 
     /// Sends `request` to the master, and returns the body of the response.

@@ -9,6 +9,7 @@ mod member_filter;
 mod moved;
 pub mod offset_moved;
 pub mod query;
+mod recompress;
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -89,6 +90,16 @@ fn serve_on(
 ) {
     match run(broker, connection, &frame, attempt, thread) {
         Ok(Outcome::Held) => {}
+        Ok(Outcome::PullResponse(mut response))
+            if recompress::is_needed(&frame, &response.read.records) =>
+        {
+            run_blocking(broker, connection, frame, move |_, connection, frame| {
+                match recompress::to_zlib(&mut response.read) {
+                    Ok(()) => write(connection, &frame, response),
+                    Err(refusal) => refuse(connection, &frame, refusal),
+                }
+            });
+        }
         Ok(Outcome::PullResponse(response)) => write(connection, &frame, response),
         Err(NotServed::Refused(refusal)) => refuse(connection, &frame, refusal),
         Err(NotServed::UnknownGroup) => create_group_and_serve(broker, connection, frame, attempt),

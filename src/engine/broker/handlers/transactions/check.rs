@@ -248,7 +248,8 @@ impl<'b> Round<'b> {
         let times: Option<i32> = times.map(|times| times.parse().unwrap_or(-1));
         let is_exhausted = times.is_some_and(|times| times >= config.transaction_check_max);
         // Half messages outlast their log files, so a short `fileReservedTime` ends no transaction.
-        let oldest_hours = config.file_reserved_time.max(config.transaction_max_unasked_hours);
+        let oldest_hours =
+            config.file_reserved_time.value.max(config.transaction_max_unasked_hours);
         if is_exhausted || old_ms > i64::from(oldest_hours) * MS_PER_HOUR {
             self.discard(half, if is_exhausted { times } else { next_times(times) })?;
             ledger.end(half.queue_offset, None);

@@ -1,5 +1,6 @@
 //! Reports the progress of consumer groups, for every kind of client.
 
+pub mod activity;
 pub mod first_reads;
 pub mod lag;
 pub mod observer;

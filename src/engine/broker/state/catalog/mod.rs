@@ -16,6 +16,7 @@ pub mod new_topics;
 pub mod offset_table;
 pub mod offsets;
 pub mod positions;
+pub mod readers;
 pub mod reading_modes;
 mod recent_changes;
 pub mod seal;

@@ -10,6 +10,7 @@ use super::losses::LossList;
 use super::move_guards::{MoveList, SavedGuards};
 use super::move_history::MoveHistory;
 use super::positions::UncheckedGroup;
+use super::readers::SavedReader;
 use super::reading_modes::SeenMode;
 use super::slave_progress::{Consumed, MasterVersions, QueueKey};
 use rmq_protocol::bodies::Body;
@@ -47,6 +48,9 @@ pub(crate) struct MarkedTable {
     pub master_moves: Option<u64>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub reading_modes: Vec<SeenMode>,
+    /// A copy for another broker of rmq has this key even if the list is empty.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub readers: Option<Vec<SavedReader>>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub losses: LossList,
     /// See `VersionedLosses::version`.
@@ -70,9 +74,10 @@ impl MarkedTable {
     /// Encodes as much of the table as fits into one frame.
     pub(super) fn into_response(mut self) -> Vec<u8> {
         let mut body = self.encode();
-        if body.len() > MAX_RESPONSE_LEN && !self.unchecked_groups.is_empty() {
-            // A slave that is promoted begins checks of its own.
+        if body.len() > MAX_RESPONSE_LEN {
+            // A slave that is promoted begins checks of its own, and every slave samples the readers.
             self.unchecked_groups.clear();
+            self.readers = None;
             body = self.encode();
         }
         if body.len() <= MAX_RESPONSE_LEN {

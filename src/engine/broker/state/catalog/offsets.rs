@@ -20,6 +20,7 @@ use super::move_guards::{MoveGuards, SavedGuards};
 use super::move_history::MoveHistory;
 use super::offset_table::MarkedTable;
 use super::positions::Positions;
+use super::readers::{Readers, SavedReader};
 use super::reading_modes::{ReadingModes, SeenMode};
 use super::shortening::Shortening;
 use super::slave_progress::{Consumed, FirstPull, MasterVersions, SlaveProgress, queue_key};
@@ -53,6 +54,7 @@ pub struct Offsets {
     pub(crate) light_positions: LightPositions,
     pub(crate) shortening: Shortening,
     pub(crate) modes: ReadingModes,
+    pub(crate) readers: Readers,
     pub(crate) losses: Losses,
     pub(crate) starts: Starts,
     pub(crate) light: LightOffsets,
@@ -94,6 +96,7 @@ impl Offsets {
             light_positions: LightPositions::default(),
             shortening: Shortening::default(),
             modes: ReadingModes::default(),
+            readers: Readers::default(),
             losses: Losses::default(),
             starts: Starts::default(),
             light,
@@ -114,6 +117,7 @@ impl Offsets {
         offsets.positions.adopt(saved.unchecked_groups, &|_| true);
         offsets.positions.take_changed();
         offsets.modes.extend(saved.reading_modes);
+        offsets.readers.replace(saved.readers.unwrap_or_default());
         let version = saved.losses_version.unwrap_or(0);
         offsets.losses.replace(VersionedLosses { version, losses: saved.losses });
 
@@ -269,14 +273,21 @@ impl Offsets {
         self.changed.fetch_or(self.modes.extend(modes), Ordering::AcqRel);
     }
 
-    /// Keeps only the guards and modes whose group and topic `is_kept` accepts.
+    /// Adopts the `readers` of the master, if it has sent any.
+    pub(crate) fn adopt_readers(&self, readers: Option<Vec<SavedReader>>) {
+        let is_changed = readers.is_some_and(|readers| self.readers.replace(readers));
+        self.changed.fetch_or(is_changed, Ordering::AcqRel);
+    }
+
+    /// Keeps only the guards, readers and modes whose group and topic `is_kept` accepts.
     pub(crate) fn retain_readers(&self, is_kept: &dyn Fn(&str, &str) -> bool) {
         self.guards.retain(&|(group, topic, _), _| is_kept(group, topic));
+        self.readers.retain(is_kept);
         let has_removed = self.modes.retain(|seen| is_kept(&seen.group, &seen.topic));
         self.changed.fetch_or(has_removed, Ordering::AcqRel);
     }
 
-    /// Lets the next save write the table, whose losses have changed.
+    /// Lets the next save write the table, whose losses or readers have changed.
     pub(crate) fn touch(&self) {
         self.changed.store(true, Ordering::Release);
     }
@@ -492,6 +503,7 @@ impl Offsets {
     fn copy(&self) -> MarkedTable {
         let mut table = self.marked(self.light.part());
         table.unchecked_groups = self.positions.to_saved();
+        table.readers = Some(self.readers.to_list());
         table
     }
 
@@ -554,6 +566,7 @@ impl Offsets {
         table.master_moves = master_moves;
         table.move_history = self.moves.lock().to_saved();
         table.unchecked_groups = self.positions.to_saved();
+        table.readers = Some(self.readers.to_list()).filter(|readers| !readers.is_empty());
 
         let text = self.unknown_keys.added_to(table.encode_as(Form::Pretty));
         if !prepare() || self.file.save(&text).is_err() {

@@ -16,6 +16,7 @@ use super::broker_options::FIXED_PLACES;
 use super::{accepted_broker_keys, is_broker_key, is_namesrv_key};
 use crate::proxy::process::is_proxy_key;
 use crate::{StartError, introduction, settings};
+use rmq_broker::config::FlushDiskType;
 use rmq_broker::config::keys::BrokerConfig;
 use rmq_broker::config::ports::{MainPort, NeededPorts};
 use rmq_broker::config::startable::check_files;
@@ -26,6 +27,16 @@ use rmq_util::config_keys::{Key, SetError, When, apache};
 use rmq_util::nearest::nearest;
 use rmq_util::properties::{self, Property};
 use rmq_util::text::reading::Text;
+
+/// The keys whose defaults change the behaviour of a broker that switches to this version, each with the
+/// value that keeps its former behaviour.
+const CHANGED_DEFAULTS: [(&str, &str); 5] = [
+    ("flushDiskType", "ASYNC_FLUSH"),
+    ("flushCommitLogLeastPages", "4"),
+    ("cleanFileForciblyEnable", "true"),
+    ("keepUnreadHours", "0"),
+    ("autoDeleteUnusedStats", "false"),
+];
 
 /// A problem in a configuration file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -207,6 +218,39 @@ impl CheckedFile {
         self.check_paths();
         self.settle();
         self.check_start();
+        self.check_defaults();
+    }
+
+    /// Names the defaults that this file leaves in force, and that differ from those of Apache.
+    fn check_defaults(&mut self) {
+        let is_async = self.config.flush_disk_type == FlushDiskType::AsyncFlush;
+        let mut ours = Vec::new();
+        let mut former = Vec::new();
+        for (key, of_apache) in CHANGED_DEFAULTS {
+            let value = match key {
+                "keepUnreadHours" => Some(self.config.hours_for_unread().to_string()),
+                "flushCommitLogLeastPages" if !is_async => None,
+                _ => self.config.value_of(key),
+            };
+            if let Some(value) = value
+                && value != of_apache
+                && self.given(key).is_none()
+            {
+                ours.push(format!("{key}={value}"));
+                former.push(format!("{key}={of_apache}"));
+            }
+        }
+        if !ours.is_empty() {
+            let found = format!("these defaults differ from Apache's: {}", ours.join(", "));
+            let fix = format!("none needed; Apache and rmq 0.1 behave like {}", former.join(", "));
+            self.report(
+                Severity::Note,
+                "changed-default",
+                Location { line: None, key: "" },
+                found,
+                fix,
+            );
+        }
     }
 
     /// Applies a line, unless it selects a feature that rmq lacks.

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use crate::bodies::groups::subscription_group::SubscriptionGroupConfig;
-use crate::bodies::topic_config::{MESSAGE_TYPE, TopicConfig};
+use crate::bodies::policy::is_set_by_broker;
+use crate::bodies::topic_config::{MESSAGE_TYPE, TopicConfig, TopicType};
 use crate::name_rules::check_topic;
 
 /// The `message.type` of a parent topic.
@@ -65,6 +66,16 @@ impl TopicConfig {
     /// Whether the topic is a parent of lite topics.
     pub fn is_lite(&self) -> bool {
         self.attributes.get(MESSAGE_TYPE).is_some_and(|kind| kind == LITE)
+    }
+
+    /// Whether these settings show that producers send in order. Brokers set attributes of their own in a
+    /// topic that has got messages with a message group.
+    #[doc(hidden)]
+    pub fn has_ordered_messages(&self) -> bool {
+        self.order
+            || self.is_lite()
+            || self.message_type() == Some(TopicType::Fifo)
+            || self.attributes.keys().any(|name| is_set_by_broker(name))
     }
 
     /// `None` if its lite topics never expire.

@@ -12,7 +12,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::name_rules::check_topic;
-use crate::names::TopicName;
+use crate::names::{GroupName, TopicName};
 use rmq_util::text::size_text;
 
 pub type Attributes = BTreeMap<String, String>;
@@ -291,6 +291,38 @@ impl Limit {
     /// `500`, or `10.0 MiB`.
     pub fn amount(&self) -> String {
         if self.rate.counts_bytes() { size_text(self.limit as i64) } else { self.limit.to_string() }
+    }
+}
+
+/// The unread messages for which a broker keeps its oldest log file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LogHolder {
+    pub topic: TopicName,
+    /// The consumer group that still needs them; `None` if nobody has read them.
+    pub group: Option<GroupName>,
+}
+
+impl LogHolder {
+    /// The commands with which an operator frees the file.
+    pub fn way_out(&self) -> String {
+        let Self { topic, group } = self;
+        match group {
+            Some(group) => format!(
+                "start its consumers, or skip the messages with `rmq offset reset {group} {topic} --to last`"
+            ),
+            None => format!("consume them, or remove them with `rmq topic purge {topic}`"),
+        }
+    }
+}
+
+impl fmt::Display for LogHolder {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { topic, group } = self;
+        write!(f, "the oldest log file has messages of {topic} that ")?;
+        match group {
+            Some(group) => write!(f, "the consumer group {group} has not read"),
+            None => f.write_str("nobody has read"),
+        }
     }
 }
 

@@ -5,6 +5,7 @@
 //! version 0.1.0 has written keep its rule (`rule.rs`).
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::rule::{self, Rule};
 use super::search::Target;
@@ -17,6 +18,9 @@ use rmq_protocol::message::properties::push_property;
 use rmq_protocol::names::BrokerName;
 use rmq_remoting::forwarding::origin::Entrance;
 use rmq_util::java_hash::{jump_hash, string_hash};
+
+/// Age at which a route with an absent broker is fetched again, because that broker may have returned.
+const RECHECK_OF_ABSENT: Duration = Duration::from_millis(200);
 
 /// How the messages of one call are placed.
 #[derive(Default)]
@@ -64,10 +68,14 @@ impl Placement {
         let is_placed = call.origin.is_placed;
         let local_name = BrokerName::from(broker.config().broker_name.as_str());
 
-        let route = broker.announcer().certain_route(topic).await;
+        let mut route = broker.announcer().certain_route(topic).await;
+        if matches!(&route, Ok(Some(route)) if !route.absent_queues.is_empty()) {
+            route = broker.announcer().known_route(topic, Some(RECHECK_OF_ABSENT)).await;
+        }
         let is_route_unknown = route.is_err();
         let route = route.ok().flatten().filter(|route| {
             route.order_topic_conf.is_some()
+                || !route.absent_queues.is_empty()
                 || route.queue_datas.iter().any(|data| data.broker_name != local_name)
         });
 
@@ -117,8 +125,8 @@ impl Placement {
         Ok(Self { rule, cluster_route, is_placed })
     }
 
-    /// The broker that should store the messages; `None` for this one. Fails if the order configuration chooses
-    /// a broker that is down.
+    /// The broker that should store the messages; `None` for this one. Fails if that broker is
+    /// down.
     pub fn other_broker(&self, key: &str) -> Result<Option<BrokerName>, Status> {
         if self.is_placed {
             return Ok(None);
@@ -132,8 +140,9 @@ impl Placement {
         match chosen {
             Some(other) if other == *local_name => Ok(None),
             Some(other) if route.broker(&other).is_none() => {
-                let reason =
-                    format!("{other} is down, and the order configuration keeps `{key}` there");
+                let reason = format!(
+                    "{other} is down, and `{key}` stays there to keep its order. If {other} will not return, run `rmq broker forget {other}`"
+                );
                 Err(status(Code::ProxyTimeout, reason))
             }
             other => Ok(other),

@@ -90,6 +90,7 @@ impl Table for Offsets {
             let mut table = MarkedTable::decode(&progress.offsets)?;
             self.light.adopt(table.take_light());
             self.record_modes(mem::take(&mut table.reading_modes));
+            self.adopt_readers(table.readers.take());
             adopt_positions(self, &mut table);
             let guards = table.take_guards();
             let offsets = ConsumerOffsetTable { offset_table: table.offset_table };
@@ -160,6 +161,7 @@ fn adopt_copy(tables: Tables<'_>, mut table: MarkedTable) {
         .modes
         .retain(|seen| topics.get(&seen.topic).is_some() && groups.get(&seen.group).is_some());
     offsets.record_modes(mem::take(&mut table.reading_modes));
+    offsets.adopt_readers(table.readers.take());
     adopt_positions(offsets, &mut table);
 
     let guards = table.take_guards();
