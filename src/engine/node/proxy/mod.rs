@@ -78,16 +78,17 @@ struct ProxyState {
     tls: Arc<ServerTls>,
 }
 
-/// A running proxy.
+/// A proxy, which serves clients after [`Proxy::listen`].
 pub(crate) struct Proxy {
     servers: Vec<Server>,
+    state: Arc<ProxyState>,
     brokers: Arc<Brokers>,
     tasks: JoinSet<()>,
 }
 
 impl Proxy {
-    /// Opens the ports. Call it on a runtime.
-    pub fn start(config: &ProxyConfig, account: OwnAccount) -> Result<Self, StartError> {
+    /// Call it on a runtime.
+    pub fn new(config: &ProxyConfig, account: OwnAccount) -> Result<Self, StartError> {
         let tls = config.tls.clone().with_file()?;
         let outgoing = if tls.is_client() { Some(ClientTls::open(&tls)?) } else { None };
         let client = Client::between_nodes(None, outgoing.clone());
@@ -100,7 +101,13 @@ impl Proxy {
         let calls = Calls::new(brokers.clone());
         let problem = Mutex::new(Some("the proxy is starting".to_owned()));
         let tls = ServerTls::open(tls)?;
-        let state = Arc::new(ProxyState { cluster, calls, problem, tls: tls.clone() });
+        let state = Arc::new(ProxyState { cluster, calls, problem, tls });
+        Ok(Self { servers: Vec::new(), state, brokers, tasks: JoinSet::new() })
+    }
+
+    /// Opens the ports.
+    pub fn listen(self, config: &ProxyConfig) -> Result<Self, StartError> {
+        let Self { mut servers, state, brokers, mut tasks } = self;
         let http =
             Arc::new(ProxyHttp { monitor: Arc::new(Monitor::new(&state)), state: state.clone() });
         let requests =
@@ -114,8 +121,8 @@ impl Proxy {
         let ip = config.bind_address.parse::<IpAddr>();
         let ip = bindable(ip.map_err(|_| StartError::BindAddress(config.bind_address.clone()))?);
         let balancers = config.trusted_balancers.clone().map(Arc::new);
+        let tls = state.tls.clone();
         let admission = Admission { idle_limit: IDLE_TIMEOUT, tls, balancers, sends_away: None };
-        let mut servers = Vec::new();
         for (key, port, router) in ports.into_iter().filter(|(_, port, _)| *port != 0) {
             let address = SocketAddr::new(ip, port);
             // After an orderly close, Java 4.9 clients would wait for their open requests until the
@@ -135,9 +142,8 @@ impl Proxy {
             })?);
         }
 
-        let mut tasks = JoinSet::new();
-        tasks.spawn(tasks::boxed(upkeep(state, brokers.clone())));
-        Ok(Self { servers, brokers, tasks })
+        tasks.spawn(tasks::boxed(upkeep(state.clone(), brokers.clone())));
+        Ok(Self { servers, state, brokers, tasks })
     }
 
     /// Fails if the cluster leaves access control to its proxies: it has brokers, and all of them report

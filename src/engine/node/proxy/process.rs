@@ -199,8 +199,9 @@ impl ProxyNode {
         let (config, warnings) = options.load(false)?;
         let account = own_account(&config)?;
         let signals = StopSignals::new().map_err(|error| StartError::Role(error.into()))?;
-        let proxy = Proxy::start(&config, Box::new(move || account.clone())).map_err(explain)?;
+        let proxy = Proxy::new(&config, Box::new(move || account.clone())).map_err(explain)?;
         proxy.check_brokers().await.map_err(explain)?;
+        let proxy = proxy.listen(&config).map_err(explain)?;
 
         let addresses = proxy.addresses();
         let no_port = || StartError::UnknownKeys("both ports of the proxy are 0".to_owned());
@@ -265,7 +266,8 @@ pub(crate) async fn beside(broker: &Arc<Broker>) -> Result<Option<Proxy>, StartE
     };
 
     let acl = broker.acl().cloned();
-    let started = Proxy::start(&config, Box::new(move || acl.as_ref()?.own_credentials()));
+    let started = Proxy::new(&config, Box::new(move || acl.as_ref()?.own_credentials()))
+        .and_then(|proxy| proxy.listen(&config));
     if started.is_err() {
         broker.stop().await;
     }
