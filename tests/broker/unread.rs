@@ -19,9 +19,11 @@ use crate::broker::keeping::{all_succeed, clean, consumed, fill, start};
 use crate::broker::losses::{FIRST, expect, survey};
 use crate::broker::model::machine::{Clock, Machine, SPARES_UNREAD};
 use crate::broker::model::steps::Stop;
-use crate::broker::support::consumer;
+use crate::broker::replication::Slave;
+use crate::broker::support::{TestBroker, consumer};
 use crate::support::ports::free_ports;
 use crate::support::requests::{commit, create_group, create_topic, pull, request, send};
+use crate::support::waiting::in_task::until;
 
 const DAY_MS: i64 = 24 * 3_600_000;
 
@@ -193,4 +195,26 @@ async fn dead_letters_and_given_up_transactions_stay_a_week_longer_and_are_then_
         assert_eq!((&losses[0][0], &losses[0][2]["messages"]), (&topic.into(), &1.into()));
         machine.running.broker.stop().await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_expired_file_stays_until_a_connected_slave_has_it() {
+    let root = tempfile::tempdir().unwrap();
+    let master = TestBroker::start(root.path(), "fileReservedTime=0\n").await;
+    for _ in 0..2 {
+        master.store("T", 0, &vec![1; 600_000], "");
+    }
+    master.dispatched();
+    let store = master.broker.store();
+    let start_after_cleaning = || {
+        store.clean(Moment { time: store.now(), hour: 4 }).unwrap();
+        store.min_physical_offset().0
+    };
+
+    let mut slave = Slave::connect(&master, 0).await;
+    slave.transfer().await.unwrap();
+    assert_eq!(start_after_cleaning(), 0);
+    drop(slave);
+    until("the file is deleted", || start_after_cleaning() > 0).await;
+    master.broker.stop().await;
 }
