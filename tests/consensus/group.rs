@@ -1,10 +1,11 @@
 //! A simulated group: the real members on simulated disks, network and clock.
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
@@ -173,7 +174,27 @@ pub fn simulate<T>(seed: u64, size: u64, history: impl AsyncFnOnce(Group) -> T) 
         moved: BTreeSet::new(),
     };
     let mut runtime = tokio::runtime::Builder::new_current_thread();
-    runtime.enable_time().start_paused(true).build().unwrap().block_on(history(group))
+    let runtime = runtime.enable_time().start_paused(true).build().unwrap();
+    without_panics(|| runtime.block_on(history(group)))
+}
+
+/// Runs `work`, and fails if a task on this thread has panicked. That only stops its member, which a
+/// history may allow for other reasons.
+fn without_panics<T>(work: impl FnOnce() -> T) -> T {
+    static HOOK: Once = Once::new();
+    thread_local!(static HAS_PANICKED: Cell<bool> = const { Cell::new(false) });
+    HOOK.call_once(|| {
+        let print = std::panic::take_hook();
+        std::panic::set_hook(Box::new(move |panic| {
+            HAS_PANICKED.set(true);
+            print(panic);
+        }));
+    });
+
+    HAS_PANICKED.set(false);
+    let result = work();
+    assert!(!HAS_PANICKED.get(), "a task has panicked");
+    result
 }
 
 impl Group {

@@ -394,7 +394,12 @@ impl History {
         self.group.next_message += 1;
         leader.send(message, 8);
         self.tick().await?;
-        if !self.group.model.lock().acked.contains(&message) || !self.is_calm() {
+        let is_acknowledged = self.group.model.lock().acked.contains(&message);
+        // The leader can have proposed another witness in this very moment.
+        if !self.is_calm() {
+            self.tick().await?;
+        }
+        if !is_acknowledged || !self.is_calm() {
             return Err("a leader does not serve".to_owned());
         }
 
