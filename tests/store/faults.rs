@@ -237,7 +237,11 @@ fn what_a_failed_flush_lost_is_written_again_before_messages_are_taken() {
 
 #[test]
 fn messages_keep_their_order_whether_helpers_append_them_or_do_not_come() {
-    let setup = setup("commitlog", FlushMode::Async);
+    [FlushMode::Async, FlushMode::Sync].into_iter().for_each(send_with_helpers);
+}
+
+fn send_with_helpers(flush: FlushMode) {
+    let setup = setup("commitlog", flush);
     setup.store.allow_helpers(|| {});
     let send = |queue: i32| {
         let mut waiting = Vec::new();

@@ -12,6 +12,7 @@ mod failing;
 mod faults;
 mod file_systems;
 mod flips;
+mod flushes;
 mod foreign_entries;
 mod golden;
 mod inspect;

@@ -248,7 +248,6 @@ impl Store {
             checkpointer: checkpointer.clone(),
             state: CleaningState::default(),
         });
-        let flusher = Arc::new(Flusher::new(&config, log, checkpoint, refusals, &dispatch));
         let next_file = Arc::new(NextFile::new(log.clone(), space.clone()));
         let dispatch_thread = Arc::new(DispatchThread {
             config: config.clone(),
@@ -260,6 +259,7 @@ impl Store {
             refusals: refusals.clone(),
             next_file: next_file.clone(),
         });
+        let flusher = Arc::new(Flusher::new(checkpoint, &dispatch_thread));
 
         let mut store = Self {
             repairer: Arc::new(Repairer::new(health_file, &cleaning, &dispatch_thread)),
@@ -355,7 +355,8 @@ impl Store {
     }
 
     fn log_writer(&self) -> LogWriter {
-        LogWriter::new(self.log.clone(), self.next_file.clone(), self.space.clone())
+        let flush = self.config.load().flush;
+        LogWriter::new(self.log.clone(), self.next_file.clone(), self.space.clone(), flush)
     }
 
     /// What recovery found and did when the store was opened.

@@ -101,8 +101,12 @@ impl Appender {
         dispatch: &Arc<DispatchThread>,
     ) -> Self {
         let config = dispatch.config.load();
-        let writer =
-            LogWriter::new(dispatch.log.clone(), dispatch.next_file.clone(), space.clone());
+        let writer = LogWriter::new(
+            dispatch.log.clone(),
+            dispatch.next_file.clone(),
+            space.clone(),
+            config.flush,
+        );
         Self {
             submissions: Submissions::new(config.max_waiting_bytes, config.max_waiting_requests),
             disk: space.disk.clone(),
@@ -157,13 +161,17 @@ impl Appender {
 
         let (round, waiting) = self.report(works, writer.position());
         match (&self.next, helper) {
-            (NextStep::Flush(flusher), _) => flusher.flush_for(waiting, round),
+            (NextStep::Flush(flusher), None) => flusher.flush_for(waiting, round),
+            (NextStep::Flush(flusher), Some(guard)) => flusher.help(waiting, round, || {
+                drop(locked);
+                guard.end_append();
+            }),
             (NextStep::Commit(uncommitted), _) => uncommitted.add(start, round, waiting),
             (NextStep::Dispatch(dispatch), None) => dispatch.waiting.add(round),
             (NextStep::Dispatch(dispatch), Some(guard)) => {
                 // The next round can be appended while the helper dispatches this one.
                 drop(locked);
-                dispatch.help(round, || guard.end_append());
+                dispatch.help([round], || guard.end_append());
             }
         }
     }

@@ -6,6 +6,9 @@
 //! With `SYNC_FLUSH`, records are dispatched (added to the consume queues and the index) only after
 //! they are flushed. The result of a message is also reported only after the flush, unless its
 //! sender does not wait for the flush.
+//!
+//! On a fast disk, waking threads takes as long as the flush. While messages come one at a time, the helper
+//! that has appended one (`waiting_groups.rs`) therefore also flushes it, answers and dispatches it.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -15,12 +18,18 @@ use parking_lot::{Condvar, Mutex};
 use super::group::{AppendSink, AppendStatus, Results};
 use super::refusals::Refusals;
 use crate::config::{FlushMode, LiveConfig};
-use crate::dispatch::waiting_rounds::{AppendedRound, Unflushed, WaitingRounds};
+use crate::dispatch::dispatch_thread::DispatchThread;
+use crate::dispatch::waiting_rounds::{AppendedRound, Unflushed};
 use crate::log::CommitLog;
 use crate::recovery::checkpoint::Checkpoint;
 
 /// Page size in bytes, the unit of `flushCommitLogLeastPages`.
 const PAGE: i64 = 4096;
+/// A helper serves the network, so it flushes only after a flush that took less than this.
+const QUICK_FLUSH: Duration = Duration::from_millis(1);
+/// A helper flushes only after this many flushes in a row for a single sender. It reads no requests
+/// meanwhile, so several senders would not share their flushes.
+const LONE_FLUSHES: u32 = 8;
 
 /// Results that are reported after a flush.
 pub struct Waiting {
@@ -62,7 +71,10 @@ pub struct Flusher {
     checkpoint: Arc<Checkpoint>,
     refusals: Arc<Refusals>,
     /// With `SYNC_FLUSH`, receives the records after their flush, so that they are dispatched.
-    dispatch: Arc<WaitingRounds>,
+    dispatch: Arc<DispatchThread>,
+    /// Locked by the thread that flushes, until it has passed the records on. Counts the last flushes that
+    /// were quick, and for a single sender.
+    lone_flushes: Mutex<u32>,
     state: Mutex<FlushState>,
     wake: Condvar,
 }
@@ -79,21 +91,16 @@ struct FlushState {
 }
 
 impl Flusher {
-    /// Flushes `log`, and records in `checkpoint` how far it is flushed. A failed flush makes the
-    /// store refuse messages.
-    pub fn new(
-        config: &Arc<LiveConfig>,
-        log: &Arc<CommitLog>,
-        checkpoint: &Arc<Checkpoint>,
-        refusals: &Arc<Refusals>,
-        dispatch: &Arc<WaitingRounds>,
-    ) -> Self {
+    /// Flushes the log that `dispatch` reads, and records in `checkpoint` how far it is flushed. A failed
+    /// flush makes the store refuse messages.
+    pub fn new(checkpoint: &Arc<Checkpoint>, dispatch: &Arc<DispatchThread>) -> Self {
         Self {
-            config: config.clone(),
-            log: log.clone(),
+            config: dispatch.config.clone(),
+            log: dispatch.log.clone(),
             checkpoint: checkpoint.clone(),
-            refusals: refusals.clone(),
+            refusals: dispatch.refusals.clone(),
             dispatch: dispatch.clone(),
+            lone_flushes: Mutex::new(0),
             state: Mutex::default(),
             wake: Condvar::new(),
         }
@@ -102,11 +109,25 @@ impl Flusher {
     /// Requests a flush as soon as possible. After the flush, the results in `waiting` are reported
     /// and the records of `round` are dispatched.
     pub fn flush_for(&self, waiting: Vec<Waiting>, round: AppendedRound) {
+        self.gather(waiting, round);
+        self.wake.notify_one();
+    }
+
+    /// Like [`Flusher::flush_for`], but may flush on the calling thread. Calls `on_ordered` once no later
+    /// round can overtake this one, before anything that may block.
+    pub fn help(&self, waiting: Vec<Waiting>, round: AppendedRound, on_ordered: impl FnOnce()) {
+        let turn = self.lone_flushes.try_lock().filter(|lone| **lone >= LONE_FLUSHES);
+        let Some(mut lone_flushes) = turn else { return self.flush_for(waiting, round) };
+        self.gather(waiting, round);
+        on_ordered();
+        let flushed = self.flush_gathered(&mut lone_flushes, false);
+        self.dispatch.help_with_flushed(flushed, || drop(lone_flushes));
+    }
+
+    fn gather(&self, waiting: Vec<Waiting>, round: AppendedRound) {
         let mut state = self.state.lock();
         state.gathering.extend(waiting);
-        self.dispatch.hold_back(&mut state.unflushed, round);
-        drop(state);
-        self.wake.notify_one();
+        self.dispatch.waiting.hold_back(&mut state.unflushed, round);
     }
 
     /// Reports [`AppendStatus::FlushTimedOut`] for results that have waited for at least `timeout`.
@@ -128,7 +149,7 @@ impl Flusher {
     pub fn run(&self) {
         let mut last_thorough = Instant::now();
         loop {
-            let (unflushed, stop) = self.gather();
+            let stop = self.wait();
             let config = self.config.load();
             // A thorough flush also writes less than `flush_least_pages`.
             let thorough = stop || last_thorough.elapsed() >= config.flush_thorough_interval;
@@ -136,25 +157,14 @@ impl Flusher {
             let is_worth_a_flush = thorough
                 || config.flush == FlushMode::Sync
                 || dirty >= i64::from(config.flush_least_pages) * PAGE;
-            let due = !unflushed.is_empty() || (dirty > 0 && is_worth_a_flush);
+            let is_due = dirty > 0 && is_worth_a_flush;
 
-            let mut status = AppendStatus::Stored;
-            // After a failed flush, the next one would succeed without the lost pages.
-            if self.refusals.poisoned().is_some() {
-                status = AppendStatus::FlushFailed;
-            } else if due {
-                status = self.flush_log();
-            }
-            if thorough || due {
+            // Dispatch can block, so this thread leaves it to another one.
+            let mut lone_flushes = self.lone_flushes.lock();
+            self.dispatch.waiting.add_flushed(self.flush_gathered(&mut lone_flushes, is_due));
+            drop(lone_flushes);
+            if thorough || is_due {
                 last_thorough = Instant::now();
-            }
-
-            if status == AppendStatus::Stored {
-                self.dispatch.add_flushed(unflushed);
-            }
-            let flushed = std::mem::take(&mut self.state.lock().in_flight);
-            for waiting in flushed {
-                waiting.done(status);
             }
             if stop {
                 return;
@@ -163,8 +173,8 @@ impl Flusher {
     }
 
     /// Blocks until there is a request, the flush interval has passed or the store closes. Returns
-    /// what to dispatch after the flush, and whether to stop.
-    fn gather(&self) -> (Unflushed, bool) {
+    /// whether to stop.
+    fn wait(&self) -> bool {
         let mut state = self.state.lock();
         let began = Instant::now();
         while state.unflushed.is_empty() && !state.stop {
@@ -174,9 +184,39 @@ impl Flusher {
                 break;
             }
         }
-        let gathered = std::mem::take(&mut state.gathering);
-        state.in_flight.extend(gathered);
-        (std::mem::take(&mut state.unflushed), state.stop)
+        state.stop
+    }
+
+    /// Flushes if that is requested or `is_due`. Then reports the results, and returns what to dispatch.
+    fn flush_gathered(&self, lone_flushes: &mut u32, is_due: bool) -> Unflushed {
+        let unflushed = {
+            let state = &mut *self.state.lock();
+            state.in_flight.append(&mut state.gathering);
+            std::mem::take(&mut state.unflushed)
+        };
+        if unflushed.is_empty() && !is_due {
+            return unflushed;
+        }
+
+        let began = Instant::now();
+        let is_flushed = self.flush_whole_log();
+        let is_quick = began.elapsed() < QUICK_FLUSH;
+        let (flushed, is_followed) = {
+            let mut state = self.state.lock();
+            (std::mem::take(&mut state.in_flight), !state.unflushed.is_empty())
+        };
+        let is_lone = flushed.len() <= 1 && !is_followed;
+        *lone_flushes = if is_lone && is_quick { lone_flushes.saturating_add(1) } else { 0 };
+
+        if !is_flushed {
+            flushed.into_iter().for_each(|waiting| waiting.done(AppendStatus::FlushFailed));
+            return Unflushed::default();
+        }
+        for waiting in flushed {
+            // With several senders, the next flush must not wait for the sockets.
+            if is_lone { waiting.stored() } else { waiting.done(AppendStatus::Stored) }
+        }
+        unflushed
     }
 
     /// Makes the flush thread read the settings again.

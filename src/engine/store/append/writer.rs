@@ -13,6 +13,7 @@ use std::time::Instant;
 use super::group::AppendStatus;
 use super::next_file::NextFile;
 use super::space::{FreeSpace, reserve_step};
+use crate::config::FlushMode;
 use crate::error::{IoContext, StoreError, is_no_space};
 use crate::log::CommitLog;
 use crate::log::checksums::{self, Sum};
@@ -23,6 +24,11 @@ use rmq_protocol::names::PhysicalOffset;
 use rmq_util::clock::TimestampMs;
 use rmq_util::platform;
 
+/// What [`LogWriter::write_zeros_ahead`] writes at once. A longer step would delay the flush that has it.
+static ZEROS: [u8; 256 << 10] = [0; _];
+/// With more unflushed bytes than this, writing them twice takes as long as it saves.
+const SHORT_FLUSH: i64 = 64 << 10;
+
 /// Writes at the end of the log.
 pub struct LogWriter {
     log: Arc<CommitLog>,
@@ -31,6 +37,9 @@ pub struct LogWriter {
     position: PhysicalOffset,
     current: Option<Arc<Segment>>,
     reserved_to: PhysicalOffset,
+    /// End of the bytes that this writer has written, including the zeros ahead of the records.
+    touched_to: PhysicalOffset,
+    flush: FlushMode,
     /// The checksums of the current write.
     sums: Vec<checksums::Entry>,
     /// Whether writes may use the disk space above `diskSpaceWarningLevelRatio`.
@@ -39,7 +48,12 @@ pub struct LogWriter {
 
 impl LogWriter {
     /// Creates a writer that continues at the end of `log`.
-    pub fn new(log: Arc<CommitLog>, next_file: Arc<NextFile>, space: Arc<FreeSpace>) -> Self {
+    pub fn new(
+        log: Arc<CommitLog>,
+        next_file: Arc<NextFile>,
+        space: Arc<FreeSpace>,
+        flush: FlushMode,
+    ) -> Self {
         let position = log.written();
         Self {
             log,
@@ -48,6 +62,8 @@ impl LogWriter {
             position,
             current: None,
             reserved_to: position,
+            touched_to: position,
+            flush,
             sums: Vec::new(),
             uses_reserve: false,
         }
@@ -146,10 +162,29 @@ impl LogWriter {
 
         let written = self
             .reserve(segment, end)
-            .and_then(|()| segment.file.write_at(parts, segment.position(from)));
+            .and_then(|()| segment.file.write_at(parts, segment.position(from)))
+            .and_then(|()| self.write_zeros_ahead(segment, end));
         *self.log.failed_append.lock() = written.is_err().then(Instant::now);
         written.map_err(|error| self.write_failed(segment, end, &error))?;
         segment.sums.write().unsaved.extend_from_slice(&self.sums);
+        Ok(())
+    }
+
+    /// Fills reserved space after `end` with zeros while the flushes are short. The first flush of a block
+    /// also writes the journal of the file system, which can take as long as the block itself. The zeros pay
+    /// for this once, in place of each of the following flushes.
+    fn write_zeros_ahead(&mut self, segment: &Segment, end: PhysicalOffset) -> std::io::Result<()> {
+        if end <= self.touched_to {
+            return Ok(());
+        }
+        self.touched_to = end;
+        let is_short =
+            self.flush == FlushMode::Sync && end.since(self.log.flushed()) <= SHORT_FLUSH;
+        let len = ZEROS.len().min(self.reserved_to.since(end) as usize);
+        if is_short && len > 0 && segment.file.overwrites_in_place() {
+            segment.file.write_at(&mut [IoSlice::new(&ZEROS[..len])], segment.position(end))?;
+            self.touched_to = end.plus(len as i64);
+        }
         Ok(())
     }
 
@@ -206,6 +241,7 @@ impl LogWriter {
             tracing::error!(%error, file = %segment.path.display(), at, "zeroing a failed write");
         }
         self.reserved_to = self.position;
+        self.touched_to = self.position;
         if is_no_space(error) { AppendStatus::DiskFull } else { AppendStatus::Failed }
     }
 
@@ -239,6 +275,7 @@ impl LogWriter {
         self.log.damaged.remove(end..self.position);
         self.position = end;
         self.reserved_to = end;
+        self.touched_to = end;
         self.current = None;
         Ok(())
     }
@@ -256,6 +293,7 @@ impl LogWriter {
         self.log.record_cut(PhysicalOffset(0));
         self.position = start;
         self.reserved_to = start;
+        self.touched_to = start;
         self.current = None;
         Ok(())
     }

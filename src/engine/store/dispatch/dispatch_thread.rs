@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 
 use super::dispatcher::{ArrivalListener, Dispatcher, Replaying};
 use super::progress::{DispatchProgress, dispatch_limit};
-use super::waiting_rounds::{AppendedRound, DispatchWork, WaitingRounds};
+use super::waiting_rounds::{AppendedRound, DispatchWork, Unflushed, WaitingRounds};
 use crate::append::next_file::NextFile;
 use crate::append::refusals::Refusals;
 use crate::config::LiveConfig;
@@ -69,18 +69,29 @@ impl DispatchThread {
         }
     }
 
-    /// Dispatches `round` on the calling thread if all earlier rounds are dispatched, and otherwise
-    /// leaves it to the dispatch thread. Calls `on_ordered` once no later round can overtake it, before
+    /// Dispatches `rounds` on the calling thread if all earlier rounds are dispatched, and otherwise
+    /// leaves them to the dispatch thread. Calls `on_ordered` once no later round can overtake them, before
     /// anything that may block.
-    pub fn help(&self, round: AppendedRound, on_ordered: impl FnOnce()) {
+    pub fn help(&self, rounds: impl IntoIterator<Item = AppendedRound>, on_ordered: impl FnOnce()) {
         let idle_dispatcher = match self.dispatcher.try_lock() {
             Some(dispatcher) if self.waiting.is_empty() => Some(dispatcher),
             _ => None,
         };
-        let Some(mut dispatcher) = idle_dispatcher else { return self.waiting.add(round) };
+        let Some(mut dispatcher) = idle_dispatcher else {
+            return rounds.into_iter().for_each(|round| self.waiting.add(round));
+        };
         on_ordered();
-        let result = self.dispatch_rounds(&mut dispatcher, [round]);
+        let result = self.dispatch_rounds(&mut dispatcher, rounds);
         self.handle_result(&mut dispatcher, result);
+    }
+
+    /// Like [`DispatchThread::help`], for rounds that have waited for their flush.
+    pub fn help_with_flushed(&self, flushed: Unflushed, on_ordered: impl FnOnce()) {
+        if flushed.is_incomplete {
+            self.waiting.add_flushed(flushed);
+        } else if !flushed.is_empty() {
+            self.help(flushed.rounds, on_ordered);
+        }
     }
 
     /// Before the thread runs: continues where recovery has stopped. Returns whether all is dispatched.

@@ -29,10 +29,10 @@ impl AppendedRound {
 /// Rounds that are dispatched after the next flush.
 #[derive(Default)]
 pub struct Unflushed {
-    rounds: Vec<AppendedRound>,
+    pub(super) rounds: Vec<AppendedRound>,
     entries: usize,
     /// Set if rounds were dropped because there were too many. Dispatch reads them from the log.
-    is_incomplete: bool,
+    pub(super) is_incomplete: bool,
 }
 
 impl Unflushed {
