@@ -18,7 +18,7 @@ from typing import Literal
 from . import tools
 from .processes import Process, free_port, listens, wait_until
 
-# one: one node. sync-flush: one node that flushes before it answers. old: one node for which all messages are old.
+# one: one node. sync-flush: one node that flushes before it answers, also where its settings say otherwise. old: one node for which all messages are old.
 # pair: a SYNC_MASTER with a slave. three: three replicas with an elected leader.
 # witness: two replicas with an elected leader, and the name server as their witness.
 # defaults: one node that rejects sends as early as it does by default. secured: the same with access control.
@@ -47,13 +47,14 @@ class System:
     binary: Path = Path()
     # Only for rmq: the words of a program that runs the broker.
     runner: tuple[str, ...] = ()
+    # Keys and values for the brokers of rmq. The floor flushes if rmq does with them.
+    settings: tuple[tuple[str, str], ...] = ()
 
     def prepare(self) -> str:
         """Builds or fetches the system. Returns a text that changes with its version."""
-        if self.kind == "rmq":
-            return tools.checksum(self.binary).strip()
-        if self.kind == "floor":
-            return tools.checksum(tools.figures()).strip()
+        if self.kind in ("rmq", "floor"):
+            binary = self.binary if self.kind == "rmq" else tools.figures()
+            return " ".join([tools.checksum(binary).strip(), *map("=".join, self.settings)])
         if self.kind == "nats":
             return tools.nats_server().parent.name
         if self.kind == "kafka":
@@ -155,7 +156,8 @@ def write_properties(path: Path, settings: dict[str, object]) -> Path:
 
 def start_floor(cluster: Cluster) -> None:
     cluster.ports = [free_port()]
-    sync = ["--sync"] if cluster.setup == "sync-flush" else []
+    flushes = cluster.setup == "sync-flush" or ("flushDiskType", "ASYNC_FLUSH") not in cluster.system.settings
+    sync = ["--sync"] if flushes else []
     cluster.spawn("floor", [tools.figures(), "floor", "--port", cluster.ports[0], "--file", "log", *sync])
     cluster.wait_for_ports(*cluster.ports)
 
@@ -169,6 +171,7 @@ def broker_settings(cluster: Cluster, ports: list[int], number: int) -> dict[str
         "namesrvAddr": f"127.0.0.1:{cluster.namesrv_port}",
         "storePathRootDir": store,
         "storePathCommitLog": store / "commitlog",
+        **dict(cluster.system.settings),
     }
     if cluster.setup not in REJECTING_SETUPS:
         # By default, sends that have waited 200 ms are rejected, and such a run would have no figure.
