@@ -402,3 +402,29 @@ fn entries_with_a_gap_or_a_falling_term_are_refused() {
         trio.group.settle().await.unwrap();
     });
 }
+
+/// A leader passes on the commit that it has heard of as a follower, also if a recovery has given it up.
+#[test]
+fn a_commit_in_another_log_commits_no_entry_of_this_one() {
+    with_trio(3, FlushMode::Sync, async |trio| {
+        trio.set_timers(false).await;
+        let follower = trio.member(trio.follower);
+        let applied = trio.last(trio.follower);
+        let term = applied.leader_id.term + 1;
+        let first = LogId { leader_id: CommittedLeaderId::new(term), ..later(applied, 1) };
+
+        // Heartbeats come before and after the first entry of the leader.
+        for entries in [Vec::new(), vec![Entry::new_blank(first)], Vec::new()] {
+            let request = AppendEntriesRequest {
+                vote: Vote::new_committed(term, trio.other),
+                prev_log_id: Some(applied),
+                entries,
+                leader_commit: Some(later(applied, 9)),
+            };
+            let answer = follower.answer(Request::Append(request)).await;
+            assert!(matches!(answer, Response::Append(answer) if answer.is_success()));
+            sleep(MOMENT).await;
+            assert_eq!(follower.raft.metrics().borrow_watched().last_applied, Some(applied));
+        }
+    });
+}

@@ -123,11 +123,14 @@ impl Member {
     /// Handles entries or a heartbeat of a leader.
     async fn follow(
         &self,
-        rpc: AppendEntriesRequest<Types>,
+        mut rpc: AppendEntriesRequest<Types>,
     ) -> Result<AppendResponse, RaftError<Types>> {
         let leader = rpc.vote.leader_id;
         let has_entries = !rpc.entries.is_empty();
-        if let Some(committed) = rpc.leader_commit.filter(|id| id.leader_id.term == leader.term) {
+        // A new leader passes on the commit that it has heard of as a follower. After a recovery or a
+        // restore, its log can lack that entry, and the library would commit others up to the same index.
+        rpc.leader_commit = rpc.leader_commit.filter(|id| id.leader_id.term == leader.term);
+        if let Some(committed) = rpc.leader_commit {
             self.record_committed(committed);
         }
 
