@@ -371,6 +371,27 @@ async fn an_order_configuration_keeps_message_groups_on_a_broker_that_is_down() 
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_message_group_stays_on_a_broker_that_leaves_the_route_during_its_send() {
+    let mut cluster = ShapedCluster::start(Shape::TwoMasters, Entrance::Broker);
+    let is_on_b = |name: &&str| {
+        cluster.rmq(&format!("produce {TOPIC} m --message-group {name}")).contains("broker-b")
+    };
+    let name = NAMES.into_iter().find(is_on_b).unwrap();
+    let client = Part::Producer.connect(cluster.nodes[0].entrance).await.unwrap();
+    let send = async || {
+        let messages =
+            vec![message_with("m", |system| system.message_group = Some(name.to_owned()))];
+        let answer: SendMessageResponse =
+            client.ask("SendMessage", SendMessageRequest { messages }).await;
+        code(answer.status)
+    };
+
+    assert_eq!(send().await, Code::Ok);
+    cluster.kill(1);
+    assert_eq!(send().await, Code::ProxyTimeout);
+}
+
 /// Receives from `broker-a` as a push consumer does, whose messages stay invisible while it is online.
 async fn receive_once(
     client: &Client,

@@ -133,7 +133,11 @@ async fn send_ordered(
         let messages = indexes.iter().map(|index| messages[*index].clone()).collect();
         let request = &SendMessageRequest { messages };
         let target = other.as_deref().map_or(Target::OwnMaster, Target::Named);
-        let here = || store(&call, topic, &placement, &request.messages);
+        // The other broker can leave the route while the call waits for it.
+        let here = async || match &other {
+            Some(other) => Err(Placement::is_down(other)),
+            None => store(&call, topic, &placement, &request.messages).await,
+        };
         let response =
             forward::serve_unary(&call, RoutedCall { name: SEND, request, topic, target }, here)
                 .await?;

@@ -139,14 +139,17 @@ impl Placement {
         };
         match chosen {
             Some(other) if other == *local_name => Ok(None),
-            Some(other) if route.broker(&other).is_none() => {
-                let reason = format!(
-                    "{other} is down, and `{key}` stays there to keep its order. If {other} will not return, run `rmq broker forget {other}`"
-                );
-                Err(status(Code::ProxyTimeout, reason))
-            }
+            Some(other) if route.broker(&other).is_none() => Err(Self::is_down(&other)),
             other => Ok(other),
         }
+    }
+
+    /// The answer to messages whose broker has left the route.
+    pub fn is_down(broker: &str) -> Status {
+        let reason = format!(
+            "{broker} is down, and its message groups stay there to keep their order. If it will not return, run `rmq broker forget {broker}`"
+        );
+        status(Code::ProxyTimeout, reason)
     }
 
     /// The queue of a message group on this broker.
