@@ -132,7 +132,7 @@ async fn a_stopping_server_writes_out_its_answers() {
     let body = "x".repeat(4 * 1024 * 1024);
     peer.write(&echo(8, &body)).await;
     // The first bytes of the response are here, so the request was handled.
-    peer.stream.readable().await.unwrap();
+    peer.stream.peek(&mut [0]).await.unwrap();
     let (answer, ()) = tokio::join!(peer.next(), server.stop());
     assert_eq!(answer.expect("the whole answer").body().len(), body.len());
     assert!(peer.next().await.is_none());
