@@ -95,6 +95,11 @@ impl Net {
         self.stalled.extend(ids.into_iter().map(|id| (id, Instant::now() + time)));
     }
 
+    /// When the packets that are on their way will have arrived, unless they are late.
+    pub fn last_arrival(&self) -> Instant {
+        self.stalled.values().copied().fold(Instant::now() + self.latency, Instant::max)
+    }
+
     /// A voter that was restored can vote a second time in a term.
     pub fn forget_votes(&mut self) {
         self.votes.clear();

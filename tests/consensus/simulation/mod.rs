@@ -220,7 +220,7 @@ impl History {
                 group.net.lock().cut.extend((0..group.size).flat_map(|to| [(id, to), (to, id)]))
             }
             (11..16, _) => group.net.lock().cut.clear(),
-            (16, Some(leader)) => drop(leader.member.raft.trigger().transfer_leader(id).await),
+            (16, Some(leader)) => drop(leader.member.resign(id).await),
             (17..22 | 40..44, Some(leader)) => {
                 let leader = &group.nodes[&leader.log.member];
                 self.operator.act(leader, &mut group.random);
@@ -433,7 +433,7 @@ impl History {
             // A member that cannot serve is elected.
             0 => {
                 group.model.lock().undispatched = Some(next);
-                drop(leader.raft.trigger().transfer_leader(next).await);
+                drop(leader.resign(next).await);
             }
             1..4 if is_pair => group.stop(id, Some(Crash::Kill)).await,
             // The leader is lost for good while another member has an empty disk.

@@ -9,7 +9,7 @@ use rmq_consensus::doubt::Doubt;
 use rmq_consensus::local::LocalLog;
 use rmq_consensus::member::Member;
 use rmq_consensus::pair::WitnessAt;
-use tokio::time::sleep;
+use tokio::time::{sleep, sleep_until};
 
 use super::Fault::*;
 use super::{History, run_with};
@@ -129,6 +129,9 @@ impl History {
         }
         group.stop(1 - id, Some(Crash::Kill)).await;
         group.start_controllers();
+        // The last report of the dead copy can still be on its way to the witness.
+        let last_arrival = group.net.lock().last_arrival();
+        sleep_until(last_arrival).await;
         sleep(group.heartbeat * 2).await;
         let member = &group.nodes[&id].member;
         // The metrics lack a change of the voters whose entry still waits for the disk.
