@@ -447,7 +447,9 @@ impl Group {
             }
         }
         let states: Vec<_> = self.nodes.values().map(|node| node.member.progress()).collect();
-        Err(format!("waited in vain for {what}\n{states:?}"))
+        let tables = self.nodes.values().map(|node| &node.log.settings);
+        let tables = Vec::from_iter(tables.map(|tables| (tables.is_complete(), tables.all())));
+        Err(format!("waited in vain for {what}\n{states:?}\n{tables:?}"))
     }
 
     /// Sends a message to each new leader, until one is acknowledged.

@@ -104,8 +104,11 @@ impl MemberTables {
         Entry::has_all_settings(entry)
     }
 
-    /// Copies the offsets as a follower does every second.
+    /// Reports to the leader and copies its offsets, as a follower does every second.
     pub fn copy_offsets(&self, leader: &Self) {
+        if let Some((own, of_leader)) = self.tables().accounts.zip(leader.tables().accounts) {
+            of_leader.compare_with_follower(own.confirmed_version());
+        }
         let copying = self.offsets().copying().expect("slaves copy the offsets");
         let copy =
             (copying.decode)(&[leader.offsets().to_response_body().into()]).expect("a valid table");

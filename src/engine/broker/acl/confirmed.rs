@@ -163,6 +163,22 @@ impl Acl {
         self.editing.lock().offer.clone()
     }
 
+    /// The checksum of the confirmed files. Blocks.
+    pub(crate) fn confirmed_version(&self) -> u32 {
+        checksum(&self.editing.lock().saved.files)
+    }
+
+    /// On the leader: replicates the accounts again if a follower has confirmed another `version`. The follower
+    /// cannot tell an old copy of its table from an operator's edit of its files. Blocks.
+    pub(crate) fn compare_with_follower(&self, version: u32) {
+        if self.confirmed.is_some()
+            && version != self.confirmed_version()
+            && let Some(listener) = self.changed.get()
+        {
+            listener();
+        }
+    }
+
     /// On the leader: counts the offer of the member `from` as a vote, and applies the offer if it has enough
     /// votes. Blocks.
     pub(crate) fn consider(&self, from: Option<u64>, offer: &Offer) {

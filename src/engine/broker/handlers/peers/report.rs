@@ -29,6 +29,8 @@ pub struct Report {
     member: u64,
     wants_all_settings: bool,
     accounts: Option<Offer>,
+    /// The version of the confirmed accounts.
+    accounts_version: Option<u32>,
 }
 
 impl Body for Report {}
@@ -43,6 +45,7 @@ impl Report {
                 member: group.member.storage.member,
                 wants_all_settings: group.changes.asks_for_all(),
                 accounts: broker.acl.as_ref().and_then(|acl| acl.offer()),
+                accounts_version: broker.acl.as_ref().map(|acl| acl.confirmed_version()),
                 ..Self::default()
             };
         }
@@ -98,6 +101,11 @@ pub fn handle(
             // The follower would replace the moves and losses of entries that this member lacks.
             let remark = "this member does not lead its group";
             return Err(Response::refuse(ResponseCode::ServiceNotAvailable, remark));
+        }
+        if let Some((acl, version)) = broker.acl.as_ref().zip(report.accounts_version)
+            && is_member()
+        {
+            acl.compare_with_follower(version);
         }
         if !report.first_pulls.is_empty() && is_member() {
             record_first_pulls(broker, connection, &report.first_pulls);
