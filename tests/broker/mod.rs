@@ -42,6 +42,7 @@ mod messages;
 mod model;
 mod monitor;
 mod names;
+mod namespaces;
 mod passing_messages;
 mod policy_bounds;
 mod pops;

@@ -1,4 +1,4 @@
-//! Tests which slaves receive the log of a master. By default, every slave receives it. If
+//! Tests which slaves receive the log of a master. By default, every slave in a private network does. If
 //! `slaveAllowList` is set, it must contain the slave's address. With access control, a slave that
 //! is neither in this list nor in the global white list must sign with the account of an
 //! administrator.
@@ -64,6 +64,20 @@ async fn with_access_control_only_listed_slaves_need_no_signature() {
         let master = TestBroker::start(root.path(), &properties).await;
         master.store("T", 0, b"x", "");
         assert_eq!(is_admitted(&master).await, admits, "`{white_list}` `{list}`");
+        master.broker.stop().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_master_that_demands_certificates_gives_its_log_only_to_listed_slaves() {
+    let authority = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/remoting/certificates/ca.pem");
+    let tls =
+        format!("tls.server.need.client.auth=require\ntls.server.trustCertPath={authority}\n");
+    for (list, admits) in [("", false), ("slaveAllowList=127.0.0.1\n", true)] {
+        let root = tempfile::tempdir().unwrap();
+        let master = TestBroker::start(root.path(), &format!("{tls}{list}")).await;
+        master.store("T", 0, b"x", "");
+        assert_eq!(is_admitted(&master).await, admits, "{list}");
         master.broker.stop().await;
     }
 }

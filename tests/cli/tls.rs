@@ -112,7 +112,8 @@ fn each_setting_that_test_mode_overrides_is_reported() {
     let world = World::without_cluster();
     let file = world.path().join("broker.conf");
     let report = |line: &str| {
-        std::fs::write(&file, format!("brokerName=a\n{line}\n")).unwrap();
+        std::fs::write(&file, format!("brokerName=a\ntls.test.mode.enable=true\n{line}\n"))
+            .unwrap();
         text_and_code(&world, &["doctor", "config", file.to_str().unwrap(), "-o", "json"]).0
     };
     for (key, value) in [
@@ -127,4 +128,34 @@ fn each_setting_that_test_mode_overrides_is_reported() {
     }
     let text = report("tls.server.need.client.auth=none\ntls.client.authServer=false");
     assert!(!text.contains("test mode"), "{text}");
+}
+
+#[test]
+#[cfg(unix)]
+fn only_the_owner_of_a_secure_cluster_changes_its_name_server_or_reads_its_messages() {
+    use std::os::unix::fs::PermissionsExt;
+
+    let world = World::without_cluster();
+    world.ok("up --secure");
+    world.ok("produce Payroll salary --context default");
+    world.ok("kv put notes a b --context default");
+    let other_user = ["kv", "put", "notes", "a", "c", "--insecure", "-n", &world.namesrv()];
+    let output =
+        world.command(&other_user).env("RMQ_CONFIG_DIR", world.path().join("other")).output();
+    let output = output.unwrap();
+    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    assert!(output.status.code() == Some(6) && text.contains("client certificate"), "{text}");
+
+    let mut of_log = 0;
+    let mut paths = vec![world.path().to_owned()];
+    while let Some(path) = paths.pop() {
+        if path.iter().any(|part| part == "commitlog") {
+            assert_eq!(path.metadata().unwrap().permissions().mode() & 0o007, 0, "{path:?}");
+            of_log += 1;
+        }
+        paths.extend(
+            std::fs::read_dir(&path).into_iter().flatten().map(|entry| entry.unwrap().path()),
+        );
+    }
+    assert!(of_log >= 2);
 }

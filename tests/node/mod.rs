@@ -280,7 +280,10 @@ fn keys_of_name_servers_are_not_misspelt_keys_of_brokers() {
     let (_directory, path) = file("brokerName=b\nwriteAllowList=10.0.0.1\n");
     let problems = lint(std::slice::from_ref(&path)).unwrap();
     let places = Vec::from_iter(problems.iter().map(|problem| (problem.code, problem.line)));
-    assert_eq!(places, [("unknown-key", Some(2)), ("changed-default", None)]);
+    assert_eq!(
+        places,
+        [("unknown-key", Some(2)), ("changed-default", None), ("strangers-refused", None)]
+    );
     assert!(problems[0].found.contains("name servers"), "{}", problems[0].found);
     assert!(!Plan::of(&path).unwrap().changes_something());
 }

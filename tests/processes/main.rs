@@ -5,6 +5,8 @@
 //! are therefore modules of this binary.
 #![allow(clippy::print_stdout, reason = "a run prints its seed, what it did, and its findings")]
 
+#[cfg(target_os = "linux")]
+mod closed;
 mod cluster;
 mod cluster_shapes;
 mod copies;

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
+use base64::Engine;
 use hyper::Uri;
 use hyper::body::Incoming;
 use hyper::client::conn::http2;
@@ -11,6 +12,7 @@ use hyper::http::uri::PathAndQuery;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use rmq_protocol::grpc::calls::{SendMessageRequest, SendMessageResponse};
 use rmq_protocol::grpc::shared::{Code, Message, Resource, Status, SystemProperties};
+use rmq_protocol::request::signature::Credentials;
 use tokio::net::TcpStream;
 use tonic::body::Body;
 use tonic::client::{Grpc, GrpcService};
@@ -31,6 +33,19 @@ impl Client {
         let (sender, connection) = http2::handshake(TokioExecutor::new(), stream).await.unwrap();
         tokio::spawn(connection);
         Self { sender, id, headers: Vec::new() }
+    }
+
+    /// Signs all further calls with `account`.
+    pub fn sign_as(&mut self, account: &Credentials) {
+        const DATE: &str = "20260101T000000Z";
+        let signature = account.sign(std::iter::empty(), DATE.as_bytes());
+        let bytes = base64::engine::general_purpose::STANDARD.decode(signature).unwrap();
+        let hex: String = bytes.iter().map(|byte| format!("{byte:02X}")).collect();
+        let name = &account.access_key;
+        let header = format!(
+            "MQv2-HMAC-SHA1 Credential={name}, SignedHeaders=x-mq-date-time, Signature={hex}"
+        );
+        self.headers.extend([("x-mq-date-time", DATE), ("authorization", header.leak())]);
     }
 
     pub fn grpc(

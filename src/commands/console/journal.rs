@@ -3,7 +3,7 @@
 //! A record contains the whole command, which can include the body of a message. Only the owner can read
 //! the file, and a page shows only the records that its user may read.
 
-use std::fs::{self, OpenOptions};
+use std::fs;
 use std::io::{self, Write};
 use std::path::PathBuf;
 
@@ -79,7 +79,7 @@ impl ConsoleChange {
         }
 
         let line = versioned::to_value(&Record { change: self, name_servers })?.to_string() + "\n";
-        let mut file = OpenOptions::new().create(true).append(true).open(file)?;
+        let mut file = platform::private_file_options().create(true).append(true).open(file)?;
         platform::restrict_file(&file)?;
         file.write_all(line.as_bytes())
     }

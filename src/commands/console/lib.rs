@@ -40,7 +40,7 @@ use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 use tower::ServiceExt;
 
-use self::access::{Access, Passwords, has_account, password_file};
+use self::access::{Access, Passwords, has_account};
 use self::data::clusters::Clusters;
 use self::data::history::{PERIOD_S, Sample};
 use self::state::{ConsoleState, MAX_LIVE_PAGES};
@@ -51,11 +51,15 @@ use rmq_cli::parser::Table;
 use rmq_cli::stopping::Stopping;
 use rmq_node::host::allocator;
 use rmq_node::{CONSOLE_PORT, state_dir};
+use rmq_remoting::exporter;
+use rmq_remoting::gate::Gate;
 use rmq_remoting::http::{
     Arrival, HttpService, PendingResponse, boxed, is_grpc, misdirected_grpc, serve_port,
 };
-use rmq_util::addresses::Ends;
+use rmq_remoting::server::Server;
 use rmq_util::addresses::listening::{bindable, listen};
+use rmq_util::addresses::strangers::NamedAddresses;
+use rmq_util::addresses::{AddressList, Ends};
 use rmq_util::clock::TimestampMs;
 use rmq_util::monitor::Metrics;
 use rmq_util::tasks::{join_all, spawn_blocking};
@@ -82,12 +86,18 @@ pub struct ConsoleArgs {
     /// Offer no changes
     #[arg(long)]
     read_only: bool,
-    /// Replace the passwords, and print the new ones
+    /// Replace the passwords, print them, and exit
     #[arg(long)]
     new_passwords: bool,
-    /// Do not serve /metrics, /healthz and /readyz, which need no login
+    /// Do not serve /metrics on this port
     #[arg(long)]
     no_metrics: bool,
+    /// Serve /metrics on a port of its own, where private networks need no login
+    #[arg(long, value_name = "PORT", hide_short_help = true)]
+    metrics_port: Option<u16>,
+    /// Further networks that need no login on that port, separated by `;`
+    #[arg(long, value_name = "NETWORKS", requires = "metrics_port", hide_short_help = true, value_parser = AddressList::parse)]
+    metrics_networks: Option<AddressList>,
     /// Offer all contexts to admin and viewer; needs a login
     #[arg(long)]
     all_contexts: bool,
@@ -99,6 +109,9 @@ pub struct ConsoleArgs {
 impl ConsoleArgs {
     /// Serves the console until a signal stops it. Its pages show results of the commands in `table`.
     pub fn serve(&self, table: &'static Table, cli: &Cli) -> CommandResult {
+        if self.new_passwords {
+            return passwords().create_and_show(true);
+        }
         // Report wrong options now, not on each page.
         let config = cli.client_config()?;
 
@@ -115,10 +128,7 @@ impl ConsoleArgs {
 
         // In a public console, users on this machine must sign in too.
         let is_public = !self.bind.is_loopback() || self.all_contexts;
-        let needs_passwords = is_public
-            || config.credentials.is_some()
-            || !self.hosts.is_empty()
-            || self.new_passwords;
+        let needs_passwords = is_public || has_account(&global) || !self.hosts.is_empty();
 
         cli.serve(async {
             let mut stopping = Stopping::listen()?;
@@ -132,7 +142,7 @@ impl ConsoleArgs {
             let address = listener.local_addr().unwrap_or(address);
             cli.out.text(&format!("Console of {}: http://{address}", config.namesrv))?;
             if needs_passwords {
-                cli.out.text(&new_passwords(self.new_passwords)?)?;
+                passwords().create_and_show(false)?;
             }
 
             let console = new_state(table, &global, config.namesrv.to_string(), address.port());
@@ -144,31 +154,36 @@ impl ConsoleArgs {
                 proto: self.proto.clone(),
                 ..console
             };
+            let console = Arc::new(console);
+            let _metrics = self.open_metrics_port(&console)?;
             run(console, listener, stopping.asked()).await;
             Ok(())
         })
     }
+
+    fn open_metrics_port(&self, console: &Arc<ConsoleState>) -> CommandResult<Option<Server>> {
+        let Some(port) = self.metrics_port else { return Ok(None) };
+        let address = SocketAddr::new(bindable(self.bind), port);
+        let mut named = NamedAddresses::default();
+        named.add_lists([&self.metrics_networks]);
+        let server = exporter::listen(console, address, Gate::new(None, move || named.clone()));
+        server
+            .map(Some)
+            .map_err(|error| CommandError::io(format!("listening on {address}"), &error))
+    }
 }
 
-/// Creates the passwords of this user's consoles if there are none yet, or if `renew` is true. Returns the
-/// text that shows them to the user; it is empty if the old passwords stay.
-fn new_passwords(renew: bool) -> CommandResult<String> {
-    let Some([admin, viewer]) = Passwords::create(&password_file(&directory()), renew)? else {
-        return Ok(String::new());
-    };
-    Ok(format!(
-        "Sign in as admin with {admin}, or as viewer, who cannot change anything, with {viewer}\n\
-         These passwords are not shown again; `rmq console --new-passwords` replaces them."
-    ))
+fn passwords() -> Passwords {
+    Passwords::in_directory(&directory())
 }
 
-/// Creates the passwords for the console of a name server, if it has an account and they are missing.
-/// Returns the text that shows them to the user, or an empty text.
-pub fn passwords_beside() -> CommandResult<String> {
+/// Creates and shows the missing passwords for the console of a name server, if that has an account: from
+/// the environment, or as the console of a cluster that `is_secure`.
+pub fn create_passwords_beside(is_secure: bool) -> CommandResult {
     // With an address, no context applies, as in the console of a name server.
     let namesrv = Some(format!("{}:9876", Ipv4Addr::LOCALHOST));
     let global = GlobalArgs { namesrv, ..GlobalArgs::without_options() };
-    if has_account(&global) { new_passwords(false) } else { Ok(String::new()) }
+    if is_secure || has_account(&global) { passwords().create_and_show(false) } else { Ok(()) }
 }
 
 /// Directory with the files of the consoles of this user.
@@ -185,7 +200,7 @@ fn new_state(
     ConsoleState {
         table,
         clusters: Clusters::new(global.clone(), name_servers, directory()),
-        access: Access::new(global.clone(), port, password_file(&directory())),
+        access: Access::new(global.clone(), port, passwords()),
         cache: Arc::default(),
         meters: parking_lot::Mutex::default(),
         proto: None,
@@ -207,7 +222,7 @@ pub async fn serve_beside(
 ) {
     let port = listener.local_addr().map_or(0, |address| address.port());
     let name_servers = global.namesrv.clone().unwrap_or_default();
-    run(new_state(table, &global, name_servers, port), listener, stopped).await;
+    run(Arc::new(new_state(table, &global, name_servers, port)), listener, stopped).await;
 }
 
 /// The console on the port of a standalone server. Browsers on other machines always have to sign in.
@@ -218,13 +233,17 @@ pub struct SharedConsole {
 
 impl SharedConsole {
     /// The console of the cluster behind the name server in `global`, which is at `port` of this process.
+    /// `needs_account` says whether its broker has access control.
     pub fn new(
         table: &'static Table,
         global: GlobalArgs,
         port: u16,
-        cli: &Cli,
+        needs_account: bool,
     ) -> CommandResult<Self> {
-        cli.out.text(&new_passwords(false)?)?;
+        // The passwords of the console give its own rights, and without an account it would have none.
+        if !needs_account || has_account(&global) {
+            passwords().create_and_show(false)?;
+        }
         let console =
             Arc::new(new_state(table, &global, global.namesrv.clone().unwrap_or_default(), port));
         Ok(Self { pages: server::router(console.clone()), console })
@@ -287,8 +306,7 @@ impl HttpService for Pages {
 }
 
 /// Serves `console`, and records metrics for its charts.
-async fn run(console: ConsoleState, listener: TcpListener, stopped: impl Future<Output = ()>) {
-    let console = Arc::new(console);
+async fn run(console: Arc<ConsoleState>, listener: TcpListener, stopped: impl Future<Output = ()>) {
     let pages =
         Arc::new(Pages { router: server::router(console.clone()), console: console.clone() });
     tokio::select! {
@@ -304,7 +322,16 @@ fn save(console: &ConsoleState) {
 }
 
 async fn record(console: &ConsoleState) {
-    tokio::join!(sample(console), examine(console));
+    tokio::join!(sample(console), examine(console), check_sessions(console));
+}
+
+async fn check_sessions(console: &ConsoleState) {
+    const PAUSE: Duration = Duration::from_secs(10);
+
+    loop {
+        tokio::time::sleep(PAUSE).await;
+        console.access.check_sessions().await;
+    }
 }
 
 async fn examine(console: &ConsoleState) {

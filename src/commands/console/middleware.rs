@@ -21,7 +21,8 @@ use rmq_cli::contexts::Contexts;
 use rmq_cli::output::Format;
 use rmq_cli::output::html::encoded;
 use rmq_cli::output::language::Language;
-use rmq_util::monitor::Monitor;
+use rmq_remoting::http::login_required;
+use rmq_util::monitor::{Monitor, asks_for_metrics};
 use rmq_util::tasks::spawn_blocking;
 
 /// Headers of all responses. With them, browsers run no script and load no file from another origin, whatever
@@ -46,6 +47,13 @@ pub async fn enter(
     request: Request,
     next: Next,
 ) -> Response {
+    if console.is_monitored
+        && asks_for_metrics(&request)
+        && let Some(ConnectInfo(peer)) = request.extensions().get::<ConnectInfo<SocketAddr>>()
+        && let Err(reason) = console.access.check_metrics_reader(request.headers(), peer.ip()).await
+    {
+        return login_required(reason).map(Body::new);
+    }
     if let Some(page) = monitor.answer(&request).await {
         return page.map(Body::new);
     }

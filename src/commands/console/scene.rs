@@ -297,6 +297,9 @@ impl Scene<'_> {
 
     /// The recorded metrics, unless the brokers refuse their statistics to this user.
     pub fn history(&self) -> Option<&History> {
+        if !self.viewer.user.sees_history {
+            return None;
+        }
         let brokers = self.load(BROKERS);
         let is_refused =
             brokers.rows().iter().any(|row| row.error.as_ref().is_some_and(|error| error.refused));

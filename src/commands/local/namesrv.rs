@@ -74,17 +74,18 @@ impl Namesrv {
             let mut node = NamesrvNode::start(&options).await?;
             warn(cli, node.warnings());
             cli.out.text(&node.banner().join("\n"))?;
+            cli.out.note(&node.listening());
 
             let console = node.take_console().map(|listener| {
                 let global = console_options(&node);
                 move |stopped| rmq_console::serve_beside(table, global, listener, stopped)
             });
-            if console.is_some() {
-                match rmq_console::passwords_beside() {
-                    Ok(text) => cli.out.text(&text)?,
-                    // Accounts of the cluster can still sign in.
-                    Err(error) => cli.out.warn(&format!("the console has no passwords: {error}")),
-                }
+            if console.is_some()
+                && !rmq_cluster::launch::is_local_node()
+                && let Err(error) = rmq_console::create_passwords_beside(false)
+            {
+                // Accounts of the cluster can still sign in.
+                cli.out.warn(&format!("the console has no passwords: {error}"));
             }
             run_with_console(node.run(), console).await;
             Ok(())
@@ -112,8 +113,11 @@ pub async fn run_with_console<F: Future<Output = ()> + Send + 'static>(
 /// Global options for the commands of the web console, which connect to the name server `node`.
 fn console_options(node: &NamesrvNode) -> GlobalArgs {
     let address = run_dir::reachable(node.local_addr());
+    let (cert, cert_key) = node.client_certificate().unzip();
     GlobalArgs {
         namesrv: Some(address.to_string()),
+        cert,
+        cert_key,
         // The name server cannot know which certificates its brokers have.
         insecure: node.insists_on_tls(),
         ..GlobalArgs::without_options()

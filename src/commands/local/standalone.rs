@@ -80,12 +80,13 @@ impl Standalone {
         cli.serve(async {
             let address = prepared.address();
             let needs_tls = prepared.insists_on_tls();
+            cli.out.note(&format!("port {}, {}", address.port(), prepared.listening()));
 
             let console = if self.no_console {
                 None
             } else {
                 cli.out.text(&format!("Web console: http://{address}"))?;
-                Some(SharedConsole::new(table, global, self.port, cli)?)
+                Some(SharedConsole::new(table, global, self.port, prepared.has_accounts())?)
             };
 
             let node = prepared.start(console.as_ref().map(SharedConsole::service)).await?;

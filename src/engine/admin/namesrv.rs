@@ -26,7 +26,7 @@ use rmq_protocol::request::responses::ResponseCode;
 use rmq_util::properties;
 
 /// Namespace with the numbers of queues of ordered topics (`NamesrvUtil`).
-pub const ORDER_TOPIC_CONFIG: &str = "ORDER_TOPIC_CONFIG";
+pub const ORDER_TOPIC_CONFIG: &str = rmq_protocol::request::namesrv_access::ORDER_NAMESPACE;
 
 impl Admin {
     /// Stores `value` under `namespace` and `key` on every name server.

@@ -70,6 +70,7 @@ use crate::stats::paces::Paces;
 use rmq_consensus::member::Member;
 use rmq_protocol::message::record::OffsetMessageIds;
 use rmq_protocol::names::QueueId;
+use rmq_remoting::gate::Gate;
 use rmq_remoting::http::HttpService;
 use rmq_remoting::limits::memory::MemoryBudget;
 use rmq_remoting::tls::ServerTls;
@@ -128,6 +129,8 @@ pub struct Broker {
     /// The audit log of changes and refusals.
     audit: Arc<Audit>,
     tls: Arc<ServerTls>,
+    gate: Arc<Gate>,
+    held_groups: operations::namespaces::HeldGroups,
     /// Registration with the name servers.
     registration: Registration,
     /// Replication progress of the slaves.

@@ -22,6 +22,11 @@ use rmq_util::{platform, text_file};
 /// Environment variable with the path of a node's process file.
 const PROCESS_FILE_VARIABLE: &str = "RMQ_PROCESS_FILE";
 
+/// Whether this process is a node of a local cluster, so that all its output goes into a log file.
+pub fn is_local_node() -> bool {
+    std::env::var_os(PROCESS_FILE_VARIABLE).is_some()
+}
+
 /// A node that this command has just started.
 pub(super) struct Launched {
     child: Child,
@@ -91,7 +96,14 @@ impl Clusters {
             .map_err(|error| system_error("open", &node.log, error))?;
         let errors = log.try_clone().map_err(|error| system_error("open", &node.log, error))?;
 
-        let mut child = platform::detach(&mut Command::new(&binary))
+        let mut command = Command::new(&binary);
+        // The console of a secure cluster acts as its administrator. Only the owner can read the environment.
+        if let Some(account) = plan.account.as_ref().filter(|_| node.kind == NodeKind::Namesrv) {
+            command
+                .env("RMQ_ACCESS_KEY", &account.access_key)
+                .env("RMQ_SECRET_KEY", account.secret());
+        }
+        let mut child = platform::detach(&mut command)
             .arg(node.kind.name())
             .arg("-c")
             .arg(&node.config)

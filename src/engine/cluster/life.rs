@@ -100,7 +100,7 @@ impl Clusters {
         let started = absent.iter().map(|node| node.node.clone()).collect();
         let took_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
         let insists_on_tls = plan.insists_on_tls();
-        let shows_test_certificate = plan.tls.is_test_mode();
+        let shows_test_certificate = plan.tls.shows_test_certificate();
         let cluster = self.view(&spec)?;
         Ok(UpView { cluster, started, took_ms, insists_on_tls, shows_test_certificate })
     }

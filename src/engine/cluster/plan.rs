@@ -16,6 +16,7 @@ use super::spec::{DEFAULT_BASE_PORT, PORT_STEP, PlanError, Spec, Topology};
 use rmq_node::settings::{is_broker_key, is_namesrv_key};
 use rmq_node::{CONSOLE_PORT, NodeKind, NodeRecord, run_dir};
 use rmq_protocol::bodies::topic_config::PERM_WRITE;
+use rmq_protocol::request::signature::Credentials;
 use rmq_remoting::client::Client;
 use rmq_remoting::connection::Router;
 use rmq_remoting::tls::{ClientTls, Dialling, Mode, ServerTrust, TlsSettings};
@@ -102,6 +103,8 @@ pub struct Plan {
     pub nodes: Vec<PlannedNode>,
     /// TLS settings of all nodes.
     pub tls: TlsSettings,
+    /// The administrator of a secure cluster.
+    pub account: Option<Credentials>,
 }
 
 impl Plan {
@@ -142,7 +145,9 @@ impl Plan {
             // Only keys that do not belong to TLS fail here: `Spec::check` has validated all values.
             let _ = tls.set(key, value);
         }
-        Ok(Self { name, topology, dir, namesrv, nodes, tls })
+        let account =
+            spec.access().map(|access| Credentials::new(access.username, access.password));
+        Ok(Self { name, topology, dir, namesrv, nodes, tls, account })
     }
 
     /// Whether the nodes accept only TLS connections.

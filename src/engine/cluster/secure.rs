@@ -29,11 +29,22 @@ pub struct Access {
     /// PEM file of the authority.
     #[serde(skip)]
     pub authority: PathBuf,
+    /// The certificate with which the name servers accept changes, and its key.
+    #[serde(skip)]
+    pub certificate: PathBuf,
+    #[serde(skip)]
+    pub key: PathBuf,
 }
 
 impl Spec {
-    /// Adds the settings of a secure cluster. Fails if one of `requested` contradicts them.
-    pub(super) fn secure(&mut self, requested: &[(String, String)]) -> Result<(), PlanError> {
+    /// Adds the settings of a secure cluster. With the `requested` settings of `--secure`, they replace other
+    /// values, and none of `requested` may contradict them. Without, only missing settings are added.
+    pub(super) fn secure(
+        &mut self,
+        requested: Option<&[(String, String)]>,
+    ) -> Result<(), PlanError> {
+        let is_requested = requested.is_some();
+        let requested = requested.unwrap_or_default();
         let path = |name| self.tls_file(name).display().to_string();
         let settings = [
             ("tls.server.mode", "enforcing"),
@@ -42,6 +53,11 @@ impl Spec {
             ("tls.server.keyPath", &path(KEY)),
             ("tls.client.authServer", "true"),
             ("tls.client.trustCertPath", &path(AUTHORITY)),
+            // Brokers and the owner show the name servers the same certificate. Applications need none.
+            ("tls.client.certPath", &path(CERTIFICATE)),
+            ("tls.client.keyPath", &path(KEY)),
+            ("tls.server.trustCertPath", &path(AUTHORITY)),
+            ("writeNeedsCertificate", "true"),
             ("authenticationEnabled", "true"),
             ("authorizationEnabled", "true"),
         ];
@@ -52,7 +68,9 @@ impl Spec {
             if let Some((_, other)) = requested.iter().find(contradicts) {
                 return Err(invalid(key, &format!("{value} with --secure"), other));
             }
-            self.set(key, value);
+            if is_requested || self.setting(key).is_none() {
+                self.set(key, value);
+            }
         }
 
         if self.setting(FIRST_USER).is_none() {
@@ -71,7 +89,9 @@ impl Spec {
             return None;
         }
         let user: Access = serde_json::from_str(self.setting(FIRST_USER)?).ok()?;
-        Some(Access { authority: self.tls_file(AUTHORITY), ..user })
+        let [authority, certificate, key] =
+            [AUTHORITY, CERTIFICATE, KEY].map(|name| self.tls_file(name));
+        Some(Access { authority, certificate, key, ..user })
     }
 
     /// Creates the certificates of a secure cluster, unless they exist.

@@ -85,7 +85,9 @@ impl UpOptions {
         }
         spec.reshape(shape, known)?;
         if self.is_secure {
-            spec.secure(&self.settings)?;
+            spec.secure(Some(&self.settings))?;
+        } else if spec.access().is_some() {
+            spec.secure(None)?;
         }
         Ok(spec)
     }

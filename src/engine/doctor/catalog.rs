@@ -4,8 +4,8 @@
 //! provides. Thresholds are defined next to the checks.
 
 use super::checks::{
-    absences, backlogs, brokers, damage, drift, groups, losses, masters, members, name_servers,
-    policies, replication, stalls, topics,
+    absences, access, backlogs, brokers, damage, drift, groups, losses, masters, members,
+    name_servers, policies, replication, stalls, topics,
 };
 use super::facts::ClusterFacts;
 use super::rule::{ClusterRule, Hit};
@@ -146,6 +146,18 @@ pub static RULES: &[ClusterRule] = &[
         "The certificate of a server expires",
         "Clients that verify the certificate cannot connect after its end.",
         "Replace the files of tls.server.certPath and tls.server.keyPath; the server needs no restart"),
+    rule("strangers-refused", access::strangers,
+        "A server refuses clients from outside the private networks",
+        "The client has a public address, and no account or certificate that the server checks. It is one of your applications, brokers or tools, or somebody who scans the internet. The finding ends 10 minutes after the refusal.",
+        "If the client is yours, set up access control (docs/security.md), or restart the server with the line trustedNetworks=<ADDRESS>. Otherwise close the port with a firewall"),
+    rule("namespace-blocked", access::held_in_namespaces,
+        "A consumer group cannot move into its namespace",
+        "Its consumers name a namespace, and their topic now exists there. The broker refuses them, because nobody would read the messages that the group still has under its plain name.",
+        "Run a consumer of the group without the namespace until it has finished, or skip the messages with `rmq offset reset <GROUP> <TOPIC> --to last`"),
+    rule("files-open", access::open_files,
+        "Other users of a machine can read messages or passwords",
+        "Apache RocketMQ or rmq 0.1 has created the files, or somebody has changed their permissions.",
+        "On the machine of the broker, run: chmod -R o-rwx <PATH>"),
     rule("disk", brokers::disk,
         "A disk is nearly full",
         "The disk is too small for the messages of fileReservedTime, or other files fill it. The broker first deletes old files early, unless they have unread messages that it spares, and finally rejects messages with code 14.",

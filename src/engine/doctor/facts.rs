@@ -56,6 +56,8 @@ pub struct ClusterFacts {
     pub overdue: Vec<Overdue>,
     /// When the certificates of the name servers expire, by address.
     pub certificates: Vec<(String, TimestampMs)>,
+    /// The strangers that each name server has refused recently.
+    pub refused_strangers: Vec<(String, Vec<String>)>,
     /// Why some facts could not be collected from servers that respond.
     pub gaps: BTreeSet<String>,
 }

@@ -35,6 +35,7 @@ use rmq_protocol::headers::topics::TopicHeader;
 use rmq_protocol::message::record::body_crc;
 use rmq_protocol::names::{BrokerName, check_len};
 use rmq_protocol::request::ext::Header;
+use rmq_protocol::request::namespace::Namespace;
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_remoting::connection::Connection;
 use rmq_util::addresses::Ends;
@@ -234,7 +235,7 @@ pub(super) fn survey(server: &NameServer, _: &Arc<Connection>, _: &Frame) -> Res
     let shared_names = server.routes.read().shared_names();
     let (vanished, stopped) = server.absences.vanished_and_restarting(TimestampMs::now());
     let absent = server.absences.absent_masters(&server.routes.read(), None);
-    let certificate_expires = server.certificate.0.get().and_then(|tls| tls.expires());
+    let ports = server.ports.0.get();
     Response::with_body(
         NamesrvSurvey {
             vanished,
@@ -244,7 +245,8 @@ pub(super) fn survey(server: &NameServer, _: &Arc<Connection>, _: &Frame) -> Res
             retired: server.absences.retired(),
             shared_names,
             waiting: server.pairs.waiting(Instant::now()),
-            certificate_expires,
+            certificate_expires: ports.and_then(|ports| ports.tls.expires()),
+            refused_strangers: ports.map(|ports| ports.gate.refused()).unwrap_or_default(),
             has_forgotten: server.absences.has_forgotten,
         }
         .encode(),
@@ -350,7 +352,12 @@ pub fn route(
     connection: &Arc<Connection>,
     request: &Frame,
 ) -> Result<Response, Response> {
-    let header: GetRouteInfoHeader = request.header()?;
+    let mut header: GetRouteInfoHeader = request.header()?;
+    if let Some(full) = Namespace::of(request).map(|namespace| namespace.full(&header.topic))
+        && server.routes.read().route(&full).is_some()
+    {
+        header.topic = full.as_str().into();
+    }
     if server.waits_for_brokers() {
         // After an error, a client keeps its route. After TOPIC_NOT_EXIST, Apache's proxy drops it.
         let remark = "name server not ready: it waits for its brokers (needWaitForService)";

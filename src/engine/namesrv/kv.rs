@@ -28,7 +28,7 @@ use rmq_util::text_file;
 
 /// Namespace for ordered topics. The key is the topic, the value its number of queues on each
 /// broker, for example `brokerA:4;brokerB:4`.
-pub const ORDER_NAMESPACE: &str = "ORDER_TOPIC_CONFIG";
+pub use rmq_protocol::request::namesrv_access::ORDER_NAMESPACE;
 
 /// Maximum size of the file in bytes. A larger file only accepts changes that do not make it
 /// longer. Every broker receives the ordered topics in the response to its registration, so they must

@@ -48,12 +48,14 @@ use crate::config::keys::NamesrvConfig;
 use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::json::fastjson::Form;
 use rmq_protocol::bodies::route::TopicRouteData;
+use rmq_protocol::frame::{Frame, Response};
 use rmq_protocol::names::TopicName;
 use rmq_protocol::version::VERSION_5;
 use rmq_remoting::connection::{Connection, Router};
+use rmq_remoting::gate::Writers;
 use rmq_remoting::server::idle_limit;
 use rmq_remoting::server::{Admission, Ending, Server};
-use rmq_remoting::tls::{ServerTls, TlsError};
+use rmq_remoting::tls::TlsError;
 use rmq_util::addresses::Ends;
 use rmq_util::clock::TimestampMs;
 use rmq_util::config_keys::running::RunningConfig;
@@ -103,7 +105,8 @@ pub struct NameServer {
     /// One permit for each request that waits for an election.
     waiting_routes: Arc<Semaphore>,
     pairs: pairs::Pairs,
-    certificate: Certificate,
+    writers: Writers,
+    ports: Ports,
     config: RunningConfig<NamesrvConfig>,
 
     /// Number of registrations with long lists of topics.
@@ -114,15 +117,18 @@ pub struct NameServer {
     started: Instant,
 }
 
-/// The TLS configuration of the ports, set when they are opened.
+/// How the ports of a name server admit connections. Set when they are opened.
 #[derive(Default)]
-struct Certificate(OnceLock<Arc<ServerTls>>);
+struct Ports(OnceLock<Admission>);
 
-impl std::fmt::Debug for Certificate {
+impl std::fmt::Debug for Ports {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Certificate").finish_non_exhaustive()
+        f.debug_struct("Ports").finish_non_exhaustive()
     }
 }
+
+/// Checks a request with the accounts of a broker. The error is the refusal.
+pub type Accounts = Arc<dyn Fn(&Connection, &Frame) -> Result<(), Response> + Send + Sync>;
 
 /// A name server that listens.
 pub struct Running {
@@ -143,7 +149,8 @@ impl NameServer {
             elections: elections::Elections::default(),
             waiting_routes: Arc::new(Semaphore::new(MAX_WAITING_ROUTES)),
             pairs: pairs::Pairs::default(),
-            certificate: Certificate::default(),
+            writers: config.writers(),
+            ports: Ports::default(),
             kv: KvConfig::load(config.kv_config_path.clone())?,
             config: RunningConfig::new(config),
             long_registrations: AtomicU64::new(0),
@@ -153,9 +160,11 @@ impl NameServer {
         }))
     }
 
-    /// The router for the connections of this name server.
-    pub fn router(self: &Arc<Self>) -> Arc<dyn Router> {
-        Arc::new(NamesrvRouter { server: self.clone(), http: Arc::new(NamesrvHttp::new(self)) })
+    /// The router for the connections of this name server. With `accounts`, all requests but those for
+    /// routes need an account, unless they come from one of the configured writers.
+    pub fn router(self: &Arc<Self>, accounts: Option<Accounts>) -> Arc<dyn Router> {
+        let http = Arc::new(NamesrvHttp::new(self));
+        Arc::new(NamesrvRouter { server: self.clone(), accounts, http })
     }
 
     /// Removes silent brokers periodically, until the task is aborted.
@@ -167,14 +176,11 @@ impl NameServer {
     pub fn start(config: NamesrvConfig) -> Result<Running, StartError> {
         let addresses = config.addresses()?;
         let idle_limit = idle_limit(config.server_channel_max_idle_time_seconds);
-        let tls = ServerTls::open(config.tls.clone().with_file()?)?;
-        let balancers = config.trusted_balancers.clone().map(Arc::new);
+        let admission = Admission::new(idle_limit, config.open_tls()?, config.gate());
 
         let state = Self::new(config).map_err(StartError::KvConfig)?;
-        drop(state.certificate.0.set(tls.clone()));
-
-        let router = state.router();
-        let admission = Admission { idle_limit, tls, balancers, sends_away: None };
+        state.ports.0.get_or_init(|| admission.clone());
+        let router = state.router(None);
 
         let mut servers = Vec::new();
         for address in addresses {

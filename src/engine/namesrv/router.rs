@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use super::routes::ConnectionId;
-use super::{NameServer, config, handlers, kv};
+use super::{Accounts, NameServer, config, handlers, kv};
 use rmq_protocol::frame::{Frame, Response};
 use rmq_protocol::headers::route::GetRouteInfoHeader;
 use rmq_protocol::request::codes::{Execution, RequestCode, for_each_request};
+use rmq_protocol::request::namesrv_access::NamesrvAccess;
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_remoting::connection::{Connection, Router};
 use rmq_remoting::http::HttpService;
@@ -34,43 +35,15 @@ macro_rules! dispatch {
     };
 }
 
-/// Whether a request changes routes or settings, or extends the time for which a broker counts as
-/// alive.
-fn is_write(code: RequestCode) -> bool {
-    matches!(
-        code,
-        RequestCode::RegisterBroker
-            | RequestCode::RegisterTopicInNamesrv
-            | RequestCode::BrokerHeartbeat
-            | RequestCode::UnregisterBroker
-            | RequestCode::ForgetBroker
-            | RequestCode::NoteWaitingBroker
-            | RequestCode::QueryDataVersion
-            | RequestCode::WipeWritePermOfBroker
-            | RequestCode::AddWritePermOfBroker
-            | RequestCode::DeleteTopicInNamesrv
-            | RequestCode::PutKvConfig
-            | RequestCode::DeleteKvConfig
-            | RequestCode::UpdateNamesrvConfig
-    )
-}
-
-/// Checks `writeAllowList`, and runs the handler of `request`.
+/// Runs the handler of `request`.
 fn respond(server: &NameServer, connection: &Arc<Connection>, request: &Frame) -> Response {
-    let peer = connection.peer().ip().to_canonical();
-    let may_write =
-        || server.config.current().write_allow_list.as_ref().is_none_or(|list| list.contains(peer));
-    if is_write(request.request_code()) && !may_write() {
-        tracing::warn!(code = request.code, %peer, "request rejected: not in writeAllowList");
-        let remark = format!("{peer} is not in writeAllowList of this name server");
-        return Response::refuse(ResponseCode::NoPermission, remark);
-    }
     for_each_request!(dispatch server connection request)
 }
 
 /// Handles the requests that a name server receives.
 pub(super) struct NamesrvRouter {
     pub(super) server: Arc<NameServer>,
+    pub(super) accounts: Option<Accounts>,
     /// Serves the pages for monitoring.
     pub(super) http: Arc<dyn HttpService>,
 }
@@ -79,12 +52,19 @@ impl Router for NamesrvRouter {
     fn handle(&self, connection: &Arc<Connection>, frames: &mut Vec<Frame>) {
         let may_be_long = |_: &Frame| true;
         connection.hand_over(frames, may_be_long, |request| {
+            if let Err(refusal) = self.authorize(connection, &request) {
+                return connection.reply(&request, &refusal);
+            }
             match request.request_code().execution() {
                 Execution::Admin => self.handle_blocking(connection, request),
                 _ if self.wait_for_election(connection, &request).is_some() => {}
                 _ => connection.reply(&request, &respond(&self.server, connection, &request)),
             }
         });
+    }
+
+    fn is_public(&self, request: &Frame) -> bool {
+        request.request_code().namesrv_access() == Some(NamesrvAccess::Route)
     }
 
     fn http(&self) -> Option<Arc<dyn HttpService>> {
@@ -97,6 +77,21 @@ impl Router for NamesrvRouter {
 }
 
 impl NamesrvRouter {
+    fn authorize(&self, connection: &Connection, request: &Frame) -> Result<(), Response> {
+        let writers = &self.server.writers;
+        match (request.request_code().namesrv_access(), &self.accounts) {
+            (None | Some(NamesrvAccess::Route), _) => Ok(()),
+            _ if self.server.config.current().is_for_routes_only(connection.local().port()) => {
+                let remark = "this port of the name server serves only routes (routesOnlyPorts)";
+                Err(Response::refuse(ResponseCode::NoPermission, remark))
+            }
+            (Some(_), Some(_)) if writers.include(connection) => Ok(()),
+            (Some(_), Some(check_account)) => check_account(connection, request),
+            (Some(NamesrvAccess::Change), None) => writers.check(connection, "name server"),
+            (Some(NamesrvAccess::Read | NamesrvAccess::List), None) => Ok(()),
+        }
+    }
+
     /// Responds later to a request for a route whose failover group elects a master. Returns `None` if the
     /// caller must respond.
     fn wait_for_election(&self, connection: &Arc<Connection>, request: &Frame) -> Option<()> {

@@ -12,7 +12,6 @@ use rmq_consensus::controller::{self, Controller, ControllerSettings};
 use rmq_namesrv::config::controllers::Controllers;
 use rmq_namesrv::config::keys::NamesrvConfig;
 use rmq_namesrv::config::user_home;
-use rmq_remoting::tls::ServerTls;
 use rmq_util::addresses::listening::bindable;
 
 /// Returns the settings of the controller. `port` overrides the configuration. The error describes
@@ -31,7 +30,7 @@ pub(super) fn settings(
         listen: SocketAddr::new(bindable(bind), port.unwrap_or(own_port)),
         // The files of Apache's controller stay beside it.
         dir: store.join(format!("rmq-{own_id}")),
-        writers: config.write_allow_list.clone(),
+        writers: config.writers(),
         group,
         own_id,
         peers,
@@ -44,11 +43,10 @@ pub(super) async fn start(
     port: Option<u16>,
 ) -> Result<Controller, StartError> {
     let settings = settings(config, port).map_err(StartError::UnknownKeys)?;
-    let tls = config.tls.clone().with_file().and_then(ServerTls::open);
-    let tls = tls.map_err(|error| StartError::Role(error.into()))?;
+    let tls = config.open_tls().map_err(|error| StartError::Role(error.into()))?;
     let address = settings.listen;
     let path = settings.dir.clone();
-    Controller::start(settings, tls).await.map_err(|error| match error {
+    Controller::start(settings, tls, config.gate()).await.map_err(|error| match error {
         controller::StartError::Folder(source) => StartError::File { path, source },
         controller::StartError::Listen(source) => StartError::listen("controller", address, source),
     })

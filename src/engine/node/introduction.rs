@@ -1,11 +1,13 @@
 //! Creates the messages that a broker prints after its start: its addresses and where they come
 //! from, its ports, and its memory.
 
-use super::proxy::process::port_lines;
+use std::net::IpAddr;
+
 use super::settings::Warning;
 use super::settings::provenance::{Setting, Source};
 use rmq_broker::config;
 use rmq_broker::config::keys::BrokerConfig;
+use rmq_util::addresses::listening::bindable;
 use rmq_util::addresses::odd_address::OddAddress;
 use rmq_util::platform;
 
@@ -30,6 +32,9 @@ pub(super) fn lines(config: &BrokerConfig, settings: &[Setting]) -> Vec<String> 
         lines.push(line);
     }
     lines.extend(ports(config));
+    if let Ok(ip) = config.bind_address.parse() {
+        lines.push(format!("{}: bindAddress", listening(bindable(ip))));
+    }
     lines.push(memory());
     lines
 }
@@ -51,6 +56,15 @@ pub(super) fn warnings(config: &BrokerConfig) -> Vec<Warning> {
         Some(odd) => vec![Warning::Other(format!(
             "the address for clients is {ip}, {odd}; set brokerIP1 or --advertise to one that clients can reach"
         ))],
+    }
+}
+
+/// Says which clients can reach a server that listens on `ip`.
+pub fn listening(ip: IpAddr) -> String {
+    match ip {
+        _ if ip.is_unspecified() => format!("listening on all addresses of this machine ({ip})"),
+        _ if ip.is_loopback() => format!("listening on {ip}, for this machine only"),
+        _ => format!("listening on {ip}"),
     }
 }
 
@@ -76,9 +90,8 @@ fn addresses() -> String {
 /// Describes each port and the key from which it is derived (`remoting.md` 1.4).
 fn ports(config: &BrokerConfig) -> Vec<String> {
     let port = config.listen_port;
-    let bind = &config.bind_address;
     let mut lines = vec![
-        format!("port {port} for clients: listenPort, on {bind} (bindAddress)"),
+        format!("port {port} for clients: listenPort"),
         format!("port {} for clients with VIP channels: listenPort - 2", config.vip_port()),
     ];
     lines.extend(port_lines(config.grpc_server_port, config.remoting_listen_port));
@@ -91,6 +104,16 @@ fn ports(config: &BrokerConfig) -> Vec<String> {
         lines.push(format!("port {} for slaves: {key}", config.ha_listen_port));
     }
     lines
+}
+
+/// Describes the two ports of a proxy. Leaves out a port that is 0.
+pub(crate) fn port_lines(grpc: u16, remoting: u16) -> Vec<String> {
+    let ports = [
+        (grpc, "gRPC clients: grpcServerPort"),
+        (remoting, "clients of a proxy: remotingListenPort"),
+    ];
+    let open = ports.into_iter().filter(|(port, _)| *port != 0);
+    open.map(|(port, what)| format!("port {port} for {what}")).collect()
 }
 
 fn memory() -> String {

@@ -13,11 +13,11 @@ use super::host::signals::StopSignals;
 use super::run_dir::{self, Registration, StartedNode};
 use super::settings::java::Pairs;
 use super::settings::{self, Warning};
-use super::{NodeKind, StartError};
+use super::{NodeKind, StartError, introduction};
 use rmq_consensus::controller::Controller;
 use rmq_namesrv::config::keys::NamesrvConfig;
 use rmq_namesrv::{NameServer, Running};
-use rmq_remoting::tls::Mode;
+use rmq_remoting::tls::{Files, Mode};
 use rmq_store::release_free_memory;
 use rmq_util::config_keys::apache;
 use rmq_util::properties;
@@ -115,6 +115,7 @@ pub struct NamesrvNode {
     /// Where the web console listens, if there is one.
     console: Option<TcpListener>,
     insists_on_tls: bool,
+    client_files: Files,
     _record: Option<Registration>,
 }
 
@@ -124,7 +125,9 @@ impl NamesrvNode {
         let (config, warnings) = options.load()?;
         let signals = StopSignals::new().map_err(|error| StartError::Role(error.into()))?;
         let kv_path = config.kv_config_path.clone();
-        let insists_on_tls = config.tls.mode() == Mode::Enforcing;
+        let tls = config.tls.clone().with_file().map_err(|error| StartError::Role(error.into()))?;
+        let insists_on_tls = tls.mode() == Mode::Enforcing;
+        let client_files = if tls.is_test_mode() { Files::default() } else { tls.client_files() };
 
         // The console listens on the loopback address, and on another port if this one is taken.
         let console = match config.console_port {
@@ -170,6 +173,7 @@ impl NamesrvNode {
             warnings,
             console,
             insists_on_tls,
+            client_files,
             _record: record,
         })
     }
@@ -177,6 +181,18 @@ impl NamesrvNode {
     /// The address that the name server listens on.
     pub fn local_addr(&self) -> SocketAddr {
         self.running.local_addr()
+    }
+
+    /// Says on which addresses and port the name server listens, for stderr.
+    pub fn listening(&self) -> String {
+        let address = self.local_addr();
+        format!("port {}, {}", address.port(), introduction::listening(address.ip()))
+    }
+
+    /// The files of the certificate and of the key with which this server connects to others, if it needs TLS.
+    pub fn client_certificate(&self) -> Option<(PathBuf, PathBuf)> {
+        let Files { certificates, key, .. } = self.client_files.clone();
+        self.insists_on_tls.then_some((certificates?.path, key?.path))
     }
 
     /// Takes the listener of the web console, which the caller must serve. Returns `None` if there

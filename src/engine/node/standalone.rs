@@ -21,13 +21,13 @@ use super::proxy::{Proxy, process};
 use super::run_dir::{self, Registration, StartedNode};
 use super::settings::Warning;
 use super::settings::broker_options::LoadedConfig;
-use super::{BrokerOptions, NamesrvOptions, NodeKind, StartError};
+use super::{BrokerOptions, NamesrvOptions, NodeKind, StartError, introduction};
 use rmq_broker::Broker;
 use rmq_broker::config::keys::BrokerConfig;
 use rmq_broker::config::saved::SavedSettings;
 use rmq_broker::config::start_error::listen_address;
-use rmq_namesrv::NameServer;
 use rmq_namesrv::config::keys::NamesrvConfig;
+use rmq_namesrv::{Accounts, NameServer};
 use rmq_protocol::frame::Frame;
 use rmq_remoting::connection::{Connection, Router};
 use rmq_remoting::http::{HttpService, PendingResponse, is_grpc};
@@ -71,6 +71,8 @@ pub struct Prepared {
     file: Option<PathBuf>,
     warnings: Vec<Warning>,
     address: SocketAddr,
+    /// The address on which the server listens.
+    bound: SocketAddr,
 }
 
 impl StandaloneOptions {
@@ -81,6 +83,10 @@ impl StandaloneOptions {
             |key: &str| !is_for_broker(key) && NamesrvConfig::key_names().any(|known| known == key);
         let (for_namesrv, mut settings): (Vec<_>, Vec<_>) =
             self.settings.iter().cloned().partition(|(key, _)| only_namesrv(key));
+        let in_file = super::settings::gather(&[], self.config.as_deref(), &[])?;
+        let in_file = in_file.into_iter().filter(|given| only_namesrv(&given.key));
+        let for_namesrv =
+            in_file.map(|given| (given.key, given.value)).chain(for_namesrv).collect();
 
         let mut defaults = vec![("brokerName".to_owned(), BROKER.to_owned())];
         // The option overrides the file, and the file overrides the default.
@@ -100,12 +106,16 @@ impl StandaloneOptions {
             port: Some(self.port),
             bind: self.bind.clone(),
             advertise: None,
-            strict: self.strict,
+            strict: false,
         };
 
-        let LoadedConfig { config: mut broker, saved, warnings, .. } = broker.load()?;
-        let address = listen_address(&broker, broker.listen_port).map_err(explain)?;
-        let address = run_dir::reachable(address);
+        let LoadedConfig { config: mut broker, saved, mut warnings, .. } = broker.load()?;
+        warnings.retain(
+            |warning| !matches!(warning, Warning::UnknownKey { key, .. } if only_namesrv(key)),
+        );
+        super::settings::refuse_warnings(self.strict, &warnings)?;
+        let bound = listen_address(&broker, broker.listen_port).map_err(explain)?;
+        let address = run_dir::reachable(bound);
         broker.namesrv_addr = Some(address.to_string());
 
         let directory = broker.root().join(NAMESRV_DIR);
@@ -120,7 +130,7 @@ impl StandaloneOptions {
         let (mut namesrv, _) = namesrv.load()?;
         namesrv.config_store_path = changes;
         namesrv.kv_config_path = directory.join("kvConfig.json");
-        Ok(Prepared { broker, saved, namesrv, file: self.config.clone(), warnings, address })
+        Ok(Prepared { broker, saved, namesrv, file: self.config.clone(), warnings, address, bound })
     }
 
     /// The rules for the key `advertise`. By default, a client gets the address that it already uses,
@@ -153,6 +163,16 @@ impl Prepared {
     /// Where this machine can reach the server.
     pub fn address(&self) -> SocketAddr {
         self.address
+    }
+
+    /// Says on which addresses the server listens.
+    pub fn listening(&self) -> String {
+        introduction::listening(self.bound.ip())
+    }
+
+    /// Whether the broker has access control.
+    pub fn has_accounts(&self) -> bool {
+        self.broker.acl_enable || self.broker.checks_users()
     }
 
     /// Whether the server will accept only TLS connections.
@@ -197,11 +217,12 @@ impl Prepared {
             let name_server = NameServer::new(self.namesrv.clone())
                 .map_err(|source| StartError::File { path: kv_path, source })?;
 
-            let share = |broker: Arc<dyn Router>| -> Arc<dyn Router> {
-                let http = broker.http().map(|broker| -> Arc<dyn HttpService> {
+            let share = |broker: &Arc<Broker>, router: Arc<dyn Router>| -> Arc<dyn Router> {
+                let http = router.http().map(|broker| -> Arc<dyn HttpService> {
                     Arc::new(SharedHttp { broker, console: console.clone() })
                 });
-                Arc::new(SharedPort { name_server: name_server.router(), broker, http })
+                let name_server = name_server.router(accounts_of(broker));
+                Arc::new(SharedPort { name_server, broker: router, http })
             };
             let broker = Broker::start(
                 Arc::new(OsDisk),
@@ -221,6 +242,13 @@ impl Prepared {
             Ok((broker, Companions { expiry: name_server.expire(), proxy }))
         })
     }
+}
+
+/// Lets a name server check requests with the accounts of `broker`; `None` without access control.
+fn accounts_of(broker: &Arc<Broker>) -> Option<Accounts> {
+    broker.acl()?;
+    let broker = broker.clone();
+    Some(Arc::new(move |connection, request| broker.check_for_name_server(connection, request)))
 }
 
 /// The tasks and servers that run beside the broker, and stop with it.
@@ -297,6 +325,10 @@ impl Router for SharedPort {
         }
         // Frames can be left if the client does not read its responses.
         frames.append(&mut others);
+    }
+
+    fn is_public(&self, request: &Frame) -> bool {
+        self.name_server.is_public(request)
     }
 
     fn http(&self) -> Option<Arc<dyn HttpService>> {

@@ -239,6 +239,27 @@ impl Frame {
         self.bytes
     }
 
+    /// The bytes of the header that contain its fields.
+    pub(crate) fn encoded_fields(&self) -> &[u8] {
+        &self.bytes[self.fields.clone()]
+    }
+
+    /// Appends this frame with other `fields` and another `body`.
+    pub(crate) fn write_with(&self, fields: &FieldList, body: &[u8], out: &mut Vec<u8>) {
+        let Self { form, code, opaque, flag, language, .. } = *self;
+        let head = Head { form, code, opaque, flag, remark: self.remark.as_deref(), language };
+        head.write(out, Some(&|sink| fields.write(sink)), body.len());
+        out.extend_from_slice(body);
+    }
+
+    /// This request with other `fields` and another `body`.
+    pub fn with_content(&self, fields: &FieldList, body: &[u8]) -> Result<Self, FrameError> {
+        let mut bytes = Vec::new();
+        self.write_with(fields, body, &mut bytes);
+        let frame = Self::decode(Bytes::from(bytes).slice(LENGTH_LEN..))?;
+        Ok(Self { arrived: self.arrived, version: self.version, ..frame })
+    }
+
     /// Copies only what is needed for a response. For requests that get their response later.
     pub fn for_response(&self) -> Self {
         Self {

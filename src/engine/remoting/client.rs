@@ -23,11 +23,12 @@ use super::budget::RequestBudget;
 use super::connection::{CallError, Connection, NoRequests, Router};
 use super::dial::Dialer;
 use super::tls::ClientTls;
+use super::vouching;
 use rmq_protocol::frame::{Frame, Request};
 use rmq_protocol::frame::{Head, HeaderForm};
 use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::ext::{Header, Spelling};
-use rmq_protocol::request::signature::{ACCESS_KEY, BROWSER, Credentials, SIGNATURE};
+use rmq_protocol::request::signature::Credentials;
 use rmq_protocol::version::Language;
 use rmq_util::tasks::spawn;
 
@@ -279,13 +280,7 @@ impl Client {
             request.body = std::mem::take(slices).concat().into();
         }
 
-        request.fields.set(ACCESS_KEY, credentials.access_key.as_str());
-        if let Some(browser) = credentials.browser {
-            request.fields.set(BROWSER, browser.to_string());
-        }
-        let fields = request.fields.0.iter().map(|(name, value)| (&**name, value.as_str()));
-        let signature = credentials.sign(fields, &request.body);
-        request.fields.set(SIGNATURE, signature);
+        credentials.sign_request(&mut request);
         Cow::Owned(request)
     }
 
@@ -297,6 +292,15 @@ impl Client {
         request: &Request,
         timeout: Duration,
     ) -> Result<Frame, CallError> {
+        let is_for_browser = self.credentials.as_ref().is_some_and(|it| it.browser.is_some());
+        if is_for_browser && vouching::needs_right(request.code) {
+            let call = |address: String, request: Request| async move {
+                self.call_with_slices(&address, &request, Vec::new(), timeout).await
+            };
+            if let Some(refusal) = Box::pin(vouching::refusal(address, request, call)).await? {
+                return Ok(refusal);
+            }
+        }
         if let Some(budget) = self.budget.get() {
             Box::pin(budget.admit(address)).await;
         }

@@ -9,6 +9,7 @@ use http_body_util::Full;
 use hyper::body::Incoming;
 use hyper::{Request, Response, StatusCode};
 
+use super::gate::Gate;
 use super::http::{HttpService, PendingResponse, boxed};
 use super::server::{Admission, Ending, OnlyHttp, Server};
 use super::tls::ServerTls;
@@ -45,13 +46,12 @@ impl<S: Monitored> HttpService for Pages<S> {
 }
 
 /// Serves the pages for monitoring `server` at `address`, without TLS. Call it on a runtime.
-pub fn listen(server: &Arc<impl Monitored>, address: SocketAddr) -> io::Result<Server> {
+pub fn listen(
+    server: &Arc<impl Monitored>,
+    address: SocketAddr,
+    gate: Arc<Gate>,
+) -> io::Result<Server> {
     let router = OnlyHttp(Arc::new(Pages(Arc::new(Monitor::of_exporter(server)))));
-    let admission = Admission {
-        idle_limit: IDLE,
-        tls: ServerTls::disabled(),
-        balancers: None,
-        sends_away: None,
-    };
+    let admission = Admission::new(IDLE, ServerTls::disabled(), gate);
     Server::bind_ending(address, Arc::new(router), admission, Ending::Orderly)
 }

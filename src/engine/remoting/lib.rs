@@ -19,11 +19,13 @@ mod stalled;
 pub mod http;
 pub mod limits;
 
+pub mod gate;
 pub mod server;
 
 pub mod exporter;
 
 pub mod client;
+mod vouching;
 
 pub mod address_server;
 

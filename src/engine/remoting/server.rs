@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::io;
 use std::net::SocketAddr;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Once};
 use std::time::Duration;
 
@@ -16,13 +17,13 @@ use tokio::time::timeout;
 
 use super::connection::{CloseReason, Connection, NoRequests, Router};
 use super::forwarding::balancer::announced_client;
+use super::gate::{Gate, Strangers};
 use super::http::{self, ACCEPT_PAUSE, HttpService, HttpStream, Limits};
 use super::socket::set_resetting;
 use super::stalled::Waiting;
 use super::tls::{Accepted, Refusal, ServerTls};
 use super::unread::Unread;
 use rmq_protocol::frame::Frame;
-use rmq_util::addresses::AddressList;
 use rmq_util::addresses::listening::listen;
 use rmq_util::tasks::spawn;
 
@@ -49,10 +50,17 @@ pub struct Admission {
     /// A connection without traffic for this long is closed.
     pub idle_limit: Duration,
     pub tls: Arc<ServerTls>,
-    /// The load balancers that are trusted to name the address of a client.
-    pub balancers: Option<Arc<AddressList>>,
+    pub gate: Arc<Gate>,
+    pub strangers: Strangers,
     /// Once this is true, gRPC clients are asked to connect again, so that a balancer leads them elsewhere.
     pub sends_away: Option<watch::Sender<bool>>,
+}
+
+impl Admission {
+    /// An admission that refuses strangers.
+    pub fn new(idle_limit: Duration, tls: Arc<ServerTls>, gate: Arc<Gate>) -> Self {
+        Self { idle_limit, tls, gate, strangers: Strangers::Refused, sends_away: None }
+    }
 }
 
 /// The router of a port that serves only HTTP and gRPC.
@@ -102,12 +110,8 @@ impl Server {
         idle_limit: Duration,
         tls: Arc<ServerTls>,
     ) -> io::Result<Self> {
-        Self::bind_ending(
-            address,
-            router,
-            Admission { idle_limit, tls, balancers: None, sends_away: None },
-            Ending::Orderly,
-        )
+        let admission = Admission::new(idle_limit, tls, Gate::private());
+        Self::bind_ending(address, router, admission, Ending::Orderly)
     }
 
     /// Like [`Server::bind_with`], with the given `ending`. Call it on a runtime.
@@ -117,7 +121,7 @@ impl Server {
         admission: Admission,
         ending: Ending,
     ) -> io::Result<Self> {
-        let Admission { idle_limit, tls, balancers, sends_away } = admission;
+        let Admission { idle_limit, tls, gate, strangers, sends_away } = admission;
         let listener = listen(address, BACKLOG)?;
         let local = listener.local_addr()?;
 
@@ -130,7 +134,8 @@ impl Server {
             silent: Waiting::new(MAX_SILENT),
             http_limits: Limits::new(idle_limit).sending_away(sends_away),
             tls,
-            balancers,
+            gate,
+            strangers,
             open: open.clone(),
             unread: unread.clone(),
             stopped,
@@ -192,7 +197,8 @@ struct Acceptor {
     silent: Arc<Waiting>,
     http_limits: Limits,
     tls: Arc<ServerTls>,
-    balancers: Option<Arc<AddressList>>,
+    gate: Arc<Gate>,
+    strangers: Strangers,
     open: OpenConnections,
     unread: Arc<Unread>,
     stopped: watch::Receiver<bool>,
@@ -259,10 +265,9 @@ impl Acceptor {
         let limit = self.idle_limit;
         let header =
             timeout(limit, announced_client(&mut stream)).await.or(Err(Refusal::Silent(limit)))?;
-        let is_trusted = || self.balancers.as_ref().is_some_and(|list| list.contains(peer.ip()));
         match header {
         Ok(None) => {}
-        Ok(Some(client)) if is_trusted() => connection.announce(client),
+        Ok(Some(client)) if self.gate.trusts_balancer(peer.ip()) => connection.announce(client),
         Ok(Some(_)) => WARNED.call_once(|| {
             tracing::warn!(%peer, "the addresses that a load balancer names are ignored; add it to trustedBalancers");
         }),
@@ -274,13 +279,15 @@ impl Acceptor {
         }
         }
 
-        self.tls.accept(stream, limit).await
+        let accepted = self.tls.accept(stream, limit).await?;
+        connection.is_certified.store(self.tls.has_verified(&accepted), Ordering::Relaxed);
+        Ok(accepted)
     }
 
     /// Serves HTTP or frames on a connection until it ends. The first byte of the client decides.
     async fn serve(self, connection: Arc<Connection>, accepted: Accepted) {
         let driven = connection.clone();
-        let router = self.router;
+        let router = self.gate.router_for(&connection, &self.strangers, self.router).await;
         let limit = self.idle_limit;
 
         // While the connection runs, a killed process resets it. Afterwards, only `Connection::reset` does.

@@ -26,8 +26,8 @@ pub enum Admission {
     Free,
     /// The signature of an account, which the function must accept.
     Signed(Verify),
-    /// The slave's address is not allowed.
-    Refused,
+    /// The slave is refused, for this reason.
+    Refused(String),
 }
 
 /// Checks a signature. The error is the reason, for the log.
@@ -49,9 +49,9 @@ pub enum NotAdmitted {
     /// The connection broke.
     #[error(transparent)]
     Io(#[from] io::Error),
-    /// The address of the slave is not in `slaveAllowList`.
-    #[error("the address of the slave is not in slaveAllowList")]
-    Address,
+    /// The address of the slave is not allowed.
+    #[error("{0}")]
+    Address(String),
     /// The slave is an Apache broker, or has no account.
     #[error(
         "the slave does not sign. With aclEnable=true, a slave needs aclEnable=true too and an \
@@ -68,7 +68,7 @@ pub enum NotAdmitted {
 pub(super) async fn admit(stream: &mut TcpStream, admission: Admission) -> Result<(), NotAdmitted> {
     let verify = match admission {
         Admission::Free => return Ok(()),
-        Admission::Refused => return Err(NotAdmitted::Address),
+        Admission::Refused(reason) => return Err(NotAdmitted::Address(reason)),
         Admission::Signed(verify) => verify,
     };
     if PhysicalOffset(stream.read_i64().await?) != wire::CAN_SIGN {

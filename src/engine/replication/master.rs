@@ -5,7 +5,7 @@
 //! slave sends its position when it connects.
 
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,6 +24,7 @@ use crate::wire::TransferHead;
 use crate::{admission, wire};
 use rmq_protocol::names::PhysicalOffset;
 use rmq_store::Store;
+use rmq_util::addresses::Ends;
 use rmq_util::addresses::listening::listen;
 use rmq_util::clock::TimestampMs;
 use rmq_util::tasks::{boxed, spawn_blocking};
@@ -59,7 +60,7 @@ pub struct Master {
 struct MasterState {
     store: Arc<Store>,
     settings: Box<dyn Fn() -> MasterSettings + Send + Sync>,
-    admission: Box<dyn Fn(IpAddr) -> Admission + Send + Sync>,
+    admission: Box<dyn Fn(Ends) -> Admission + Send + Sync>,
     acknowledged: Arc<Acknowledged>,
     /// Notified when the log has grown.
     grown: Arc<Notify>,
@@ -94,7 +95,7 @@ impl Master {
         store: Arc<Store>,
         acknowledged: Arc<Acknowledged>,
         settings: impl Fn() -> MasterSettings + Send + Sync + 'static,
-        admission: impl Fn(IpAddr) -> Admission + Send + Sync + 'static,
+        admission: impl Fn(Ends) -> Admission + Send + Sync + 'static,
     ) -> io::Result<Self> {
         let listener = listen(address, BACKLOG)?;
         let local = listener.local_addr()?;
@@ -157,7 +158,8 @@ async fn replicate(
 ) -> Result<!, DisconnectReason> {
     stream.set_nodelay(true)?;
     let housekeeping = (shared.settings)().housekeeping;
-    let admitted = admission::admit(&mut stream, (shared.admission)(peer.ip().to_canonical()));
+    let ends = Ends { peer, local: stream.local_addr()? };
+    let admitted = admission::admit(&mut stream, (shared.admission)(ends));
     timeout(housekeeping, admitted).await.map_err(|_| DisconnectReason::Silent(housekeeping))??;
 
     let (reading, writing) = stream.into_split();

@@ -7,7 +7,7 @@
 //! A process that replaces `X` locks `X.tmp`, so that two processes never write to the same
 //! temporary file. If a process was killed, the next process reuses its temporary file.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
@@ -34,7 +34,7 @@ pub fn damaged_path(path: &Path) -> PathBuf {
 /// Appends to a log. A file of `max_len` bytes gets the suffix `.1`, and older ones the next number, up to 4.
 pub fn append_rotating(path: &Path, lines: &[u8], max_len: u64) -> io::Result<()> {
     const OLD_FILES: u32 = 4;
-    let open = || File::options().create(true).read(true).append(true).open(path);
+    let open = || platform::closed_file_options().create(true).read(true).append(true).open(path);
     let mut file = open()?;
 
     // Another process can have replaced the file before the lock was free.
@@ -50,6 +50,14 @@ pub fn append_rotating(path: &Path, lines: &[u8], max_len: u64) -> io::Result<()
         file = open()?;
     }
     file.write_all(lines)
+}
+
+/// Writes `content`, which has messages or secrets, to `path`. Other users of the machine cannot read a new
+/// file. An existing one keeps its permissions.
+pub fn write_closed(path: &Path, content: impl AsRef<[u8]>) -> io::Result<()> {
+    let mut file =
+        platform::closed_file_options().write(true).create(true).truncate(true).open(path)?;
+    file.write_all(content.as_ref())
 }
 
 /// Replaces the text of `path` and keeps its permissions. Creates the directory if it is missing.

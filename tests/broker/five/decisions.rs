@@ -4,7 +4,6 @@
 //! To run them on another broker, set `RMQ_TEST_ACL_PEER=BROKER:PORT,GRPC:PORT`. It must belong to
 //! `DefaultCluster`, and have the super user `root` with the password `root-secret`.
 
-use base64::Engine;
 use rmq_protocol::frame::Request;
 use rmq_protocol::grpc::calls::{
     AckMessageEntry, AckMessageRequest, EndTransactionRequest, QueryAssignmentRequest,
@@ -171,7 +170,9 @@ impl Subject {
             return Self { broker: broker.to_owned(), grpc: grpc.to_owned(), own: None };
         }
         let root = tempfile::tempdir().unwrap();
-        let broker = TestBroker::start(root.path(), ON).await;
+        // The table has the decisions of Apache 5.5.0. Another test has those that rmq adds by default.
+        let broker =
+            TestBroker::start(root.path(), &format!("{ON}strictAuthorization=false")).await;
         Self {
             broker: broker.address.clone(),
             grpc: broker.address.clone(),
@@ -229,18 +230,11 @@ async fn each_request_and_call_needs_its_right() {
 
 /// A gRPC client of a user, with its name and password.
 pub async fn grpc_client(address: &str, user: Option<(&str, &str)>) -> Client {
-    const DATE: &str = "20260101T000000Z";
     let id = format!("client-{}", user.map_or("", |(name, _)| name)).leak();
     let mut client = Client::over(TcpStream::connect(address).await.unwrap(), Some(id)).await;
     client.headers.push(("x-mq-language", "JAVA"));
     if let Some((name, password)) = user {
-        let signature = Credentials::new(name, password).sign(std::iter::empty(), DATE.as_bytes());
-        let bytes = base64::engine::general_purpose::STANDARD.decode(signature).unwrap();
-        let hex: String = bytes.iter().map(|byte| format!("{byte:02X}")).collect();
-        let header = format!(
-            "MQv2-HMAC-SHA1 Credential={name}, SignedHeaders=x-mq-date-time, Signature={hex}"
-        );
-        client.headers.extend([("x-mq-date-time", DATE), ("authorization", header.leak())]);
+        client.sign_as(&Credentials::new(name, password));
     }
     client
 }
@@ -330,9 +324,9 @@ async fn strangers_and_disabled_users_are_refused_with_code_16() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn with_strict_authorization_lists_need_a_right() {
+async fn by_default_lists_need_a_right() {
     let root = tempfile::tempdir().unwrap();
-    let broker = TestBroker::start(root.path(), &format!("{ON}strictAuthorization=true")).await;
+    let broker = TestBroker::start(root.path(), ON).await;
     for (entries, expected) in [
         ("+Topic:T=All +Group:G=All", &[46, 400][..]),
         ("+Topic:*=List", &[21, 305]),

@@ -43,7 +43,8 @@ impl Cluster {
         let dir = tempfile::tempdir().unwrap();
         let mut settings: Vec<_> =
             of_first.lines().filter_map(|line| line.split_once('=')).collect();
-        settings.push(("remotingListenPort", &port));
+        // The second broker may have no account.
+        settings.extend([("remotingListenPort", &*port), ("writeAllowList", "127.0.0.1")]);
         let first = ThrowawayBroker::with_settings(&settings).await.unwrap();
         let second = TestBroker::start(dir.path(), &Self::second(&first, of_second)).await;
         for address in [first.address().to_string(), second.address.clone()] {

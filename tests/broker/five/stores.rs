@@ -175,7 +175,7 @@ async fn a_setting_for_a_missing_feature_is_refused() {
     let problems = lint(&[root.path().join("broker.conf")]).unwrap();
     assert_eq!(
         Vec::from_iter(problems.iter().map(|problem| problem.code)),
-        ["missing-feature", "changed-default"]
+        ["missing-feature", "changed-default", "strangers-refused"]
     );
     // The broker would save the setting, and not start again.
     let broker = TestBroker::start(root.path(), "").await;

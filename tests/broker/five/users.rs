@@ -4,6 +4,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
+use rmq_protocol::frame::Request;
 use rmq_protocol::grpc::shared::Code;
 use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
@@ -333,4 +334,21 @@ async fn a_slave_copies_the_log_and_the_users() {
     slave.broker.stop().await;
     master.broker.stop().await;
     namesrv.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn half_of_the_switches_give_no_false_protection() {
+    let without = |switch: &str| ON.replace(&format!("{switch}=true\n"), "");
+    let dir = tempfile::tempdir().unwrap();
+    let broker = TestBroker::start(dir.path(), &without("authenticationEnabled")).await;
+    let guessing = TestClient::signing(&broker.address, Some(Credentials::new("root", "guessed")));
+    let refused = guessing.call(Request::of(RequestCode::GetBrokerConfig)).await;
+    assert_eq!(refused.response_code(), ResponseCode::NoPermission);
+
+    let broker = broker.restart(dir.path(), &without("authorizationEnabled")).await;
+    let rule = r#"{"subject":"User:root","policies":[{"entries":[{"resource":"Topic:T","actions":["All"],"decision":"Deny"}]}]}"#;
+    let refused =
+        root(&broker.address).call(Request::of(RequestCode::CreateAcl).with_body(rule)).await;
+    assert!(refused.remark.unwrap().contains("set authorizationEnabled=true"));
+    broker.broker.stop().await;
 }

@@ -38,14 +38,14 @@ fn an_entry_that_ends_a_restriction_gets_a_warning_and_a_question() {
 }
 
 #[test]
-fn an_entry_that_survives_delete_acl_gets_a_warning_and_can_be_revoked() {
+fn delete_acl_fails_if_the_right_would_stay_and_says_how_to_revoke_it() {
     let world = World::with_users();
     world.ok("acl set shop --secret shop-secret");
     let entry = json!({"resource": "Topic:Pay", "actions": ["Pub"], "fallback": true});
     let file = json!({"users": {"shop": {"rules": [entry]}}});
     assert_ends(&run_with_input(&world, "apply -f -", file.to_string().as_bytes()), 0, "");
     let delete = format!("mqadmin deleteAcl -b {} -s User:shop -r Topic:Pay", world.broker());
-    assert!(stderr_of(&world, &delete).contains("`rmq acl set shop --revoke Topic:Pay`"));
+    assert_ends(&world.run(&delete), 1, "`rmq acl set shop --revoke Topic:Pay`");
 
     world.ok("acl set shop --revoke Topic:Pay");
     assert!(!world.ok("acl show shop").contains("Topic:Pay"));

@@ -122,7 +122,9 @@ fn a_broker_tells_its_address_ports_and_memory() {
     let printed = started_and_stopped(&world, &[&line[..], &["-c", &file]].concat());
     for part in [
         format!("address for clients: 10.20.30.40:{port} (brokerIP1 in {file}:2)"),
-        format!("port {port} for clients: listenPort, on 127.0.0.1 (bindAddress)"),
+        format!("port {port} for clients: listenPort"),
+        "listening on 127.0.0.1, for this machine only: bindAddress".to_owned(),
+        format!("address for slaves: 127.0.0.1:{}", port + 1),
         format!("port {} for clients with VIP channels: listenPort - 2", port - 2),
         format!("port {} for slaves: listenPort + 1", port + 1),
         "brokerIP2 is not set".to_owned(),

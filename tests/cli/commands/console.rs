@@ -189,8 +189,8 @@ fn an_account_of_the_cluster_can_sign_in_and_has_its_own_rights() {
     let world = World::with_accounts().unsigned();
     let console = Console::open(&world, &[]);
     let origin = format!("http://{}", console.address);
-    // Nobody in particular may not list the accounts.
-    assert!(!console.html("/access?panel=0").contains("snap-reader"));
+    let (head, _) = console.get("/", &console.address, "text/html");
+    assert!(head.contains("location: /sign-in?"), "the first visit needs a login: {head}");
     for wrong in ["name=snap-admin&secret=wrong-secret", "name=nobody&secret=snap-admin-secret"] {
         let (head, page) = console.post("/sign-in", &origin, wrong);
         assert!(head.starts_with("HTTP/1.1 403 ") && !head.contains("rmq-"), "{head}{page}");

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use crate::support::node_process::NodeProcess;
 use crate::support::ports::free_port;
-use crate::support::waiting::{PATIENCE, until_ok};
+use crate::support::waiting::{PATIENCE, until, until_ok};
 use crate::world::World;
 
 const ADMIN: &str = "name=snap-admin&secret=snap-admin-secret";
@@ -138,8 +138,8 @@ fn users_see_only_the_changes_and_figures_that_they_may_read() {
         let expected = [[true, true], [false, true], [false, false]];
         assert_eq!([&admin, &reader, &anonymous].map(seen), expected, "{path}");
     }
-    let has_chart = |browser: &Browser| !browser.ask("GET", "/?panel=1", "").contains("\"error\"");
-    assert_eq!([&reader, &anonymous].map(has_chart), [true, false]);
+    assert!(!reader.ask("GET", "/?panel=1", "").contains("\"error\""));
+    assert_eq!(anonymous.status("/?panel=1"), "401");
     // Pages keep results for a while, but not for other users.
     let sees = |browser: &Browser, path: &str, text: &str| {
         let browser = Browser { accept: "text/html", ..browser.clone() };
@@ -212,4 +212,39 @@ fn stalled_connections_are_closed_but_a_live_page_is_not() {
     stalled.read_to_end(&mut Vec::new()).unwrap();
     // The first results come after 5 seconds.
     assert!(live.any(|line| line.unwrap().starts_with("data:")));
+}
+
+#[test]
+fn the_console_of_a_secure_cluster_gives_nobody_more_than_their_account() {
+    let world = World::without_cluster();
+    let port = format!("consolePort={}", free_port());
+    let up = world.command(&["up", "--secure", "--set", &port]).output().unwrap();
+    let printed = String::from_utf8_lossy(&up.stderr);
+    let as_owner = |line: &str| world.ok(&format!("{line} --context default"));
+    as_owner("topic create Orders");
+    as_owner("acl set shop --secret shop-secret --allow Topic:Orders=Pub,Sub,Get");
+    let anonymous = browser(&printed);
+    for page in ["/", "/metrics"] {
+        assert_eq!(anonymous.status(page), "401", "{page}");
+    }
+
+    let after =
+        |words: &str| printed.split_once(words).unwrap().1.split([',', '\n']).next().unwrap();
+    let logs = world.ok("logs");
+    assert!(!logs.contains(after("admin with ")), "{logs}");
+    let viewer = anonymous.sign_in(&format!("name=viewer&secret={}", after("anything, with ")));
+    assert!(viewer.ask("GET", "/topics?panel=0", "").contains("Orders"));
+
+    // The name server would obey the certificate of the console.
+    let shop = anonymous.sign_in("name=shop&secret=shop-secret");
+    let stop_sends = "change=1";
+    let refused = shop.ask("POST", "/brokers/broker-a", stop_sends);
+    assert!(refused.contains("has no permission"), "{refused}");
+    as_owner("produce Orders hello");
+    assert!(shop.ask("GET", "/?panel=1", "").contains("may not read the statistics"));
+
+    as_owner("acl delete shop --yes");
+    until("the login of the deleted account ends", || shop.status("/explain") == "401");
+    world.ok("console --new-passwords");
+    assert_eq!(viewer.status("/explain"), "401");
 }

@@ -91,3 +91,33 @@ async fn a_server_lets_in_whom_it_is_told_to() {
         assert_eq!(old, intruder, "{auth} {checks}");
     }
 }
+
+#[tokio::test]
+async fn a_file_that_is_named_takes_effect_without_further_settings() {
+    let own = [("tls.server.keyPath", "@server.key"), ("tls.server.certPath", "@server.pem")];
+    let authority = ("tls.server.trustCertPath", "@ca.pem");
+    let require = ("tls.server.need.client.auth", "require");
+    echo(&trusting_file("ca.pem"), &serve(settings(&own)).await, "its own").await.unwrap();
+
+    // Whether these get in: a plain client, and with TLS one without a certificate, with a trusted one, and
+    // with an untrusted one.
+    for (lines, expected) in [
+        (&[authority, require, own[0], own[1]][..], [false, false, true, false]),
+        (&[authority, require], [false, false, true, false]),
+        (&[authority, ("tls.server.authClient", "true")], [true, false, true, false]),
+        (&[authority], [true, true, true, false]),
+        (&[authority, require, ("tls.test.mode.enable", "true")], [true; 4]),
+    ] {
+        let server = serve(settings(lines)).await;
+        let mut got_in = Vec::new();
+        for client in [super::plain(), believing(), with_own("client"), with_own("intruder")] {
+            got_in.push(echo(&client, &server, "").await.is_ok());
+        }
+        assert_eq!(got_in, expected, "{lines:?}");
+    }
+    assert!(rmq_remoting::tls::ServerTls::open(settings(&[require])).is_err());
+
+    let unknown = serve(TlsSettings::default()).await;
+    let verifying = calling(ClientTls::open(&settings(&[("tls.client.trustCertPath", "@ca.pem")])));
+    refused(echo(&verifying, &unknown, "").await, "UnknownIssuer");
+}

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::sync::Once;
 
 use self::options::{JvmOptions, Property};
-use self::properties::{ADOPTED, TIME_ZONE, is_true, properties};
+use self::properties::{ADOPTED, TIME_ZONE, is_true, properties, skips_verification};
 pub use self::properties::{adopt, property, rocketmq_home};
 use crate::common_args::GlobalArgs;
 use crate::error::{CommandError, CommandResult};
@@ -34,19 +34,16 @@ pub fn apply_to_tool(global: &mut GlobalArgs) -> CommandResult {
         return Ok(());
     }
 
-    // By default, Java's clients do not verify the certificates of servers.
     // Both `ca` and `insecure` switch TLS on.
-    if is_true("tls.client.authServer") {
+    if skips_verification() {
+        global.insecure = true;
+    } else {
         let missing = "tls.client.authServer=true needs tls.client.trustCertPath";
         let path = property("tls.client.trustCertPath").ok_or(CommandError::usage(missing))?;
         global.ca = Some(path.into());
-    } else {
-        global.insecure = true;
     }
 
-    let is_test_mode =
-        property("tls.test.mode.enable").is_none() || is_true("tls.test.mode.enable");
-    if !is_test_mode && global.cert.is_none() {
+    if !is_true("tls.test.mode.enable") && global.cert.is_none() {
         global.cert = property("tls.client.certPath").map(PathBuf::from);
         global.cert_key = property("tls.client.keyPath").map(PathBuf::from);
     }

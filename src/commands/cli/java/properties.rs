@@ -38,9 +38,14 @@ pub fn rocketmq_home() -> Option<PathBuf> {
     property("rocketmq.home.dir").map(PathBuf::from).or_else(|| variable().map(PathBuf::from))
 }
 
-/// Whether the system properties ask for TLS without verifying the servers, as Java does by default.
+/// Whether the system properties ask for TLS without verifying the servers. Unlike in Java, an authority
+/// alone asks for verification.
 pub(crate) fn skips_verification() -> bool {
-    is_true("tls.enable") && !is_true("tls.client.authServer")
+    let verifies = match property("tls.client.authServer") {
+        Some(_) => is_true("tls.client.authServer"),
+        None => property("tls.client.trustCertPath").is_some(),
+    };
+    is_true("tls.enable") && !verifies
 }
 
 pub(super) fn is_true(name: &str) -> bool {

@@ -547,6 +547,12 @@ fn write_err(text: &str) {
     let _ = err.write_all(text.as_bytes()).and_then(|()| err.write_all(b"\n"));
 }
 
+/// Writes `text` to standard error. Unlike other output, no log file gets a copy, and `--quiet` does not hide it.
+pub fn show_secret(text: &str) -> CommandResult {
+    let shown = io::stderr().write_all(text.as_bytes());
+    shown.map_err(|error| CommandError::io("writing to standard error", &error))
+}
+
 /// Returns standard output, for a command whose only result is binary data.
 pub fn data_stream() -> Box<dyn Write + Send> {
     Box::new(io::stdout())

@@ -1,31 +1,35 @@
 //! Decides who may use the console, and with which rights.
 //!
-//! A request needs no login if it comes from this machine, not through a proxy, and the console has no
-//! account of its own: the sender could reach the cluster directly with the same rights. All other users sign
-//! in with a password of the console, or with an account of the cluster. With an account, the brokers decide
-//! what the user may do. Sessions are kept in memory only.
+//! A request needs no login if it comes from this machine, not through a proxy, and neither the console nor
+//! the cluster has accounts: the sender could reach the cluster directly with the same rights. All other users
+//! sign in with a password of the console, or with an account of the cluster. With an account, the brokers
+//! decide what the user may do. Sessions are kept in memory only, and end with their password or account.
 
 mod attempts;
+mod passwords;
 
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv4Addr};
-use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use axum::http::HeaderMap;
 use axum::http::header::{COOKIE, FORWARDED};
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use serde::{Deserialize, Serialize};
-use sha2::{Digest, Sha256};
 use tokio::sync::{Semaphore, watch};
-use tokio::time::{Instant, sleep_until, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 use self::attempts::{Attempts, PAUSE};
+use self::passwords::new_password;
+use rmq_admin::Admin;
 use rmq_cli::common_args::GlobalArgs;
-use rmq_cli::error::{CommandError, CommandResult};
 use rmq_cli::invocation::Cli;
+use rmq_client::error::ClientError;
+use rmq_remoting::http::basic_login;
+use rmq_util::addresses::strangers::is_private;
 use rmq_util::tasks::spawn_blocking;
-use rmq_util::text::versioned;
+
+pub use self::passwords::{ADMIN, Passwords};
 
 /// A login ends after this time without a request.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(12 * 3600);
@@ -35,15 +39,15 @@ const MAX_SESSIONS: usize = 1000;
 const MAX_SESSIONS_PER_NAME: usize = 100;
 /// Maximum number of logins that the brokers check at the same time.
 const MAX_CHECKS: usize = 16;
-/// The user names that belong to the two passwords of the console.
-pub const ADMIN: &str = "admin";
-const VIEWER: &str = "viewer";
+/// Time for which the decision of the brokers about an account is reused.
+const DECISION_LIFETIME: Duration = Duration::from_secs(2);
 /// Error text of a failed login.
 const WRONG_LOGIN: &str = "name or password are wrong";
+/// Error text of a login with a password of the console, which would give no rights.
+const NO_OWN_ACCOUNT: &str =
+    "the brokers do not accept the console itself; sign in with an account of the cluster";
 /// Header with the address for which a proxy sends a request, besides the standard one.
 const FORWARDED_FOR: &str = "x-forwarded-for";
-/// Characters of new passwords, without those that look alike.
-const LETTERS: &[u8] = b"abcdefghijkmnpqrstuvwxyz23456789";
 
 /// A user whose requests the console accepts.
 #[derive(Clone)]
@@ -55,6 +59,8 @@ pub struct User {
     pub may_change: bool,
     /// Whether `name` is an account of the cluster. Other users have the rights of the console itself.
     pub is_account: bool,
+    /// Whether the user may see what the console has recorded about all topics and groups.
+    pub sees_history: bool,
     /// For an account: the address of the current request, to which the brokers apply their rules.
     pub browser: Option<IpAddr>,
     /// Time of the last request of the login. The channel is closed when the login ends.
@@ -64,7 +70,15 @@ pub struct User {
 impl User {
     /// A user who has not signed in.
     pub fn anonymous(global: GlobalArgs, may_change: bool) -> Self {
-        Self { name: None, global, may_change, is_account: false, browser: None, session: None }
+        Self {
+            name: None,
+            global,
+            may_change,
+            is_account: false,
+            sees_history: true,
+            browser: None,
+            session: None,
+        }
     }
 
     /// Completes when the user signs out or the session expires. Never completes for a user without a session.
@@ -90,70 +104,23 @@ impl User {
         let global = self.global.clone();
         spawn_blocking(move || !has_account(&global)).await.unwrap_or(false)
     }
-
-    /// Whether the brokers reject all requests of the user. False if they cannot be reached.
-    pub async fn is_refused_by_brokers(&self) -> bool {
-        is_accepted(self.global.clone()).await == Ok(false)
-    }
 }
 
-/// Whether commands with the options `global` sign their requests. True if that cannot be found out.
+/// Whether commands with the options `global` sign their requests, or show a certificate. True if that cannot
+/// be found out.
 pub fn has_account(global: &GlobalArgs) -> bool {
-    !Cli::new(global.clone()).client_config().is_ok_and(|config| config.credentials.is_none())
-}
-
-/// The SHA-256 digests of the console's passwords. The passwords are random and long, so a slow hash
-/// function is not needed.
-#[derive(Serialize, Deserialize)]
-pub struct Passwords {
-    admin: String,
-    viewer: String,
-}
-
-impl Passwords {
-    fn load(path: &Path) -> std::io::Result<Option<Self>> {
-        versioned::load(path)
-    }
-
-    /// Creates passwords if there is no file at `path` or if `renew` is true. Returns the new passwords of
-    /// `admin` and `viewer` in plain text, or `None` if the old passwords stay.
-    pub fn create(path: &Path, renew: bool) -> CommandResult<Option<[String; 2]>> {
-        let failed =
-            |action, error| CommandError::io(format!("{action} {}", path.display()), &error);
-        if !renew && Self::load(path).map_err(|error| failed("reading", error))?.is_some() {
-            return Ok(None);
-        }
-
-        let created = [new_password(), new_password()];
-        let [admin, viewer] = created.each_ref().map(|password| digest(password));
-        versioned::save(path, &Self { admin, viewer }).map_err(|error| failed("writing", error))?;
-        Ok(Some(created))
-    }
-
-    /// Whether `secret` is the password of `name`.
-    fn has(&self, name: &str, secret: &str) -> bool {
-        let stored = match name {
-            ADMIN => &self.admin,
-            VIEWER => &self.viewer,
-            _ => return false,
-        };
-        *stored == digest(secret.trim())
-    }
-}
-
-/// A random password of 120 bits.
-fn new_password() -> String {
-    let letter = || char::from(LETTERS[rand::random_range(0..LETTERS.len())]);
-    let groups: Vec<String> = (0..4).map(|_| (0..6).map(|_| letter()).collect()).collect();
-    groups.join("-")
-}
-
-fn digest(text: &str) -> String {
-    hex::encode(Sha256::digest(text))
+    global.cert.is_some()
+        || !Cli::new(global.clone())
+            .client_config()
+            .is_ok_and(|config| config.credentials.is_none())
 }
 
 struct Session {
     user: User,
+    /// The password of the console with which the user has signed in; `None` for an account.
+    password: Option<String>,
+    /// When the brokers have last decided about the account.
+    decided: Instant,
     last_used: watch::Sender<Instant>,
 }
 
@@ -165,8 +132,9 @@ impl Session {
 
 /// The access rules and the sessions of one console.
 pub struct Access {
-    /// The file with the passwords. It is read at each login, and may be missing.
-    passwords: PathBuf,
+    passwords: Passwords,
+    /// When the brokers were last asked whether they accept the console itself, and whether they refused it.
+    own_refusal: tokio::sync::Mutex<Option<(Instant, bool)>>,
     /// Whether requests from this machine always need a login too.
     is_strict: bool,
     /// The rights and options of `admin` and of cluster accounts. Other users are derived from this value.
@@ -179,10 +147,11 @@ pub struct Access {
 }
 
 impl Access {
-    /// Rules for the console on `port`, with the passwords in the file `passwords`.
-    pub fn new(global: GlobalArgs, port: u16, passwords: PathBuf) -> Self {
+    /// Rules for the console on `port`.
+    pub fn new(global: GlobalArgs, port: u16, passwords: Passwords) -> Self {
         Self {
             passwords,
+            own_refusal: Default::default(),
             is_strict: false,
             user: User::anonymous(global, true),
             cookie: format!("rmq-{port}"),
@@ -203,26 +172,78 @@ impl Access {
     /// necessary.
     pub async fn user(&self, headers: &HeaderMap, peer: Option<IpAddr>) -> Option<User> {
         if let Some(token) = cookie(headers, &self.cookie)
+            && let Some(user) = self.check_session(token).await
             && let Some(session) = self.sessions.lock().get(token)
-            && session.unused_for() < SESSION_TIMEOUT
         {
             session.last_used.send_replace(Instant::now());
             // If the browser's address is unknown, the brokers get 0.0.0.0 instead of the console's address.
-            let browser = if session.user.is_account {
-                Some(browser(headers, peer).unwrap_or(Ipv4Addr::UNSPECIFIED.into()))
-            } else {
-                None
-            };
-            return Some(User { browser, ..session.user.clone() });
+            let browser = browser(headers, peer).unwrap_or(Ipv4Addr::UNSPECIFIED.into());
+            return Some(User { browser: user.is_account.then_some(browser), ..user });
         }
 
         // A proxy on this machine forwards requests from other machines, so those do not count as local.
         let is_forwarded = headers.contains_key(FORWARDED) || headers.contains_key(FORWARDED_FOR);
         let is_local = peer.is_some_and(|peer| peer.to_canonical().is_loopback()) && !is_forwarded;
-        if is_local && !self.is_strict && self.user.is_admitted().await {
-            return Some(self.user.clone());
+        let is_open = is_local && !self.is_strict && self.user.is_admitted().await;
+        (is_open && !self.is_console_refused().await).then(|| self.user.clone())
+    }
+
+    /// Whether the brokers reject the requests of the console itself. False if they cannot be reached.
+    async fn is_console_refused(&self) -> bool {
+        let mut known = self.own_refusal.lock().await;
+        if let Some((_, is_refused)) = known.filter(|(at, _)| at.elapsed() < DECISION_LIFETIME) {
+            return is_refused;
         }
-        None
+        // Pages about a cluster that hangs must not wait for it twice.
+        let asking = timeout(DECISION_LIFETIME / 4, is_accepted(self.user.global.clone()));
+        let is_refused = match asking.await {
+            Ok(Ok(is_accepted)) => !is_accepted,
+            _ => known.is_some_and(|(_, was_refused)| was_refused),
+        };
+        *known = Some((Instant::now(), is_refused));
+        is_refused
+    }
+
+    /// Returns the user of the session `token`. Ends the session if it has expired, if its password was
+    /// replaced, or if the brokers no longer accept its account.
+    async fn check_session(&self, token: &str) -> Option<User> {
+        let (mut user, password, is_due) = {
+            let mut sessions = self.sessions.lock();
+            let session = sessions.get_mut(token).filter(|it| it.unused_for() < SESSION_TIMEOUT)?;
+            let is_due = session.decided.elapsed() >= DECISION_LIFETIME;
+            if is_due {
+                session.decided = Instant::now();
+            }
+            (session.user.clone(), session.password.clone(), is_due)
+        };
+
+        let is_valid = match password {
+            Some(password) => self.passwords.accept(user.name.as_deref()?, &password).await,
+            // While no broker responds, the account gets nothing from them either.
+            None if is_due => match rights_of(user.global.clone()).await {
+                Ok(Rights::Refused) => false,
+                rights => {
+                    user.sees_history = rights == Ok(Rights::All);
+                    true
+                }
+            },
+            None => true,
+        };
+
+        let mut sessions = self.sessions.lock();
+        if !is_valid {
+            sessions.remove(token);
+        }
+        sessions.get_mut(token)?.user.sees_history = user.sees_history;
+        Some(user)
+    }
+
+    /// Checks all sessions, so that the open pages of those that end get no more updates.
+    pub async fn check_sessions(&self) {
+        let tokens = Vec::from_iter(self.sessions.lock().keys().cloned());
+        for token in tokens {
+            self.check_session(&token).await;
+        }
     }
 
     /// Checks a login from the address `peer`, and returns the cookie for it.
@@ -235,11 +256,46 @@ impl Access {
         name: &str,
         secret: &str,
     ) -> Result<String, String> {
+        let user = self.authenticate(peer, name, secret).await?;
+        let password = (!user.is_account).then(|| secret.to_owned());
+        self.start_session(user, password)
+    }
+
+    /// Checks that the sender of a request for `/metrics` may see all topics and groups. A login is needed
+    /// if the console has an account, or if the sender is a stranger.
+    pub async fn check_metrics_reader(
+        &self,
+        headers: &HeaderMap,
+        peer: IpAddr,
+    ) -> Result<(), String> {
+        let is_near = browser(headers, Some(peer)).is_some_and(is_private);
+        if is_near && self.user.is_admitted().await {
+            return Ok(());
+        }
+        let missing =
+            "send the name viewer and its password, or start the console with --metrics-port";
+        let (name, secret) = basic_login(headers).ok_or(missing)?;
+        if self.authenticate(Some(peer), &name, &secret).await?.sees_history {
+            Ok(())
+        } else {
+            Err(format!("{name} may not read the statistics of the cluster"))
+        }
+    }
+
+    /// Returns the user who has this name and secret.
+    async fn authenticate(
+        &self,
+        peer: Option<IpAddr>,
+        name: &str,
+        secret: &str,
+    ) -> Result<User, String> {
         let named = User { name: Some(name.to_owned()), ..self.user.clone() };
         // Passwords are too long to be guessed. A correct password never waits, so nobody can lock out `admin`.
-        if self.has_password(name, secret).await {
-            return self
-                .start_session(User { may_change: named.may_change && name == ADMIN, ..named });
+        if self.passwords.accept(name, secret).await {
+            if self.is_console_refused().await {
+                return Err(NO_OWN_ACCOUNT.to_owned());
+            }
+            return Ok(User { may_change: named.may_change && name == ADMIN, ..named });
         }
 
         // Otherwise the name must be an account of the cluster. These attempts are rate-limited.
@@ -253,25 +309,21 @@ impl Access {
         let permit = self.checks.acquire().await;
         let checked = verify_account(&global).await;
         drop(permit);
-        if let Err(reason) = checked {
-            // A failed attempt gets its response only after the pause, which slows down guessing.
-            sleep_until(start + PAUSE).await;
-            return Err(reason);
+        match checked {
+            Ok(rights) => {
+                self.attempts.release(peer, name, start);
+                Ok(User { global, is_account: true, sees_history: rights == Rights::All, ..named })
+            }
+            Err(reason) => {
+                // A failed attempt gets its response only after the pause, which slows down guessing.
+                sleep_until(start + PAUSE).await;
+                Err(reason)
+            }
         }
-
-        self.attempts.release(peer, name, start);
-        self.start_session(User { global, is_account: true, ..named })
-    }
-
-    async fn has_password(&self, name: &str, secret: &str) -> bool {
-        let path = self.passwords.clone();
-        let Ok(loaded) = spawn_blocking(move || Passwords::load(&path)).await else { return false };
-        let loaded = loaded.inspect_err(|error| tracing::error!(%error, "reading the passwords"));
-        matches!(loaded, Ok(Some(passwords)) if passwords.has(name, secret))
     }
 
     /// Starts a session for `user`, and returns its cookie.
-    fn start_session(&self, user: User) -> Result<String, String> {
+    fn start_session(&self, user: User, password: Option<String>) -> Result<String, String> {
         let mut sessions = self.sessions.lock();
         sessions.retain(|_, session| session.unused_for() < SESSION_TIMEOUT);
 
@@ -289,7 +341,8 @@ impl Access {
         let token = new_password();
         let (last_used, session) = watch::channel(Instant::now());
         let user = User { session: Some(session), ..user };
-        sessions.insert(token.clone(), Session { user, last_used });
+        sessions
+            .insert(token.clone(), Session { user, password, decided: Instant::now(), last_used });
         Ok(format!("{}={token}; Path=/; HttpOnly; SameSite=Lax", self.cookie))
     }
 
@@ -325,36 +378,67 @@ pub fn cookie<'h>(headers: &'h HeaderMap, name: &str) -> Option<&'h str> {
     pairs.find(|(found, _)| *found == name).map(|(_, value)| value)
 }
 
-/// Whether the brokers accept requests with the options `global`.
-async fn is_accepted(global: GlobalArgs) -> Result<bool, String> {
+/// What the brokers allow an account.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Rights {
+    Refused,
+    /// It cannot read the statistics of all topics and groups.
+    Limited,
+    All,
+}
+
+/// Runs `ask` with a client that has the options `global`.
+async fn ask_brokers<T>(
+    global: GlobalArgs,
+    ask: impl for<'a> FnOnce(&'a Admin) -> BoxFuture<'a, Result<T, ClientError>>,
+) -> Result<T, String> {
     let cli = Cli::new(global);
     let admin = cli.client_config().map(|config| cli.side_admin(config));
     let admin = admin.map_err(|error| error.to_string())?;
-    let accepted = admin.is_account_accepted().await;
+    let result = ask(&admin).await;
     admin.shutdown().await;
-    accepted.map_err(|error| error.to_string())
+    result.map_err(|error| error.to_string())
+}
+
+/// Whether the brokers accept requests with the options `global`.
+async fn is_accepted(global: GlobalArgs) -> Result<bool, String> {
+    ask_brokers(global, |admin| Box::pin(admin.is_account_accepted())).await
+}
+
+async fn rights_of(global: GlobalArgs) -> Result<Rights, String> {
+    ask_brokers(global, |admin| {
+        Box::pin(async {
+            if !admin.is_account_accepted().await? {
+                return Ok(Rights::Refused);
+            }
+            Ok(if admin.may_read_statistics().await? { Rights::All } else { Rights::Limited })
+        })
+    })
+    .await
 }
 
 /// Checks that the brokers accept the account in `global`, and that they reject it with a wrong secret.
-async fn verify_account(global: &GlobalArgs) -> Result<(), String> {
+async fn verify_account(global: &GlobalArgs) -> Result<Rights, String> {
     if is_accepted(GlobalArgs { secret_key: Some(new_password()), ..global.clone() }).await? {
         // The cluster has no access control, or requires no signatures from this machine.
         return Err(WRONG_LOGIN.to_owned());
     }
-    if is_accepted(global.clone()).await? { Ok(()) } else { Err(WRONG_LOGIN.to_owned()) }
-}
-
-/// The file with the passwords in the directory of the consoles.
-pub fn password_file(directory: &Path) -> PathBuf {
-    directory.join("passwords.json")
+    match rights_of(global.clone()).await? {
+        Rights::Refused => Err(WRONG_LOGIN.to_owned()),
+        rights => Ok(rights),
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::{
         ADMIN, Access, COOKIE, GlobalArgs, HeaderMap, Instant, Passwords, SESSION_TIMEOUT,
-        password_file,
     };
+
+    /// Options with a name server that refuses connections.
+    fn without_cluster() -> GlobalArgs {
+        GlobalArgs { namesrv: Some("127.0.0.1:1".to_owned()), ..GlobalArgs::without_options() }
+    }
 
     fn with_cookie(cookie: &str) -> HeaderMap {
         HeaderMap::from_iter([(COOKIE, format!("x=1; {cookie}").parse().unwrap())])
@@ -363,12 +447,13 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn passwords_are_shown_once_and_open_the_console() {
         let directory = tempfile::tempdir().unwrap();
-        let file = password_file(directory.path());
-        let [admin, viewer] = Passwords::create(&file, false).unwrap().unwrap();
-        let created = Passwords::create(&file, false).unwrap();
-        assert!(created.is_none() && !std::fs::read_to_string(&file).unwrap().contains(&admin));
+        let file = Passwords::in_directory(directory.path());
+        let [admin, viewer] = file.create(false).unwrap().unwrap();
+        let created = file.create(false).unwrap();
+        let saved = std::fs::read_to_string(directory.path().join("passwords.json")).unwrap();
+        assert!(created.is_none() && !saved.contains(&admin));
 
-        let access = Access::new(GlobalArgs::without_options(), 1, file);
+        let access = Access::new(without_cluster(), 1, file.clone());
         let here = Some([127, 0, 0, 1].into());
         let elsewhere = Some([10, 0, 0, 1].into());
         assert!(access.user(&HeaderMap::new(), elsewhere).await.is_none());
@@ -384,11 +469,29 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
+    async fn new_passwords_end_the_logins_and_their_open_pages() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = Passwords::in_directory(directory.path());
+        let [admin, _] = file.create(false).unwrap().unwrap();
+        let access = Access::new(without_cluster(), 1, file.clone());
+        let asking = with_cookie(&access.sign_in(None, ADMIN, &admin).await.unwrap());
+        let watching = with_cookie(&access.sign_in(None, ADMIN, &admin).await.unwrap());
+        let signed_out = access.user(&watching, None).await.unwrap().signed_out();
+
+        file.create(true).unwrap();
+        let replaced = Instant::now();
+        assert!(access.user(&asking, None).await.is_none());
+        access.check_sessions().await;
+        signed_out.await;
+        assert!(replaced.elapsed() < SESSION_TIMEOUT / 2);
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn a_login_expires_after_its_last_request() {
         let directory = tempfile::tempdir().unwrap();
-        let file = password_file(directory.path());
-        let [admin, _] = Passwords::create(&file, false).unwrap().unwrap();
-        let access = Access::new(GlobalArgs::without_options(), 1, file);
+        let file = Passwords::in_directory(directory.path());
+        let [admin, _] = file.create(false).unwrap().unwrap();
+        let access = Access::new(without_cluster(), 1, file.clone());
         let headers = with_cookie(&access.sign_in(None, ADMIN, &admin).await.unwrap());
         let signed_out = access.user(&headers, None).await.unwrap().signed_out();
         tokio::time::advance(SESSION_TIMEOUT / 2).await;

@@ -110,10 +110,8 @@ impl ConsoleState {
             let user = viewer.user.clone();
             let format = viewer.format;
             return Some(spawn(async move {
-                // Brokers show their statistics to every account, but the history may have been recorded
-                // with an account while this user has none.
-                if user.is_refused_by_brokers().await {
-                    let reason = "the brokers refuse this user; sign in with an account";
+                if !user.sees_history {
+                    let reason = "this account may not read the statistics of the cluster";
                     return Outcome::failed(CommandError::usage(reason));
                 }
                 // The command of a chart is no real command: it lists lines of the history, joined

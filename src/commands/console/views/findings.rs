@@ -88,7 +88,8 @@ fn subject(finding: &Finding) -> (&'static str, &str) {
             Some(("group", name)) => ("/groups", name),
             _ => ("", place),
         },
-        "no-broker" | "not-checked" | "certificate-expires" => ("", place),
+        "no-broker" | "not-checked" | "certificate-expires" | "strangers-refused" => ("", place),
+        "namespace-blocked" => ("/groups", place),
         "member-gone" | "member-abstains" | "member-diverged" | "group-no-leader"
         | "group-no-majority" | "member-slow-link" => ("/brokers", place),
         code if code.starts_with("namesrv-") => ("", place),

@@ -183,12 +183,8 @@ impl Command for Up {
         refuse_other_cluster(&cli.global, &plan)?;
         refuse_open(&cli.global, &plan)?;
 
-        // Creates the passwords before the name server starts, which would print them to its log.
-        let passwords = rmq_console::passwords_beside()?;
-        if !passwords.is_empty() {
-            cli.out
-                .warn(&format!("the web console uses your account and needs a login\n{passwords}"));
-        }
+        // The name server does not create them, because its output goes into a log file.
+        rmq_console::create_passwords_beside(plan.account.is_some())?;
 
         let place = Place { name: None, dir: Some(plan.dir.clone()) };
         let earlier = match clusters.find(&place) {
@@ -276,6 +272,11 @@ fn save_context(
             context.ca = Some(access.authority.clone());
             context.access_key = Some(access.username.clone());
             context.secret_key = Some(access.password.clone());
+        }
+
+        if let Some(access) = access.filter(|_| context.cert.is_none()) {
+            context.cert = Some(access.certificate.clone());
+            context.cert_key = Some(access.key.clone());
         }
 
         // An account and TLS files on the command line replace the saved ones.

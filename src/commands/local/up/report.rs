@@ -54,7 +54,7 @@ pub(super) fn summary(view: &UpView, spec: &Spec) -> String {
 
 /// The lines with which a Java client connects to a secure cluster.
 pub(super) fn java_lines(access: &Access) -> String {
-    let Access { username, password, authority } = access;
+    let Access { username, password, authority, .. } = access;
     let trust = format!("-Dtls.client.trustCertPath={}", authority.display());
     let lines = [
         "\nA Java client needs these options of the JVM:",

@@ -63,19 +63,39 @@ impl Admin {
     /// No broker responds.
     #[doc(hidden)]
     pub async fn is_account_accepted(&self) -> Result<bool> {
+        // Every account may send a heartbeat. Without groups, it registers nothing.
+        let request =
+            Request::of(RequestCode::HeartBeat).with_body(HeartbeatData::default().encode());
+        match self.ask_any_broker(&request).await {
+            Ok(()) => Ok(true),
+            Err(ClientError::Broker { .. }) => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Whether the account may read the statistics of all topics and groups.
+    ///
+    /// # Errors
+    /// No broker responds.
+    #[doc(hidden)]
+    pub async fn may_read_statistics(&self) -> Result<bool> {
+        let mut request = Request::of(RequestCode::ViewBrokerStatsData);
+        request.fields.set("statsName", "BROKER_PUT_NUMS");
+        request.fields.set("statsKey", "-");
+        match self.ask_any_broker(&request).await {
+            Err(error) if error.is_refused() => Ok(false),
+            // A broker looks for the statistics only after it has checked the rights.
+            Ok(()) | Err(ClientError::Broker { .. }) => Ok(true),
+            Err(error) => Err(error),
+        }
+    }
+
+    async fn ask_any_broker(&self, request: &Request) -> Result<()> {
         let masters = self.for_auxiliary_query().view().await?.masters().present();
         let Some(broker) = masters.into_iter().next() else {
             return Err(ClientError::NoBroker { broker: BrokerName::default() });
         };
-
-        // Every account may send a heartbeat. Without groups, it registers nothing.
-        let request =
-            Request::of(RequestCode::HeartBeat).with_body(HeartbeatData::default().encode());
-        match self.session().ask(&broker.address, None, &request).await {
-            Ok(_) => Ok(true),
-            Err(ClientError::Broker { .. }) => Ok(false),
-            Err(error) => Err(error),
-        }
+        self.session().ask(&broker.address, None, request).await.map(drop)
     }
 
     /// Creates or changes an account on every broker of `target`.

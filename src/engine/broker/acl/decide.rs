@@ -66,6 +66,18 @@ impl Acl {
         self.decide(request, peer, is_signed)
     }
 
+    /// Like [`Acl::check`] for `resolved`, which is the request `signed` with the names that the broker uses.
+    pub fn check_resolved(
+        &self,
+        signed: &Frame,
+        resolved: &Frame,
+        peer: IpAddr,
+    ) -> Result<(), String> {
+        self.decide(resolved, peer, |credentials, _, _| {
+            fields_of(signed).is_ok_and(|fields| is_signed(credentials, signed, &fields))
+        })
+    }
+
     /// Like [`Acl::check`] for a request of a client whose signature was verified before.
     pub fn check_verified(&self, request: &Frame, peer: IpAddr) -> Result<(), String> {
         self.decide(request, peer, |_, _, _| true)
@@ -129,13 +141,7 @@ impl Acl {
         is_signed: impl Fn(&Credentials, &Frame, &Fields<'_>) -> bool,
     ) -> Result<(), String> {
         let rules = self.rules.read().clone();
-        let mut fields = Fields::new();
-        let read = request.fields().for_each(&mut |name, value| {
-            fields.insert(name.to_owned(), value);
-            Ok(())
-        });
-        read.map_err(|error| error.to_string())?;
-
+        let fields = fields_of(request)?;
         let (peer, browser) = self.sources(peer, fields.get(BROWSER).map(|text| &**text));
         let mut unlisted =
             [peer].into_iter().chain(browser).filter(|source| !rules.is_white(*source));
@@ -271,6 +277,15 @@ impl Acl {
             _ => Ok(()),
         }
     }
+}
+
+fn fields_of(request: &Frame) -> Result<Fields<'_>, String> {
+    let mut fields = Fields::new();
+    let read = request.fields().for_each(&mut |name, value| {
+        fields.insert(name.to_owned(), value);
+        Ok(())
+    });
+    read.map(|()| fields).map_err(|error| error.to_string())
 }
 
 /// Whether `request` is signed with these credentials. For queries, the signature may include the field

@@ -19,6 +19,8 @@ pub mod edit;
 
 mod needs;
 
+mod other_ports;
+
 mod permission;
 
 mod slaves;
@@ -50,6 +52,7 @@ use rmq_util::text::reading::{MAX_FILE_LEN, read_text};
 
 pub(super) use self::confirmed::Offer;
 pub(super) use self::decide::VerifiedClient;
+pub(super) use self::other_ports::is_signed_by;
 pub(super) use self::users::policy::{Actions, User};
 pub(super) use self::users::settings::{Checks, initial_users};
 pub(super) use self::users::{UserChangeError, UserEditor, Users};
@@ -113,6 +116,8 @@ pub struct Acl {
     confirmed: Option<Confirmed>,
     /// Called after each change of a file on this broker.
     changed: OnceLock<Box<dyn Fn() + Send + Sync>>,
+    /// Signs the registrations of a broker without an administrator. Only this process knows it.
+    process_account: Credentials,
 }
 
 pub(super) const NO_SUPER_USER: &str =
@@ -145,7 +150,7 @@ impl Acl {
 
     pub(super) fn with_keys(self, keys: &BrokerConfig) -> Self {
         Self {
-            is_strict: keys.strict_authorization,
+            is_strict: keys.strict_authorization.value,
             trusted: keys.trusted_balancers.clone(),
             ..self
         }
@@ -167,6 +172,10 @@ impl Acl {
             confirmed: None,
             editing: Mutex::default(),
             changed: OnceLock::new(),
+            process_account: Credentials::new(
+                "rmq-process",
+                format!("{:x}", rand::random::<u128>()),
+            ),
         }
     }
 

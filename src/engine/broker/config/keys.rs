@@ -46,7 +46,7 @@ config_keys! {
     "drainSeconds" drain_seconds: i32 = 0, Seconds, Live, "Time that a master lets producers leave before it stops, if another broker takes their messages. They need up to 30 s (rmq only).";
     "brokerPermission" broker_permission: i32 = 6, Bits, Live, "Permission of the whole broker: 4 read, 2 write.";
     "regionId" region_id: String = "DefaultRegion".to_owned(), None, Live, "Region, sent as MSG_REGION with every send answer.";
-    "monitorEnable" monitor_enable: bool = true, None, Live, "Serve /metrics on listenPort; /healthz and /readyz are always served (rmq only).";
+    "monitorEnable" monitor_enable: bool = true, None, Live, "Serve /metrics on listenPort, with ACL 2.0 only to users; /healthz and /readyz are always served (rmq only).";
     "metricsExporterType" metrics_exporter_type: Exporter = Exporter::Disabled, None, Start, "PROM also serves /metrics on a port of its own (a key of Apache 5).";
     "metricsPromExporterPort" metrics_prom_exporter_port: u16 = 5557, Port, Start, "That port.";
     "metricsPromExporterHost" metrics_prom_exporter_host: Option<IpAddr> = None, None, Start, "The local address of that port. Default: bindAddress.";
@@ -116,10 +116,11 @@ config_keys! {
     "enableMessageBodyEmptyCheck" enable_message_body_empty_check: bool = true, None, Live, "Refuse empty bodies from gRPC producers (a key of Apache 5).";
     // Access control
     "aclEnable" acl_enable: bool = false, None, Start, "Check signatures and permissions of the accounts in conf/plain_acl.yml.";
-    "authenticationEnabled" authentication_enabled: bool = false, None, Start, "ACL 2.0: check the signatures of users.";
+    "authenticationEnabled" authentication_enabled: Defaulted<bool> = Defaulted::to(false), None, Start, "ACL 2.0: check the signatures of users. Default: true with authorizationEnabled=true.";
     "authorizationEnabled" authorization_enabled: bool = false, None, Start, "ACL 2.0: check the policies of users.";
-    "strictAuthorization" strict_authorization: bool = false, None, Start, "With access control, lists of all topics, groups, offsets and settings need a right (rmq only).";
+    "strictAuthorization" strict_authorization: Defaulted<bool> = Defaulted::to(false), None, Start, "With access control, lists of all topics, groups, offsets and settings need a right (rmq only). Default: true with authorizationEnabled=true.";
     "trustedBalancers" trusted_balancers: Option<AddressList> = None, None, Start, "Load balancers and consoles whose word about the address of a client counts, separated by `;` (rmq only).";
+    "trustedNetworks" trusted_networks: Option<AddressList> = None, None, Start, "Networks that are served like the private ones, separated by `;` (rmq only).";
     "initAuthenticationUser" init_authentication_user: Option<Secret> = None, None, Start, "ACL 2.0: a super user that is created if it is missing, as JSON with username and password. Never shown.";
     "innerClientAuthenticationCredentials" inner_client_authentication_credentials: Option<Secret> = None, None, Start, "ACL 2.0: another such user, as JSON with accessKey and secretKey, with which brokers sign their requests. Never shown.";
     "authenticationWhitelist" authentication_whitelist: Option<String> = None, None, Start, "ACL 2.0: request codes and full names of gRPC requests that need no signature, separated by `,`.";
@@ -273,7 +274,7 @@ config_keys! {
     "haTransferBatchSize" ha_transfer_batch_size: i32 = 32768, Bytes, Live, "Most bytes of one transfer to a slave.";
     "haMasterAddress" ha_master_address: Option<String> = None, None, Start, "Address of the master, for a slave.";
     "haSlaveFallbehindMax" ha_slave_fallbehind_max: i32 = 268_435_456, Bytes, Live, "A slave further behind does not count.";
-    "slaveAllowList" slave_allow_list: Option<AddressList> = None, None, Live, "Addresses of slaves that need no signature (rmq only). Default: all; with aclEnable=true, those of globalWhiteRemoteAddresses.";
+    "slaveAllowList" slave_allow_list: Option<AddressList> = None, None, Live, "Addresses of slaves that need no signature (rmq only). Default: all that are no strangers; with access control, those of globalWhiteRemoteAddresses; none if clients need certificates.";
     "offsetCheckInSlave" offset_check_in_slave: bool = false, None, Live, "A slave corrects offsets too.";
     "inSyncReplicas" copies_in_sync: Option<i32> = None, Count, Live, "Controller mode: 2 acts like minInSyncReplicas=2, unless allAckInSyncStateSet is true. A SYNC_MASTER always waits for one slave. A broker does not start with more than 2.";
     "totalReplicas" total_replicas: Option<i32> = None, Count, Start, "Controller mode: the number of brokers with this name that vote. Default: 2.";
@@ -332,8 +333,8 @@ impl BrokerConfig {
     }
 
     /// Whether one of the switches of ACL 2.0 is on.
-    pub(crate) fn checks_users(&self) -> bool {
-        self.authentication_enabled || self.authorization_enabled
+    pub fn checks_users(&self) -> bool {
+        self.authentication_enabled.value || self.authorization_enabled
     }
 
     /// Whether this broker is a slave.

@@ -7,14 +7,16 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::{BrokerRole, EarlyDeletion, FlushDiskType};
+use super::{BrokerRole, EarlyDeletion, FlushDiskType, addresses};
 use crate::config::keys::BrokerConfig;
 use rmq_consensus::pair::is_witness;
 use rmq_protocol::bodies::topic_config::PERM_WRITE;
 use rmq_protocol::delay_level::{DelayLevelError, DelayLevels};
 use rmq_protocol::frame::MAX_FRAME_LEN;
 use rmq_store::{CleaningRules, FlushMode, StoreConfig, share_of_memory};
+use rmq_util::addresses::advertised::Advertised;
 use rmq_util::addresses::listening::bindable;
+use rmq_util::addresses::strangers::NamedAddresses;
 use rmq_util::text::INPUT_LOG;
 
 /// A value that has no effect because of another key. The broker starts anyway.
@@ -122,6 +124,26 @@ impl BrokerConfig {
         Ok(())
     }
 
+    /// The addresses of this broker and of other servers, and the lists of addresses, that the settings name.
+    pub(crate) fn named_addresses(&self) -> NamedAddresses {
+        let mut named = NamedAddresses::default();
+        named.add_lists([&self.trusted_networks, &self.slave_allow_list]);
+        named.add_servers([&self.broker_ip1, &self.broker_ip2, &self.bind_address]);
+        named.add_servers(self.advertise.iter().flat_map(Advertised::addresses));
+        let lists = [
+            &self.namesrv_addr,
+            &self.controller_addr,
+            &self.ha_master_address,
+            &self.group_address,
+            &self.remoting_access_addr,
+        ];
+        named.add_servers(lists.into_iter().flatten().flat_map(|list| addresses(list)));
+        if let Ok(Some(group)) = self.group_member() {
+            named.add_servers(group.members.values());
+        }
+        named
+    }
+
     /// `bindAddress` with `port`, as `IP:PORT`.
     pub fn listens_at(&self, port: i32) -> String {
         match (self.bind_address.parse(), u16::try_from(port)) {
@@ -170,6 +192,10 @@ impl BrokerConfig {
             }
             BrokerRole::Slave | BrokerRole::AsyncMaster | BrokerRole::SyncMaster => {}
         }
+
+        // Rights mean nothing if anybody can claim to be any user.
+        self.authentication_enabled.default_to(self.authorization_enabled);
+        self.strict_authorization.default_to(self.authorization_enabled);
 
         self.delay_levels()?;
         if !self.enable_controller_mode {
@@ -261,6 +287,9 @@ impl BrokerConfig {
             tracing::warn!(
                 "aclEnable=true: accounts and white lists count beside the users of ACL 2.0"
             );
+        }
+        if self.authorization_enabled && !self.authentication_enabled.value && !self.acl_enable {
+            tracing::warn!("authenticationEnabled=false: any client can claim to be any user");
         }
         if self.broker_permission & PERM_WRITE == 0 {
             tracing::warn!(

@@ -9,6 +9,7 @@ pub mod lifecycle;
 pub mod light;
 pub mod lite;
 pub mod losses;
+pub mod namespaces;
 pub mod policies;
 pub mod pop;
 pub mod positions;

@@ -37,6 +37,7 @@ use crate::handlers::failover::{JoinPlan, Membership};
 use crate::handlers::grpc::Sessions;
 use crate::handlers::peers::role_tasks::RoleTasks;
 use crate::handlers::peers::{repair, replicate};
+use crate::handlers::requests::admission;
 use crate::handlers::requests::flow_control;
 use crate::handlers::requests::http::BrokerHttp;
 use crate::handlers::requests::router::{BrokerRouter, Port};
@@ -75,7 +76,7 @@ use rmq_remoting::limits;
 use rmq_remoting::limits::memory::MemoryBudget;
 use rmq_remoting::server::idle_limit;
 use rmq_remoting::server::{Admission, Ending, OnlyHttp, Server};
-use rmq_remoting::tls::{ClientTls, ServerTls};
+use rmq_remoting::tls::ServerTls;
 use rmq_replication::master::Master;
 use rmq_store::inspect::unconverted_log;
 use rmq_store::{Disk, GROUP_DIR, Store, check_format, check_supported};
@@ -86,8 +87,9 @@ use rmq_util::tasks::{boxed, join_all, spawn_blocking};
 /// always has a pull on its way, and pauses only after a refusal.
 const LAST_RESPONSES: Duration = Duration::from_millis(40);
 
-/// Takes the router of a broker, and returns the one for the port that the broker shares.
-pub type SharePort<'s> = &'s (dyn Fn(Arc<dyn Router>) -> Arc<dyn Router> + Send + Sync);
+/// Takes a broker and its router, and returns the one for the port that the broker shares.
+pub type SharePort<'s> =
+    &'s (dyn Fn(&Arc<Broker>, Arc<dyn Router>) -> Arc<dyn Router> + Send + Sync);
 
 /// The ports and tasks of a running broker.
 pub struct Serving {
@@ -204,14 +206,12 @@ impl Broker {
     ) -> Result<Arc<Self>, StartError> {
         let config = live_config.current();
         let store_host = advertised(&config)?;
-        let tls = if config.use_tls { Some(ClientTls::open(&config.tls)?) } else { None };
         let wake = Wake::default();
-        // The store needs its listener before the broker exists. `check_and_activate` sets the
-        // broker later.
+        // `check_and_activate` sets the broker, which the listener and the gate need.
         let owner = Arc::<OnceLock<Weak<Self>>>::default();
         let OpenedTables { topics, groups, offsets, delay, filters, users, acl } =
             OpenedTables::open(&*disk, &config, wake.clone())?;
-
+        let registration = Registration::of(&config, wake, acl.clone())?;
         let new_topics = Arc::<NewTopics>::default();
         let stats = Arc::new(Stats::new());
         let timers = Arc::<Timers>::default();
@@ -226,7 +226,6 @@ impl Broker {
             copies: config.is_slave().then(|| (new_topics.clone(), stats.clone())),
         };
         let store = open_store(disk, &live_config, listener)?;
-
         let broker = Arc::new(Self {
             topics,
             groups,
@@ -253,11 +252,13 @@ impl Broker {
             limiters: Limiters::default(),
             audit: Audit::new(config.root()),
             tls: server_tls,
-            registration: Registration::of(&config, wake, tls),
+            gate: admission::gate(&config, owner.clone()),
+            registration,
             acknowledged: Arc::default(),
             live_config,
             long_polls,
             keeping_up: Default::default(),
+            held_groups: Default::default(),
             relayed: MemoryBudget::new(limits::RELAYED),
             held_responses: MemoryBudget::new(limits::HELD_RESPONSES),
             oneway_backlogs: OnewayBacklogs::new(limits::HELD_ONEWAY_SENDS),
@@ -311,15 +312,12 @@ impl Broker {
         join_plan: Option<JoinPlan>,
     ) -> Result<(), StartError> {
         let config = self.config();
-        let idle_limit = idle_limit(config.server_channel_max_idle_time_seconds);
-        let balancers = config.trusted_balancers.clone().map(Arc::new);
-        let admission =
-            Admission { idle_limit, tls: self.tls.clone(), balancers, sends_away: None };
+        let admission = self.admission(idle_limit(config.server_channel_max_idle_time_seconds));
         let sessions = grpc::sessions(self);
         let http = Arc::new(BrokerHttp::new(self, sessions.clone()));
         let main: Arc<dyn Router> = BrokerRouter::with_http(self.clone(), http.clone());
         let main = match share {
-            Some(share) => share(main),
+            Some(share) => share(self, main),
             None => main,
         };
 
@@ -353,7 +351,7 @@ impl Broker {
                     BrokerRouter::new(self.clone(), Port::Group),
                     self.clone(),
                 );
-                let member = Membership::start_with(self, join_plan, &self.tls, clients).await?;
+                let member = Membership::start_with(self, join_plan, clients).await?;
                 Role::OfGroup(Box::new(member))
             }
         };
@@ -537,7 +535,7 @@ fn open_http_ports(
 ) -> Result<(), StartError> {
     let config = &broker.config();
     if let Some(address) = exporter_address(config)? {
-        let bound = exporter::listen(broker, address);
+        let bound = exporter::listen(broker, address, broker.gate.clone());
         servers
             .push(bound.map_err(|source| not_bound("metricsPromExporterPort", address, source))?);
     }

@@ -18,6 +18,7 @@ use rmq_protocol::request::responses::ResponseCode;
 use rmq_protocol::request::signature::{ACCESS_KEY, BROWSER};
 use rmq_remoting::connection::Connection;
 use rmq_store::AUDIT_DIR;
+use rmq_util::platform;
 use rmq_util::{properties, text_file};
 
 /// Size at which a file is replaced.
@@ -211,7 +212,7 @@ impl Audit {
 
             let text: String = lines.iter().map(|line| line.to_string() + "\n").collect();
             // If the folder is missing afterwards, the next step fails.
-            drop(std::fs::create_dir(&self.folder));
+            drop(platform::closed_folder_builder().create(&self.folder));
             if let Err(error) =
                 text_file::append_rotating(&self.folder.join(name), text.as_bytes(), FILE_LEN)
             {

@@ -29,9 +29,9 @@ use rmq_protocol::request::controller::{
 };
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_remoting::connection::{Connection, Router};
-use rmq_remoting::server::Server;
+use rmq_remoting::gate::{Gate, Writers};
+use rmq_remoting::server::{Admission, Ending, Server};
 use rmq_remoting::tls::ServerTls;
-use rmq_util::addresses::AddressList;
 use rmq_util::tasks::{spawn, spawn_blocking};
 
 /// A connection without traffic for this long is closed.
@@ -46,8 +46,7 @@ pub struct ControllerSettings {
     pub listen: SocketAddr,
     /// The folder of the witnesses.
     pub dir: PathBuf,
-    /// Who may send requests that change something; `None` for everybody.
-    pub writers: Option<AddressList>,
+    pub writers: Writers,
     /// Tools show this field and the next three. `group` is the name of all controllers together.
     pub group: Option<String>,
     pub own_id: String,
@@ -78,6 +77,7 @@ impl Controller {
     pub fn start(
         settings: ControllerSettings,
         tls: Arc<ServerTls>,
+        gate: Arc<Gate>,
     ) -> BoxFuture<'static, Result<Self, StartError>> {
         Box::pin(async move {
             let witnesses = Witnesses::open(settings.dir.clone()).map_err(StartError::Folder)?;
@@ -89,8 +89,9 @@ impl Controller {
                 witnesses,
                 waiting,
             });
-            let server =
-                Server::bind_with(address, Arc::new(ControllerRouter(state)), IDLE, tls).await;
+            let router = Arc::new(ControllerRouter(state));
+            let admission = Admission::new(IDLE, tls, gate);
+            let server = Server::bind_ending(address, router, admission, Ending::Orderly);
             server.map(Self).map_err(StartError::Listen)
         })
     }
@@ -141,8 +142,9 @@ impl ControllerState {
             return Err(failed(format!("the request is longer than {LONGEST_REQUEST} bytes")));
         }
 
-        let peer = connection.peer().ip().to_canonical();
-        let may_write = self.settings.writers.as_ref().is_none_or(|list| list.contains(peer));
+        if !matches!(request.code, GET_CONTROLLERS | GET_SYNC_STATES | GET_CONFIG) {
+            self.settings.writers.check(connection, "controller")?;
+        }
         match request.code {
             GET_CONTROLLERS => {
                 Ok(PendingResponse::Now(tools::controllers(&self.settings, connection)))
@@ -156,10 +158,6 @@ impl ControllerState {
             UPDATE_CONFIG => Err(failed(
                 "a controller of rmq reads its settings at its start: edit its file, and restart it",
             )),
-            GROUP_REQUEST | ANNOUNCE | ELECT_MASTER | FORGET_BROKERS if !may_write => {
-                let remark = format!("{peer} is not in writeAllowList of this controller");
-                Err(Response::refuse(ResponseCode::NoPermission, remark))
-            }
             GROUP_REQUEST => {
                 let witness_request = self.witnesses.ask(connection, request).map_err(failed)?;
                 Ok(match witness_request.try_respond() {

@@ -90,7 +90,7 @@ impl PairController {
         let settings = ControllerSettings {
             listen: ([127, 0, 0, 1], 0).into(),
             dir: dir.path().into(),
-            writers: None,
+            writers: Default::default(),
             group: None,
             own_id: "n0".to_owned(),
             peers: Vec::new(),
@@ -325,7 +325,7 @@ async fn a_lease_ends_only_with_the_connection_of_the_leader() {
 async fn only_listed_addresses_change_something() {
     let mut controller = PairController::new();
     let settings = &mut Arc::get_mut(&mut controller.state).unwrap().settings;
-    settings.writers = Some(AddressList::parse("127.0.0.2").unwrap());
+    settings.writers.list = Some(AddressList::parse("127.0.0.2").unwrap());
     for (name, code) in
         [("elect", 1002), ("forget", 1011), ("witness", 51_100), ("announce", 51_150)]
     {

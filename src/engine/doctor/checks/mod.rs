@@ -2,6 +2,7 @@
 //! collected facts.
 
 pub(super) mod absences;
+pub(super) mod access;
 pub(super) mod backlogs;
 pub(super) mod brokers;
 pub(super) mod damage;

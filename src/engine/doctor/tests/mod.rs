@@ -196,6 +196,30 @@ fn a_name_server_that_a_broker_cannot_reach_is_named_once() {
 }
 
 #[test]
+fn refused_clients_and_open_files_are_named_with_the_way_out() {
+    for (key, value, rule, way_out) in [
+        (
+            "refusedStrangers",
+            "203.0.113.7;203.0.113.8",
+            "strangers-refused",
+            "trustedNetworks=203.0.113.7",
+        ),
+        ("pathsOpenToOthers", "/store/commitlog", "files-open", "chmod -R o-rwx /store/commitlog"),
+        (
+            "heldInNamespaces",
+            "Orders@billing",
+            "namespace-blocked",
+            "reset billing Orders --to last",
+        ),
+    ] {
+        let mut facts = healthy();
+        set_statistic(&mut facts, 0, key, value);
+        let [finding] = &findings(&facts, |_| true)[..] else { panic!("one finding for {key}") };
+        assert!(finding.code == rule && finding.fix.contains(way_out), "{}", finding.fix);
+    }
+}
+
+#[test]
 fn brokers_that_clients_cannot_use() {
     let mut facts = healthy();
     facts.brokers[2].told = Err(silent("no answer"));

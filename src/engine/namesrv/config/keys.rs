@@ -39,9 +39,12 @@ config_keys! {
     "useEpollNativeSelector" use_epoll_native_selector: bool = false, None, Never, "Netty's selector (Apache only).";
     "bindAddress" bind_address: String = "::".to_owned(), None, Start, "Local address to listen on; `::` means all IPv4 and IPv6 addresses (rmq only).";
     "otherListenPorts" other_listen_ports: Option<PortList> = None, None, Start, "Further ports to listen on, separated by `;`. The key `advertise` of brokers can give their clients other addresses (rmq only).";
+    "routesOnlyPorts" routes_only_ports: Option<PortList> = None, None, Start, "Ports of this name server that serve only routes, whatever the address of the client, separated by `;` (rmq only).";
     "monitorEnable" monitor_enable: bool = true, None, Live, "Serve /metrics on listenPort; /healthz and /readyz are always served (rmq only).";
     "consolePort" console_port: u16 = 0, None, Start, "Serve the web console on this port of 127.0.0.1, or on the next free one; 0 for no console (rmq only).";
-    "writeAllowList" write_allow_list: Option<AddressList> = None, None, Start, "Addresses that may register brokers and change routes and settings (rmq only). Default: all.";
+    "writeAllowList" write_allow_list: Option<AddressList> = None, None, Start, "Addresses that may register brokers and change routes and settings (rmq only). Default: all that are no strangers.";
+    "writeNeedsCertificate" write_needs_certificate: bool = false, None, Start, "Registrations and changes need a verified client certificate, or an address in writeAllowList (rmq only).";
+    "trustedNetworks" trusted_networks: Option<AddressList> = None, None, Start, "Networks that are served like the private ones, separated by `;` (rmq only).";
     "trustedBalancers" trusted_balancers: Option<AddressList> = None, None, Start, "Load balancers whose word about the address of a client counts, separated by `;` (rmq only).";
     "routeOrderOfApache" route_order_of_apache: bool = false, None, Start, "List the brokers of a route in the order of Apache, and not by name, also for clients of RocketMQ 4. The Go client places ordered messages by this order (rmq only).";
     "configBlackList" config_black_list: Option<String> = None, None, Start, "Further keys that requests cannot change, separated by `;`.";

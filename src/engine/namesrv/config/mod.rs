@@ -16,7 +16,10 @@ use rmq_protocol::request::availability::{ABILITIES, REMEMBER_BROKERS, with_abil
 use rmq_protocol::request::ext::FieldList;
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_remoting::connection::Connection;
+use rmq_remoting::gate::{Gate, Writers};
+use rmq_remoting::tls::{ServerTls, TlsError};
 use rmq_util::addresses::listening::{bindable, overlap};
+use rmq_util::addresses::strangers::NamedAddresses;
 use rmq_util::config_keys::running::ChangedKeys;
 use rmq_util::config_keys::values::named_value;
 use rmq_util::config_keys::{ConfigValue, apache};
@@ -56,6 +59,39 @@ pub fn user_home() -> PathBuf {
 }
 
 impl keys::NamesrvConfig {
+    /// The gate for the ports of the name server and of its controller.
+    pub fn gate(&self) -> Arc<Gate> {
+        let mut named = NamedAddresses::default();
+        named.add_lists([&self.trusted_networks, &self.write_allow_list]);
+        named.add_servers([&self.bind_address]);
+        if let Ok(controllers) = Controllers::read(self) {
+            named.add_servers(controllers.peers.iter().map(|(_, address)| address));
+        }
+        Gate::new(self.trusted_balancers.clone(), move || named.clone())
+    }
+
+    /// Whether `port` serves nothing but routes.
+    pub(super) fn is_for_routes_only(&self, port: u16) -> bool {
+        self.routes_only_ports.as_ref().is_some_and(|ports| ports.0.contains(&port))
+    }
+
+    pub fn writers(&self) -> Writers {
+        Writers {
+            list: self.write_allow_list.clone(),
+            need_certificate: self.write_needs_certificate,
+        }
+    }
+
+    /// Reads the files of TLS. Fails if changes need a certificate that the server would not verify.
+    pub fn open_tls(&self) -> Result<Arc<ServerTls>, TlsError> {
+        let tls = ServerTls::open(self.tls.clone().with_file()?)?;
+        if self.write_needs_certificate && !tls.checks_clients() {
+            let key = "tls.server.trustCertPath, and no setting that switches its use off";
+            return Err(TlsError::Missing { key, because: "writeNeedsCertificate=true" });
+        }
+        Ok(tls)
+    }
+
     /// The addresses on which to listen. The first one is that of `listenPort`.
     pub(super) fn addresses(&self) -> Result<Vec<SocketAddr>, StartError> {
         let bind: Result<IpAddr, _> = self.bind_address.parse();
@@ -108,6 +144,12 @@ const FIXED_KEYS: &[(&str, &str)] = &[
     ("rocketmqHome", "Can not update config in black list."),
     // Otherwise any client could lock out all others.
     ("writeAllowList", "writeAllowList can only be changed in the file of the name server"),
+    (
+        "writeNeedsCertificate",
+        "writeNeedsCertificate can only be changed in the file of the name server",
+    ),
+    ("routesOnlyPorts", "routesOnlyPorts can only be changed in the file of the name server"),
+    ("trustedNetworks", "trustedNetworks can only be changed in the file of the name server"),
     ("trustedBalancers", "trustedBalancers can only be changed in the file of the name server"),
 ];
 

@@ -20,11 +20,12 @@ config_keys! {
     "grpcServerPort" grpc_server_port: u16 = 8081, Port, Start, "Port for gRPC clients; 0 for none.";
     "remotingListenPort" remoting_listen_port: u16 = 8080, Port, Start, "Port for remoting and gRPC clients; 0 for none.";
     "remotingAccessAddr" remoting_access_addr: Option<String> = None, None, Start, "HOST or HOST:PORT in the routes for remoting clients. Default: the address at which the client has arrived.";
-    "authenticationEnabled" authentication_enabled: bool = false, None, Start, "Use only brokers that check signatures.";
+    "authenticationEnabled" authentication_enabled: Option<bool> = None, None, Start, "Use only brokers that check signatures. Default: true with authorizationEnabled=true.";
     "authorizationEnabled" authorization_enabled: bool = false, None, Start, "Use only brokers that check rights.";
     "enableACL" enable_acl: bool = false, None, Start, "Use only brokers that check both.";
     "innerClientAuthenticationCredentials" inner_client_authentication_credentials: Option<Secret> = None, None, Start, "A super user or administrator, as JSON with accessKey and secretKey, that vouches for the addresses of clients. Never shown.";
     "trustedBalancers" trusted_balancers: Option<AddressList> = None, None, Start, "Load balancers whose word about the address of a client counts, separated by `;` (rmq only).";
+    "trustedNetworks" trusted_networks: Option<AddressList> = None, None, Start, "Networks that are served like the private ones, separated by `;` (rmq only).";
     "metricsExporterType" metrics_exporter_type: Exporter = Exporter::Disabled, None, Start, "PROM also serves /metrics on a port of its own (a key of Apache 5).";
     "metricsPromExporterPort" metrics_prom_exporter_port: u16 = 5557, Port, Start, "That port.";
     "metricsPromExporterHost" metrics_prom_exporter_host: Option<IpAddr> = None, None, Start, "The local address of that port. Default: bindAddress.";

@@ -28,6 +28,7 @@ use self::calls::Calls;
 use self::directory::Directory;
 use self::requests::Requests;
 use crate::proxy::keys::ProxyConfig;
+use rmq_broker::config::addresses;
 use rmq_client::error::ClientError;
 use rmq_client::session::config::NamesrvAddrs;
 use rmq_client::session::namesrv::NameServers;
@@ -36,11 +37,13 @@ use rmq_remoting::client::Client;
 use rmq_remoting::connection::Router;
 use rmq_remoting::exporter::{self, Exporter};
 use rmq_remoting::forwarding::liveness::Liveness;
+use rmq_remoting::gate::{Gate, Strangers};
 use rmq_remoting::http::{Arrival, HttpService, PendingResponse, boxed};
 use rmq_remoting::server::{Admission, Ending, OnlyHttp, Server};
 use rmq_remoting::tls::{ClientTls, ServerTls, TlsError};
 use rmq_util::addresses::Ends;
 use rmq_util::addresses::listening::bindable;
+use rmq_util::addresses::strangers::NamedAddresses;
 use rmq_util::monitor::{Labels, Metrics, Monitor, Monitored};
 use rmq_util::tasks;
 use rmq_util::tasks::join_all;
@@ -120,9 +123,7 @@ impl Proxy {
 
         let ip = config.bind_address.parse::<IpAddr>();
         let ip = bindable(ip.map_err(|_| StartError::BindAddress(config.bind_address.clone()))?);
-        let balancers = config.trusted_balancers.clone().map(Arc::new);
-        let tls = state.tls.clone();
-        let admission = Admission { idle_limit: IDLE_TIMEOUT, tls, balancers, sends_away: None };
+        let admission = admission(config, state.tls.clone(), brokers.clone());
         for (key, port, router) in ports.into_iter().filter(|(_, port, _)| *port != 0) {
             let address = SocketAddr::new(ip, port);
             // After an orderly close, Java 4.9 clients would wait for their open requests until the
@@ -135,11 +136,10 @@ impl Proxy {
             let host = config.metrics_prom_exporter_host.unwrap_or(ip);
             let key = "metricsPromExporterPort";
             let address = SocketAddr::new(host, config.metrics_prom_exporter_port);
-            servers.push(exporter::listen(&state, address).map_err(|source| StartError::Bind {
-                key,
-                address,
-                source,
-            })?);
+            servers.push(
+                exporter::listen(&state, address, admission.gate)
+                    .map_err(|source| StartError::Bind { key, address, source })?,
+            );
         }
 
         tasks.spawn(tasks::boxed(upkeep(state.clone(), brokers.clone())));
@@ -174,6 +174,20 @@ impl Proxy {
     pub async fn stop(self) {
         join_all(self.servers.into_iter().map(Server::stop)).await;
     }
+}
+
+/// Admits strangers only if the brokers check their accounts.
+fn admission(config: &ProxyConfig, tls: Arc<ServerTls>, brokers: Arc<Brokers>) -> Admission {
+    let mut named = NamedAddresses::default();
+    named.add_lists([&config.trusted_networks]);
+    named.add_servers([&config.bind_address].into_iter().chain(&config.remoting_access_addr));
+    named.add_servers(config.namesrv_addr.iter().flat_map(|list| addresses(list)));
+    let gate = Gate::new(config.trusted_balancers.clone(), move || named.clone());
+    let strangers = Strangers::Depends(Arc::new(move || {
+        let brokers = brokers.clone();
+        Box::pin(async move { brokers.admit_stranger().await })
+    }));
+    Admission { strangers, ..Admission::new(IDLE_TIMEOUT, tls, gate) }
 }
 
 fn name_servers(config: &ProxyConfig) -> Result<NamesrvAddrs, StartError> {

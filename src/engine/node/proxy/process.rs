@@ -11,7 +11,7 @@ use crate::run_dir::{self, Registration, StartedNode};
 use crate::settings::apache_forms;
 use crate::settings::java::Pairs;
 use crate::settings::{self, Given, Origin, Warning};
-use crate::{BrokerOptions, NodeKind, StartError};
+use crate::{BrokerOptions, NodeKind, StartError, introduction};
 use rmq_broker::Broker;
 use rmq_broker::config::keys::BrokerConfig;
 use rmq_client::session::config::NamesrvAddrs;
@@ -94,11 +94,12 @@ impl ProxyOptions {
     }
 
     /// Checks the settings and the files that they name, as a start does.
-    pub fn check(&self) -> Result<Vec<Warning>, StartError> {
+    pub(crate) fn check(&self) -> Result<(ProxyConfig, Vec<Warning>), StartError> {
         let (config, warnings) = self.load(self.local_mode()?.is_some())?;
         own_account(&config)?;
-        config.tls.with_file().and_then(ServerTls::open).map_err(|error| explain(error.into()))?;
-        Ok(warnings)
+        let tls = config.tls.clone().with_file().and_then(ServerTls::open);
+        tls.map_err(|error| explain(error.into()))?;
+        Ok((config, warnings))
     }
 
     /// Builds the configuration of the proxy, and its warnings. `has_broker` is true in local mode,
@@ -215,7 +216,9 @@ impl ProxyNode {
             config: options.config.as_deref(),
             console: None,
         });
-        let introduction = port_lines(config.grpc_server_port, config.remoting_listen_port);
+        let mut introduction =
+            introduction::port_lines(config.grpc_server_port, config.remoting_listen_port);
+        introduction.extend(addresses.first().map(|first| introduction::listening(first.ip())));
         Ok(Self { proxy, signals, introduction, warnings, _record: record })
     }
 
@@ -225,16 +228,6 @@ impl ProxyNode {
         self.proxy.stop().await;
         signal
     }
-}
-
-/// Describes the two ports. Leaves out a port that is 0.
-pub(crate) fn port_lines(grpc: u16, remoting: u16) -> Vec<String> {
-    let ports = [
-        (grpc, "gRPC clients: grpcServerPort"),
-        (remoting, "clients of a proxy: remotingListenPort"),
-    ];
-    let open = ports.into_iter().filter(|(port, _)| *port != 0);
-    open.map(|(port, what)| format!("port {port} for {what}")).collect()
 }
 
 /// Starts the proxy for the `remotingListenPort` of `broker`, if that is set. Stops the broker if the
@@ -257,10 +250,11 @@ pub(crate) async fn beside(broker: &Arc<Broker>) -> Result<Option<Proxy>, StartE
         grpc_server_port: 0,
         remoting_listen_port: settings.remoting_listen_port,
         remoting_access_addr: settings.remoting_access_addr,
-        authentication_enabled: settings.authentication_enabled,
+        authentication_enabled: Some(settings.authentication_enabled.value),
         authorization_enabled: settings.authorization_enabled,
         enable_acl: settings.acl_enable,
         trusted_balancers: settings.trusted_balancers,
+        trusted_networks: settings.trusted_networks,
         tls: settings.tls,
         ..ProxyConfig::default()
     };

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use super::brokers::Brokers;
-use super::directory::BrokerAddress;
+use super::directory::{BrokerAddress, Directory};
 use super::pipe::{ForwardedRequest, OnResponse, Pipe};
 use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::absence::ABSENT_MASTERS;
@@ -24,6 +24,7 @@ use rmq_protocol::headers::route::{GetRouteInfoHeader, WITH_ABSENT_QUEUES};
 use rmq_protocol::names::{BrokerName, GroupName, retry_topic};
 use rmq_protocol::request::codes::{Execution, RequestCode};
 use rmq_protocol::request::ext::FieldList;
+use rmq_protocol::request::namespace::Namespace;
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_remoting::connection::{Connection, Router};
 use rmq_remoting::forwarding::upstream::{LastHeartbeat, refuse};
@@ -212,6 +213,7 @@ impl ClientTask {
     /// route.
     async fn route(&mut self, forwarded: ForwardedRequest) -> Result<(), Response> {
         let GetRouteInfoHeader { topic, accept_standard_json_only } = forwarded.frame.header()?;
+        let topic = resolved(&self.brokers.directory, &forwarded.frame, &topic).await;
         let unknown = |_| {
             Response::refuse(ResponseCode::ServiceNotAvailable, "no name server answers the proxy")
         };
@@ -278,7 +280,8 @@ impl ClientTask {
             for group in heartbeat.consumer_data_set {
                 let first = places.len();
                 for subscription in &group.subscription_data_set {
-                    places.extend(directory.of_topic(&subscription.topic, 0).await);
+                    let topic = resolved(directory, frame, &subscription.topic).await;
+                    places.extend(directory.of_topic(&topic, 0).await);
                 }
                 let lowest = places[first..].iter().map(|place| &place.broker).min();
                 if let Some(broker) = lowest {
@@ -350,7 +353,8 @@ impl ClientTask {
             return directory.master(&name, has_failed).await.ok_or_else(no_broker);
         }
 
-        let mut places = directory.of_topic(&field(&["topic", "b"]).unwrap_or_default(), 0).await;
+        let topic = resolved(directory, request, &field(&["topic", "b"]).unwrap_or_default()).await;
+        let mut places = directory.of_topic(&topic, 0).await;
         if places.is_empty() {
             places = directory.of_cluster(0).await;
         }
@@ -368,6 +372,14 @@ impl ClientTask {
             return Err(Response::refuse(ResponseCode::VersionNotSupported, remark));
         }
         places.into_iter().next().ok_or_else(no_broker)
+    }
+}
+
+/// The name of `topic` in the namespace that `request` names, if it exists there.
+async fn resolved(directory: &Directory, request: &Frame, topic: &str) -> String {
+    match Namespace::of(request).map(|namespace| namespace.full(topic)) {
+        Some(full) if !directory.of_topic(&full, 0).await.is_empty() => full,
+        _ => topic.to_owned(),
     }
 }
 

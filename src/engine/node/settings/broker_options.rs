@@ -1,6 +1,7 @@
 //! Builds the configuration of a broker from options and a file. Records the origin of each
 //! setting.
 
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use super::java::Pairs;
@@ -162,8 +163,8 @@ impl BrokerOptions {
     }
 }
 
-/// Determines `brokerIP1` and `brokerIP2` if they are not set: the address from which this machine
-/// reaches the name servers. `default` lists the name servers if `namesrvAddr` is not set.
+/// Determines `brokerIP1` and `brokerIP2` if they are not set: the only address on which the broker listens,
+/// or else the one from which this machine reaches the name servers. `default` lists the name servers if `namesrvAddr` is not set.
 fn own_addresses(given: &[Given], default: Option<&str>) -> Vec<Given> {
     const ADDRESSES: [&str; 2] = ["brokerIP1", "brokerIP2"];
     let found = |key: &str| given.iter().rev().find(|given| given.key == key);
@@ -172,17 +173,18 @@ fn own_addresses(given: &[Given], default: Option<&str>) -> Vec<Given> {
         return Vec::new();
     }
 
+    let bound = found("bindAddress").and_then(|given| given.value.trim().parse::<IpAddr>().ok());
     let name_servers = found("namesrvAddr").map(|given| given.value.as_str()).or(default);
     let name_servers = name_servers.map(config::addresses).unwrap_or_default();
-    let Some((name_server, local_ip)) = outgoing_address::to_name_servers(&name_servers) else {
-        return Vec::new();
+    let (ip, origin) = match bound.filter(|ip| ip.is_ipv4() && !ip.is_unspecified()) {
+        Some(ip) => (ip.to_string(), Origin::Bound),
+        None => match outgoing_address::to_name_servers(&name_servers) {
+            Some((name_server, ip)) => (ip.to_string(), Origin::Route(name_server.to_owned())),
+            None => return Vec::new(),
+        },
     };
-
-    let given = |key: &str| Given {
-        key: key.to_owned(),
-        value: local_ip.to_string(),
-        origin: Origin::Route(name_server.to_owned()),
-    };
+    let given =
+        |key: &str| Given { key: key.to_owned(), value: ip.clone(), origin: origin.clone() };
     missing.into_iter().map(given).collect()
 }
 

@@ -57,6 +57,8 @@ pub enum Origin {
     Option(&'static str),
     /// Derived from the network route to this name server.
     Route(String),
+    /// The address on which the server listens.
+    Bound,
     /// Saved in this file of the store.
     Store(PathBuf),
 }
@@ -67,6 +69,7 @@ impl fmt::Display for Origin {
             Self::File { path, line } => write!(f, "{} line {line}", path.display()),
             Self::Option(option) => f.write_str(option),
             Self::Route(name_server) => write!(f, "the route to {name_server}"),
+            Self::Bound => f.write_str("bindAddress"),
             Self::Store(path) => write!(f, "{}", path.display()),
         }
     }

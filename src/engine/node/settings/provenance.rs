@@ -126,6 +126,7 @@ fn described(origin: &Origin) -> (Source, Option<String>) {
         Origin::File { path, line } => (Source::File, Some(format!("{}:{line}", path.display()))),
         Origin::Option(option) => (Source::Option, Some((*option).to_owned())),
         Origin::Store(path) => (Source::Store, Some(path.display().to_string())),
+        Origin::Bound => (Source::Computed, Some("the address in bindAddress".to_owned())),
         Origin::Route(name_server) => {
             (Source::Computed, Some(format!("the local address of connections to {name_server}")))
         }

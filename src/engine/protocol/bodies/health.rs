@@ -26,6 +26,9 @@ const LOG_HELD_FOR_GROUP: &str = "logHeldForGroup";
 const LOG_SHORTENED_AT: &str = "logShortenedAt";
 const BROADCASTS_AHEAD: &str = "broadcastsAhead";
 const NAMESRV_UNREACHED: &str = "namesrvUnreached";
+const REFUSED_STRANGERS: &str = "refusedStrangers";
+const HELD_IN_NAMESPACES: &str = "heldInNamespaces";
+const OPEN_PATHS: &str = "pathsOpenToOthers";
 const CERTIFICATE_EXPIRES: &str = "certificateExpires";
 const GROUP_ABSTAINS: &str = "groupAbstains";
 const GROUP_DIVERGED: &str = "groupMembersDiverged";
@@ -76,6 +79,12 @@ pub struct HealthReport {
     /// Addresses of the name servers at which the broker cannot register.
     pub unreached_name_servers: Vec<String>,
     pub certificate_expires: Option<TimestampMs>,
+    /// Addresses of the strangers whose requests the broker has refused recently.
+    pub refused_strangers: Vec<String>,
+    /// Folders and files with messages or secrets that every user of the machine can read.
+    pub open_paths: Vec<String>,
+    /// `TOPIC@GROUP` for the groups that cannot move into a namespace, because they have unread messages.
+    pub held_in_namespaces: Vec<String>,
     /// Why this member of a failover group does not vote.
     pub abstention: Option<String>,
     /// The other members whose logs have diverged from the log of this member.
@@ -201,6 +210,9 @@ impl HealthReport {
         }
 
         put(NAMESRV_UNREACHED, list(&self.unreached_name_servers, ";"));
+        put(REFUSED_STRANGERS, list(&self.refused_strangers, ";"));
+        put(HELD_IN_NAMESPACES, list(&self.held_in_namespaces, ","));
+        put(OPEN_PATHS, list(&self.open_paths, ";"));
         put(CERTIFICATE_EXPIRES, self.certificate_expires.map(|time| time.0.to_string()));
         put(GROUP_ABSTAINS, self.abstention.clone());
         put(GROUP_DIVERGED, list(&self.diverged_members, ","));
@@ -260,6 +272,9 @@ impl HealthReport {
                 group: info.get(LOG_HELD_FOR_GROUP).map(|group| group.as_str().into()),
             }),
             unreached_name_servers: list(NAMESRV_UNREACHED, ';'),
+            refused_strangers: list(REFUSED_STRANGERS, ';'),
+            held_in_namespaces: list(HELD_IN_NAMESPACES, ','),
+            open_paths: list(OPEN_PATHS, ';'),
             certificate_expires: parse(info, CERTIFICATE_EXPIRES)?.map(TimestampMs),
             abstention: info.get(GROUP_ABSTAINS).cloned(),
             diverged_members: list(GROUP_DIVERGED, ','),
@@ -321,6 +336,9 @@ mod tests {
             log_holder: Some(LogHolder { topic: "T".into(), group: Some("g".into()) }),
             unreached_name_servers: names(&["n:1", "n:2"]),
             certificate_expires: Some(TimestampMs(7)),
+            refused_strangers: names(&["203.0.113.7", "2001:db8::1"]),
+            held_in_namespaces: names(&["T@g"]),
+            open_paths: names(&["/a", "/b"]),
             abstention: Some("why".into()),
             diverged_members: names(&["n1"]),
             slow_links: [("n2".to_owned(), 900)].into(),
@@ -332,10 +350,11 @@ mod tests {
         assert_eq!(
             pairs.join(" "),
             "certificateExpires=7 damagedBytes=1 groupAbstains=why groupFormerVoters=n0,n1 \
-             groupMembersDiverged=n1 groupSlowLinks=n2:900 logHeldForGroup=g logHeldForTopic=T \
-             lostMessages=4 lostMessagesAt=T namesrvUnreached=n:1;n:2 purgesMissed=true \
-             rebuiltQueueEntries=3 repairedBytes=2 replicationStopped=true scrubPasses=5 \
-             scrubRemainingBytes=6 tablesLost=c tablesMended=a,b tablesUnsaved=d"
+             groupMembersDiverged=n1 groupSlowLinks=n2:900 heldInNamespaces=T@g logHeldForGroup=g \
+             logHeldForTopic=T lostMessages=4 lostMessagesAt=T namesrvUnreached=n:1;n:2 \
+             pathsOpenToOthers=/a;/b purgesMissed=true rebuiltQueueEntries=3 \
+             refusedStrangers=203.0.113.7;2001:db8::1 repairedBytes=2 replicationStopped=true \
+             scrubPasses=5 scrubRemainingBytes=6 tablesLost=c tablesMended=a,b tablesUnsaved=d"
         );
     }
 

@@ -416,6 +416,8 @@ pub struct NamesrvSurvey {
     /// New brokers in controller mode that have no group yet.
     pub waiting: Vec<super::pair::WaitingBroker>,
     pub certificate_expires: Option<TimestampMs>,
+    /// Addresses of the strangers whose requests the name server has refused recently.
+    pub refused_strangers: Vec<String>,
     /// Whether the list of vanished brokers was unreadable at the start.
     pub has_forgotten: bool,
 }

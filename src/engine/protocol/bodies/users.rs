@@ -7,6 +7,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use rmq_util::text::escaping::quoted;
+
 use crate::bodies::impl_body;
 
 /// Precedes the name of a user in [`AclInfo::subject`].
@@ -65,6 +67,26 @@ impl PolicyInfo {
     pub fn kind(&self) -> &str {
         self.policy_type.as_deref().unwrap_or(CUSTOM)
     }
+}
+
+/// Explains why deleting the custom entry of `user` for `resource` would not end that right; `None` if it would.
+pub fn right_after_deletion(user: &str, policies: &[PolicyInfo], resource: &str) -> Option<String> {
+    let has_entry = |kind: &str, decision: &str| {
+        let of_kind = policies.iter().filter(|policy| policy.kind().eq_ignore_ascii_case(kind));
+        let mut entries = of_kind.flat_map(|policy| &policy.entries);
+        entries.any(|entry| {
+            entry.resource == resource && entry.decision.eq_ignore_ascii_case(decision)
+        })
+    };
+    // Whoever deletes a denial does not mean to end a right.
+    (has_entry(DEFAULT, ALLOW) && !has_entry(CUSTOM, DENY)).then(|| {
+        format!(
+            "{user} would keep the right to {resource}, which is in the policy Default; remove it \
+             with `rmq acl set {} --revoke {}`",
+            quoted(user),
+            quoted(resource)
+        )
+    })
 }
 
 /// Allows or denies actions on a resource.

@@ -5,3 +5,20 @@
 
 pub mod calls;
 pub mod shared;
+
+/// The calls that brokers serve.
+pub const CALLS: [&str; 13] = [
+    "SendMessage",
+    "ReceiveMessage",
+    "AckMessage",
+    "ChangeInvisibleDuration",
+    "ForwardMessageToDeadLetterQueue",
+    "EndTransaction",
+    "RecallMessage",
+    "QueryRoute",
+    "QueryAssignment",
+    "SyncLiteSubscription",
+    "Heartbeat",
+    "Telemetry",
+    "NotifyClientTermination",
+];

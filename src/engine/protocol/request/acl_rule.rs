@@ -3,6 +3,7 @@
 //! cases in which rmq is stricter than Apache's `PlainAccessValidator` and `Permission`.
 
 use super::codes::RequestCode;
+use super::namesrv_access::NamesrvAccess;
 
 /// The rights that a request needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -137,7 +138,10 @@ impl RequestCode {
             // Rejected with code 3. Newer clients use this to find out what the broker supports.
             code if !code.is_known() => AclRule::Signed,
             code if OPEN.contains(&code) => AclRule::Signed,
-            _ => AclRule::Admin,
+            code => match code.namesrv_access() {
+                Some(NamesrvAccess::Change) | None => AclRule::Admin,
+                Some(_) => AclRule::Signed,
+            },
         }
     }
 }

@@ -9,5 +9,7 @@ pub mod controller;
 pub mod ext;
 pub mod header_macro;
 pub mod json_pairs;
+pub mod namespace;
+pub mod namesrv_access;
 pub mod responses;
 pub mod signature;

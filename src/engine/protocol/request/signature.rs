@@ -11,6 +11,7 @@ use hmac::{Hmac, KeyInit, Mac};
 use sha1::Sha1;
 
 use crate::bodies::json::fastjson;
+use crate::frame::Request;
 
 /// Header field with the name of the account.
 pub const ACCESS_KEY: &str = "AccessKey";
@@ -60,6 +61,18 @@ impl Credentials {
     #[doc(hidden)]
     pub fn secret(&self) -> &str {
         &self.secret_key
+    }
+
+    /// Adds the account and its signature to `request`.
+    #[doc(hidden)]
+    pub fn sign_request(&self, request: &mut Request) {
+        request.fields.set(ACCESS_KEY, self.access_key.as_str());
+        if let Some(browser) = self.browser {
+            request.fields.set(BROWSER, browser.to_string());
+        }
+        let fields = request.fields.0.iter().map(|(name, value)| (&**name, value.as_str()));
+        let signature = self.sign(fields, &request.body);
+        request.fields.set(SIGNATURE, signature);
     }
 
     /// Signs a request, in Base64. The fields must already include [`ACCESS_KEY`].

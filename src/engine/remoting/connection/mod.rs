@@ -21,7 +21,7 @@ use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU64, AtomicUsize, Ordering}
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use parking_lot::Mutex;
 use tokio::net::TcpStream;
 use tokio::sync::{Notify, oneshot};
@@ -32,6 +32,7 @@ use super::outbox::Outbox;
 use super::socket::{self, SharedStream};
 use super::unread::{MAX_PER_CONNECTION, STEP, Unread};
 use rmq_protocol::frame::{Frame, FrameError, HeaderForm, Request, Response};
+use rmq_protocol::request::namespace::Namespace;
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_util::addresses::Ends;
 use rmq_util::text::elapsed_text;
@@ -48,6 +49,11 @@ pub trait Router: Send + Sync + 'static {
     /// next call passes them again, before any new ones. Must not block: work that waits runs in a
     /// worker or a task, which responds through the connection.
     fn handle(&self, connection: &Arc<Connection>, frames: &mut Vec<Frame>);
+
+    /// Whether a stranger may send `request` to a server without access control (`gate.rs`).
+    fn is_public(&self, _request: &Frame) -> bool {
+        false
+    }
 
     /// Serves connections to the same port on which the client speaks HTTP.
     fn http(&self) -> Option<Arc<dyn HttpService>> {
@@ -168,12 +174,18 @@ pub struct Connection {
     /// The client, if it is in this process.
     receiver: Option<Receiver>,
     pub response_log: OnceLock<Arc<dyn ResponseLog>>,
+    /// The namespace that the requests of the client name.
+    pub namespace: OnceLock<Namespace>,
+    /// Whether a name of the client was put into `namespace`. It then gets all frames with plain names.
+    pub needs_plain_names: AtomicBool,
     outbox: Outbox,
     closing: AtomicBool,
     /// Whether the connection ends with a TCP reset.
     resets: AtomicBool,
     closed: AtomicBool,
     is_marked: AtomicBool,
+    /// Whether the client has presented a certificate that a trusted authority has signed.
+    pub(super) is_certified: AtomicBool,
     next_opaque: AtomicI32,
     pending: Mutex<HashMap<i32, oneshot::Sender<Frame>>>,
     /// Calls that have not returned, including those whose response has arrived.
@@ -246,10 +258,13 @@ impl Connection {
             unread,
             receiver,
             response_log: OnceLock::new(),
+            namespace: OnceLock::new(),
+            needs_plain_names: AtomicBool::new(false),
             closing: AtomicBool::new(false),
             resets: AtomicBool::new(false),
             closed: AtomicBool::new(false),
             is_marked: AtomicBool::new(false),
+            is_certified: AtomicBool::new(false),
             next_opaque: AtomicI32::new(1),
             pending: Mutex::default(),
             calls: AtomicUsize::new(0),
@@ -307,6 +322,11 @@ impl Connection {
         self.relayed_for.get_or_init(|| client);
     }
 
+    /// Whether the client has presented a certificate that a trusted authority has signed.
+    pub fn has_verified_certificate(&self) -> bool {
+        self.is_certified.load(Ordering::Relaxed)
+    }
+
     /// Whether [`Connection::relay_for`] was called.
     pub fn is_relayed(&self) -> bool {
         self.relayed_for.get().is_some()
@@ -362,22 +382,44 @@ impl Connection {
     /// Sends the encoded frames that `fill` appends. The calling thread may write them to the
     /// socket.
     pub fn write(&self, fill: impl FnOnce(&mut Vec<u8>)) {
-        self.outbox.append(fill);
-        self.pass_frames();
+        self.write_with_slices(fill, Vec::new());
     }
 
     /// Like [`Connection::write`], but never writes on the calling thread. For threads that must
     /// not spend time on the socket.
     pub fn write_later(&self, fill: impl FnOnce(&mut Vec<u8>)) {
-        self.outbox.append_later(fill);
+        if self.needs_plain_names.load(Ordering::Relaxed) {
+            self.outbox.append_later(|out| self.write_plain(fill, &[], out));
+        } else {
+            self.outbox.append_later(fill);
+        }
         self.pass_frames();
     }
 
     /// Sends a frame whose encoded head is appended by `fill`, and whose body is `slices`. The
     /// calling thread may write it to the socket.
     pub fn write_with_slices(&self, fill: impl FnOnce(&mut Vec<u8>), slices: Vec<Bytes>) {
-        self.outbox.append_with_slices(fill, slices);
+        if self.needs_plain_names.load(Ordering::Relaxed) {
+            self.outbox.append(|out| self.write_plain(fill, &slices, out));
+        } else {
+            self.outbox.append_with_slices(fill, slices);
+        }
         self.pass_frames();
+    }
+
+    /// Appends the frames of `fill` and `slices` to `out`, without the namespace of the client in their names.
+    #[cold]
+    fn write_plain(&self, fill: impl FnOnce(&mut Vec<u8>), slices: &[Bytes], out: &mut Vec<u8>) {
+        let mut bytes = Vec::new();
+        fill(&mut bytes);
+        slices.iter().for_each(|slice| bytes.extend_from_slice(slice));
+        let mut frames = BytesMut::from(Bytes::from(bytes));
+        // This process encoded the frames, so they are valid.
+        while let (Ok(Some(frame)), Some(namespace)) =
+            (Frame::take(&mut frames), self.namespace.get())
+        {
+            namespace.write_plain(&frame, out);
+        }
     }
 
     /// Sends a frame as it was received.

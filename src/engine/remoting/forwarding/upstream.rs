@@ -27,6 +27,8 @@ use rmq_util::tasks::spawn;
 pub const BEGIN_PROXY: i32 = 51_120;
 /// Field of [`BEGIN_PROXY`] with the address of the client.
 pub const PROXIED_CLIENT: &str = "client";
+/// Field of the response to [`BEGIN_PROXY`]: whether each request to the broker needs an account.
+pub const CHECKS_ACCOUNTS: &str = "checksAccounts";
 const READ_LEN: usize = 16 << 10;
 /// Longest wait for the end of a connection.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);

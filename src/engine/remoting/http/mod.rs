@@ -13,12 +13,14 @@ use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use http_body_util::BodyExt;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use http_body_util::combinators::UnsyncBoxBody;
+use http_body_util::{BodyExt, Full};
 use hyper::body::{Body, Bytes, Frame, Incoming, SizeHint};
-use hyper::header::CONTENT_TYPE;
+use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue, WWW_AUTHENTICATE};
 use hyper::service::service_fn;
-use hyper::{Request, Response, StatusCode};
+use hyper::{HeaderMap, Request, Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use parking_lot::Mutex;
@@ -85,6 +87,36 @@ where
     B: Body<Data = Bytes, Error: Into<Box<dyn Error + Send + Sync>>> + Send + 'static,
 {
     response.map(|body| body.map_err(Into::into).boxed_unsync())
+}
+
+/// A response with one line of plain text.
+pub fn text_response(status: StatusCode, text: impl std::fmt::Display) -> Response<HttpBody> {
+    let mut response = Response::new(Full::from(format!("{text}\n")));
+    *response.status_mut() = status;
+    response
+        .headers_mut()
+        .insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
+    boxed(response)
+}
+
+/// The name and the password with which `headers` authenticate in the scheme `Basic`.
+pub fn basic_login(headers: &HeaderMap) -> Option<(String, String)> {
+    let (scheme, encoded) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
+    if !scheme.eq_ignore_ascii_case("basic") {
+        return None;
+    }
+    let login = String::from_utf8(STANDARD.decode(encoded.trim()).ok()?).ok()?;
+    let (name, password) = login.split_once(':')?;
+    Some((name.to_owned(), password.to_owned()))
+}
+
+/// Refuses a request for `reason`, and asks for a login in the scheme `Basic`.
+pub fn login_required(reason: impl std::fmt::Display) -> Response<HttpBody> {
+    let mut response = text_response(StatusCode::UNAUTHORIZED, reason);
+    response
+        .headers_mut()
+        .insert(WWW_AUTHENTICATE, HeaderValue::from_static("Basic realm=\"rmq\""));
+    response
 }
 
 /// Whether `request` is a call of a gRPC client.

@@ -61,6 +61,8 @@ pub struct ServerTls {
     mode: Mode,
     config: Arc<Renewed<ActiveConfig>>,
     has_files: bool,
+    checks_clients: bool,
+    demands_certificates: bool,
 }
 
 /// Presents the same certificate to every client.
@@ -99,7 +101,7 @@ impl ServerTls {
         if !ignored.is_empty() {
             tracing::warn!(
                 "TLS test mode ignores {}. It uses a certificate that is made at the start, and \
-                 verifies no certificate of others. Set tls.test.mode.enable=false",
+                 verifies no certificate of others. Remove tls.test.mode.enable=true",
                 ignored.join(", ")
             );
         }
@@ -108,11 +110,11 @@ impl ServerTls {
         if mode == Mode::Disabled {
             return Ok(Self::disabled());
         }
-        if settings.is_test_mode() {
-            return Ok(Arc::new(Self::new(mode, settings)));
-        }
+        let reads_files = !settings.shows_test_certificate() || settings.checks_clients();
         let server = Self::new(mode, settings);
-        server.config.refresh()?;
+        if reads_files {
+            server.config.refresh()?;
+        }
         Ok(Arc::new(server))
     }
 
@@ -122,8 +124,27 @@ impl ServerTls {
         Self {
             mode,
             has_files: files.certificates.is_some(),
+            checks_clients: mode != Mode::Disabled && settings.checks_clients(),
+            demands_certificates: settings.demands_certificates(),
             config: Renewed::new(files, move || Self::build(&settings)),
         }
+    }
+
+    /// Whether the server verifies the certificates that clients present.
+    pub fn checks_clients(&self) -> bool {
+        self.checks_clients
+    }
+
+    /// Whether a client needs a certificate to connect with TLS.
+    pub fn demands_certificates(&self) -> bool {
+        self.demands_certificates
+    }
+
+    /// Whether the client of `accepted` has presented a certificate that a trusted authority has signed.
+    pub fn has_verified(&self, accepted: &Accepted) -> bool {
+        let Accepted::Tls(stream) = accepted else { return false };
+        let (_, session) = stream.get_ref();
+        self.checks_clients && session.peer_certificates().is_some()
     }
 
     /// Checks the first byte of a connection, and performs a handshake if it starts one. Waits for
@@ -158,26 +179,29 @@ impl ServerTls {
         result.map(|tls| Accepted::Tls(Box::new(tls))).map_err(Refusal::Handshake)
     }
 
-    /// Builds the configuration from the files that `settings` name. Test mode creates a
-    /// certificate instead, and requests none from clients.
+    /// Builds the configuration from the files that `settings` name.
     fn build(settings: &TlsSettings) -> Result<ActiveConfig, TlsError> {
         let provider = provider();
+        let files = settings.server_files();
         let mut expires = None;
-        let (pair, client_verifier) = if settings.is_test_mode() {
-            let client_verifier: Arc<dyn ClientCertVerifier> = Arc::new(NoClientAuth);
-            (authority::test_certificate(&provider)?, client_verifier)
+        let pair = if settings.shows_test_certificate() {
+            authority::test_certificate(&provider)?
         } else {
-            let files = settings.server_files();
-            let (Some(key), Some(certificates)) = (&files.key, &files.certificates) else {
-                let key =
-                    if files.key.is_none() { "tls.server.keyPath" } else { "tls.server.certPath" };
-                return Err(TlsError::Missing { key, because: "tls.test.mode.enable=false" });
+            let missing = |key, because| Err(TlsError::Missing { key, because });
+            let (key, certificates) = match (&files.key, &files.certificates) {
+                (Some(key), Some(certificates)) => (key, certificates),
+                (Some(key), None) => return missing("tls.server.certPath", key.key),
+                (None, Some(certificates)) => {
+                    return missing("tls.server.keyPath", certificates.key);
+                }
+                (None, None) => return missing("tls.server.keyPath", "tls.test.mode.enable=false"),
             };
             let pair = pem::certified_key(&files, key, certificates, &provider)?;
             expires =
                 pair.cert.first().and_then(|leaf| super::expiry::check(leaf, &certificates.path));
-            (pair, Self::client_verifier(settings, &files, &provider)?)
+            pair
         };
+        let client_verifier = Self::client_verifier(settings, &files, &provider)?;
 
         let mut config = ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()?
@@ -199,15 +223,13 @@ impl ServerTls {
         if auth == ClientAuth::None {
             return Ok(Arc::new(NoClientAuth));
         }
-        // Without `tls.server.authClient`, a certificate is requested, but any certificate is
-        // accepted.
         if !settings.checks_clients() {
             return Ok(AcceptAll::new(required, provider));
         }
 
         let trust = files.trust.as_ref().ok_or(TlsError::Missing {
             key: "tls.server.trustCertPath",
-            because: "tls.server.authClient=true",
+            because: "verifying the certificates of clients",
         })?;
         let mut roots = RootCertStore::empty();
         let unusable =

@@ -50,23 +50,24 @@ named_value! {
 }
 
 config_keys! {
-    /// The `tls.` keys that are set. The functions return Apache's defaults for the others.
+    /// The `tls.` keys that are set. The functions return the defaults of the others, with which
+    /// each file that is named takes effect.
     pub struct TlsSettings;
 
-    "tls.server.mode" server_mode: Option<Mode> = None, None, Start, "Whether servers accept connections with and without TLS.";
+    "tls.server.mode" server_mode: Option<Mode> = None, None, Start, "Whether servers accept connections with and without TLS. Default: enforcing with tls.server.need.client.auth=require, otherwise permissive.";
     "tls.enable" enable: Option<Switch> = None, None, Start, "Use TLS for connections to other servers.";
-    "tls.test.mode.enable" test_mode: Option<Switch> = None, None, Start, "Use a certificate that is made at the start.";
+    "tls.test.mode.enable" test_mode: Option<Switch> = None, None, Start, "Use a certificate that is made at the start, and ignore all files and checks. Default: only a server without a certificate makes one.";
     "tls.config.file" config_file: Option<PathBuf> = None, None, Start, "File with further `tls.` keys.";
-    "tls.server.need.client.auth" server_need_client_auth: Option<ClientAuth> = None, None, Start, "Whether servers request certificates from clients.";
+    "tls.server.need.client.auth" server_need_client_auth: Option<ClientAuth> = None, None, Start, "Whether servers request certificates from clients. Default: require with tls.server.authClient=true, optional with tls.server.trustCertPath, otherwise none.";
     "tls.server.keyPath" server_key_path: Option<PathBuf> = None, None, Start, "Private key of a server.";
     "tls.server.keyPassword" server_key_password: Option<Secret> = None, None, Start, "Password of the private key of a server.";
     "tls.server.certPath" server_cert_path: Option<PathBuf> = None, None, Start, "Certificate of a server.";
-    "tls.server.authClient" server_auth_client: Option<Switch> = None, None, Start, "Verify the certificates of clients.";
+    "tls.server.authClient" server_auth_client: Option<Switch> = None, None, Start, "Verify the certificates of clients. Default: true with tls.server.trustCertPath, or if certificates are required.";
     "tls.server.trustCertPath" server_trust_cert_path: Option<PathBuf> = None, None, Start, "Authorities that servers trust.";
     "tls.client.keyPath" client_key_path: Option<PathBuf> = None, None, Start, "Private key of a client.";
     "tls.client.keyPassword" client_key_password: Option<Secret> = None, None, Start, "Password of the private key of a client.";
     "tls.client.certPath" client_cert_path: Option<PathBuf> = None, None, Start, "Certificate of a client.";
-    "tls.client.authServer" client_auth_server: Option<Switch> = None, None, Start, "Verify the certificates of servers.";
+    "tls.client.authServer" client_auth_server: Option<Switch> = None, None, Start, "Verify the certificates of servers. Default: true with tls.client.trustCertPath.";
     "tls.client.trustCertPath" client_trust_cert_path: Option<PathBuf> = None, None, Start, "Authorities that clients trust.";
 }
 
@@ -144,9 +145,13 @@ impl TlsSettings {
         Ok(merged)
     }
 
-    /// `tls.server.mode`. Default: permissive.
+    /// `tls.server.mode`. Default: enforcing with `tls.server.need.client.auth=require`, because a plain
+    /// connection has no certificate; otherwise permissive.
     pub fn mode(&self) -> Mode {
-        self.server_mode.unwrap_or(Mode::Permissive)
+        let is_required = self.server_need_client_auth == Some(ClientAuth::Require);
+        let default =
+            if is_required && !self.is_test_mode() { Mode::Enforcing } else { Mode::Permissive };
+        self.server_mode.unwrap_or(default)
     }
 
     /// `tls.enable`: whether this process uses TLS to connect to other servers. Default: true if
@@ -155,9 +160,15 @@ impl TlsSettings {
         self.enable.map_or(self.mode() == Mode::Enforcing, Switch::is_on)
     }
 
-    /// `tls.test.mode.enable`. Default: true.
+    /// Whether `tls.test.mode.enable=true` is written, so that no file and no check has an effect.
     pub fn is_test_mode(&self) -> bool {
-        self.test_mode.is_none_or(Switch::is_on)
+        self.test_mode == Some(Switch::On)
+    }
+
+    /// Whether the server creates a certificate at its start. By default, it does so if it has none.
+    pub fn shows_test_certificate(&self) -> bool {
+        let has_certificate = self.server_cert_path.is_some() || self.server_key_path.is_some();
+        self.test_mode.map_or(!has_certificate, Switch::is_on)
     }
 
     /// The keys that name a file or ask for a check, but have no effect because test mode is on.
@@ -171,31 +182,72 @@ impl TlsSettings {
             keys.extend(named.into_iter().flatten().map(|file| file.key));
         }
 
-        if self.client_auth() != ClientAuth::None {
+        if self.server_need_client_auth.is_some_and(|auth| auth != ClientAuth::None) {
             keys.push("tls.server.need.client.auth");
         }
-        if self.checks_clients() {
+        if self.server_auth_client == Some(Switch::On) {
             keys.push("tls.server.authClient");
         }
-        if self.checks_servers() {
+        if self.client_auth_server == Some(Switch::On) {
             keys.push("tls.client.authServer");
         }
         keys
     }
 
-    /// `tls.server.need.client.auth`. Default: none.
-    pub fn client_auth(&self) -> ClientAuth {
-        self.server_need_client_auth.unwrap_or(ClientAuth::None)
+    /// `tls.server.need.client.auth`. Default: `require` with `tls.server.authClient=true`, `optional` if the
+    /// server has an authority for clients, otherwise `none`.
+    pub(super) fn client_auth(&self) -> ClientAuth {
+        match (self.server_need_client_auth, self.server_auth_client) {
+            _ if self.is_test_mode() => ClientAuth::None,
+            (Some(written), _) => written,
+            (None, Some(Switch::On)) => ClientAuth::Require,
+            (None, None) if self.server_trust_cert_path.is_some() => ClientAuth::Optional,
+            (None, _) => ClientAuth::None,
+        }
     }
 
-    /// `tls.server.authClient`: whether the certificates of clients are verified. Default: false.
+    /// Whether a TLS client needs a certificate.
+    pub fn demands_certificates(&self) -> bool {
+        self.mode() != Mode::Disabled && self.client_auth() == ClientAuth::Require
+    }
+
+    /// `tls.server.authClient`: whether the certificates of clients are verified. Default: true if the server
+    /// has an authority for clients, or requires a certificate.
     pub fn checks_clients(&self) -> bool {
-        self.server_auth_client.is_some_and(Switch::is_on)
+        let is_implied =
+            self.server_trust_cert_path.is_some() || self.client_auth() == ClientAuth::Require;
+        self.client_auth() != ClientAuth::None
+            && self.server_auth_client.map_or(is_implied, Switch::is_on)
     }
 
-    /// `tls.client.authServer`: whether the certificates of servers are verified. Default: false.
+    /// `tls.client.authServer`: whether the certificates of servers are verified. Default: true if the client
+    /// has an authority for servers.
     pub fn checks_servers(&self) -> bool {
-        self.client_auth_server.is_some_and(Switch::is_on)
+        self.client_auth_server.map_or(self.client_trust_cert_path.is_some(), Switch::is_on)
+    }
+
+    /// The defaults in force that protect more than Apache's: each key with its value, and with that of Apache.
+    pub fn stricter_defaults(&self) -> Vec<(&'static str, String, &'static str)> {
+        let mut stricter = Vec::new();
+        if self.is_test_mode() {
+            return stricter;
+        }
+        let mut compare = |key, value: String, of_apache| {
+            if value != of_apache && self.value_of(key).is_none() {
+                stricter.push((key, value, of_apache));
+            }
+        };
+        let names_files = [self.server_files(), self.client_files()] != <[Files; 2]>::default();
+        compare(
+            "tls.test.mode.enable",
+            (!names_files && !self.checks_servers()).to_string(),
+            "true",
+        );
+        compare("tls.server.mode", self.mode().to_string(), "permissive");
+        compare("tls.server.need.client.auth", self.client_auth().to_string(), "none");
+        compare("tls.server.authClient", self.checks_clients().to_string(), "false");
+        compare("tls.client.authServer", self.checks_servers().to_string(), "false");
+        stricter
     }
 
     /// Files for the server's side of a node.

@@ -432,7 +432,7 @@ impl Disk for OsDisk {
     }
 
     fn create_dir(&self, path: &Path) -> io::Result<()> {
-        fs::create_dir_all(path)
+        platform::closed_folder_builder().recursive(true).create(path)
     }
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
@@ -570,8 +570,12 @@ fn is_broken_link(entry: &fs::DirEntry, error: &io::Error) -> bool {
 
 /// Creates the file `scratch`, and renames it to `path` when it has its length.
 fn create_through(path: &Path, scratch: &Path, len: u64, durable: bool) -> io::Result<File> {
-    let file =
-        OpenOptions::new().read(true).write(true).create(true).truncate(true).open(scratch)?;
+    let file = platform::closed_file_options()
+        .read(true)
+        .write(true)
+        .create(true)
+        .truncate(true)
+        .open(scratch)?;
     platform::make_sparse(&file);
     remove_on_error(scratch, file.set_len(len))?;
     if durable {

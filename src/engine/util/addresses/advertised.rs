@@ -83,6 +83,11 @@ impl Callers {
 }
 
 impl Advertised {
+    /// The addresses of the broker in all rules.
+    pub fn addresses(&self) -> impl Iterator<Item = String> {
+        self.rules.iter().filter_map(Rule::address)
+    }
+
     /// The address for a client that has the connection `caller` to a name server. `None` if no rule matches:
     /// then the registered address applies.
     pub fn address_for(&self, caller: &Ends) -> Option<String> {

@@ -6,6 +6,7 @@ pub mod advertised;
 pub mod connecting;
 pub mod listening;
 pub mod odd_address;
+pub mod strangers;
 
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::ops::RangeInclusive;
@@ -106,6 +107,12 @@ impl Network {
         IpNet::new(first.parse().ok()?, bits.parse().ok()?).ok().map(Self)
     }
 
+    /// Parses `near:ADDRESS`: the network of the size that clusters usually give their pods, around `ADDRESS`.
+    fn parse_near(text: &str) -> Option<Self> {
+        let address: IpAddr = text.strip_prefix("near:")?.parse().ok()?;
+        IpNet::new(address, if address.is_ipv4() { 16 } else { 56 }).ok().map(Self)
+    }
+
     /// Whether `address` belongs to the network.
     pub fn contains(&self, address: IpAddr) -> bool {
         self.0.contains(&address)
@@ -118,24 +125,32 @@ impl From<IpAddr> for Network {
     }
 }
 
-/// A list of patterns, separated by `;`, as the value of a configuration key.
+/// A list of patterns and networks, separated by `;`, as the value of a configuration key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AddressList {
     /// The list as it was written.
     text: String,
     patterns: Vec<Addresses>,
+    networks: Vec<Network>,
 }
 
 impl AddressList {
-    /// Parses a list such as `10.0.0.5;10.0.1.*`. The error contains the invalid pattern.
+    /// Parses a list such as `10.0.0.5;10.0.1.*;10.2.0.0/16`. The error contains the invalid pattern.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let patterns = text.split(';').map(|part| Addresses::parse(part.trim()));
-        Ok(Self { text: text.to_owned(), patterns: patterns.collect::<Result<_, _>>()? })
+        let mut list = Self { text: text.to_owned(), patterns: Vec::new(), networks: Vec::new() };
+        for part in text.split(';').map(str::trim) {
+            match Network::parse(part).or_else(|| Network::parse_near(part)) {
+                Some(network) => list.networks.push(network),
+                None => list.patterns.push(Addresses::parse(part)?),
+            }
+        }
+        Ok(list)
     }
 
-    /// Whether one of the patterns matches `address`.
+    /// Whether one of the patterns or networks matches `address`.
     pub fn contains(&self, address: IpAddr) -> bool {
         self.patterns.iter().any(|pattern| pattern.contains(address))
+            || self.networks.iter().any(|network| network.contains(address.to_canonical()))
     }
 
     /// The list as it was written.
@@ -256,11 +271,25 @@ mod tests {
 
     #[test]
     fn a_list_holds_several_patterns() {
-        let list = AddressList::parse("10.0.0.1; 10.0.1.*;10.0.2.{1,2};::1").expect("a list");
+        let list =
+            AddressList::parse("10.0.0.1; 10.0.1.*;10.0.2.{1,2};::1;10.4.0.0/16").expect("a list");
         let contains = |text: &str| list.contains(text.parse().expect("an address"));
-        assert!(["10.0.0.1", "10.0.1.9", "10.0.2.2", "::1"].into_iter().all(contains));
+        assert!(
+            ["10.0.0.1", "10.0.1.9", "10.0.2.2", "::1", "::ffff:10.4.9.9"]
+                .into_iter()
+                .all(contains)
+        );
         assert!(!["10.0.0.2", "10.0.2.3", "::2"].into_iter().any(contains));
         assert!(AddressList::parse("10.0.0.1;here").is_err());
+        assert!(AddressList::parse("10.0.0.0/33").is_err());
+        for (near, inside, outside) in [
+            ("near:203.0.113.7", "203.0.9.9", "203.1.0.0"),
+            ("near:2001:db8:0:101::7", "2001:db8:0:1ff::1", "2001:db8:0:200::1"),
+        ] {
+            let list = AddressList::parse(near).expect("a list");
+            let contains = |text: &str| list.contains(text.parse().expect("an address"));
+            assert!(contains(inside) && !contains(outside), "{near}");
+        }
         assert!(!AddressList::parse(";").expect("a list").contains([10, 0, 0, 1].into()));
     }
 }

@@ -14,11 +14,12 @@ const SWITCHES: [(&str, &str); 5] = [
 ];
 /// The keys that decide where a server listens, whom it admits, and when it deletes messages. They are
 /// no switches, so any value can protect more than the default.
-const LIMITS: [&str; 10] = [
+const LIMITS: [&str; 11] = [
     "bindAddress",
     "metricsPromExporterHost",
     "slaveAllowList",
     "writeAllowList",
+    "routesOnlyPorts",
     "fileReservedTime",
     "keepUnreadHours",
     "deleteWhen",
@@ -32,7 +33,8 @@ const OFF: [&str; 8] = ["", "false", "no", "off", "0", "disabled", "permissive",
 /// Whether the key `name` decides who can use a server or read its traffic.
 pub fn protects(name: &str) -> bool {
     SWITCHES.iter().any(|(_, switch)| *switch == name)
-        || ["useTLS", "slaveAllowList", "strictAuthorization"].contains(&name)
+        || ["useTLS", "slaveAllowList", "strictAuthorization", "writeNeedsCertificate"]
+            .contains(&name)
         || name.starts_with("tls.")
 }
 

@@ -68,7 +68,8 @@ impl ConfigValue for PathBuf {
 }
 
 impl ConfigValue for AddressList {
-    const EXPECTED: &'static str = "addresses or ranges separated by `;`, as 10.0.0.5;10.0.1.*";
+    const EXPECTED: &'static str =
+        "addresses, ranges or networks separated by `;`, as 10.0.0.5;10.0.1.*;10.2.0.0/16";
     // If an invalid list were ignored, the wrong machines could connect.
     const STRICT: bool = true;
 
@@ -129,6 +130,13 @@ pub struct Defaulted<T> {
 impl<T> Defaulted<T> {
     pub const fn to(value: T) -> Self {
         Self { value, is_written: false }
+    }
+
+    /// Replaces the value by a default that depends on other keys, unless somebody has set the key.
+    pub fn default_to(&mut self, value: T) {
+        if !self.is_written {
+            self.value = value;
+        }
     }
 }
 

@@ -224,6 +224,11 @@ pub fn is_asked_by<B>(request: &Request<B>) -> bool {
     Page::of(request).is_some()
 }
 
+/// Whether `request` is for `/metrics`.
+pub fn asks_for_metrics<B>(request: &Request<B>) -> bool {
+    matches!(Page::of(request), Some(Page::Metrics | Page::OpenMetrics))
+}
+
 /// Serves the pages of a server.
 pub struct Monitor<S> {
     server: Weak<S>,

@@ -38,13 +38,14 @@ use std::net::IpAddr;
 
 pub(crate) use self::family::{HAS_DRIVES, REUSES_ADDRESSES, cpu_time, is_same_file};
 pub use self::family::{
-    SCRIPT_KIND, Signal, SignalListener, detach, device_error, exit_code, folder_for,
-    has_reached_children, home_folder, host_name, interfaces, is_device_error,
-    is_out_of_descriptors, make_executable, make_sparse, name_of_folder, open_files_limit,
-    prepare_terminal, private_file_options, private_folder_builder, raise_open_files_limit,
-    read_exact_at, real_path, rename_over, replace_process, restrict_file, restrict_path,
-    send_signal, set_program_name, standard_input, sync_directory, temporary_state_folder,
-    user_folder, volume_space, write_all_at, write_parts_at,
+    SCRIPT_KIND, Signal, SignalListener, closed_file_options, closed_folder_builder, detach,
+    device_error, exit_code, folder_for, has_reached_children, home_folder, host_name, interfaces,
+    is_device_error, is_open_to_others, is_out_of_descriptors, make_executable, make_sparse,
+    name_of_folder, open_files_limit, prepare_terminal, private_file_options,
+    private_folder_builder, raise_open_files_limit, read_exact_at, real_path, rename_over,
+    replace_process, restrict_file, restrict_path, send_signal, set_program_name, standard_input,
+    sync_directory, temporary_state_folder, user_folder, volume_space, write_all_at,
+    write_parts_at,
 };
 pub use self::family::{find_program, is_port_unavailable, remove_file, remove_folder};
 pub(crate) use self::system::SHARES_PORTS;

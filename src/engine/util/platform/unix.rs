@@ -161,6 +161,29 @@ pub fn private_folder_builder() -> DirBuilder {
     builder
 }
 
+/// Options with which only the owner and the group can use a new file, as far as the umask allows.
+pub fn closed_file_options() -> OpenOptions {
+    let mut options = OpenOptions::new();
+    options.mode(0o660);
+    options
+}
+
+/// Creates folders that only the owner and the group can enter, as far as the umask allows.
+pub fn closed_folder_builder() -> DirBuilder {
+    let mut builder = DirBuilder::new();
+    builder.mode(0o770);
+    builder
+}
+
+/// Whether every user of the machine can reach and read the file or folder at `path`.
+pub fn is_open_to_others(path: &Path) -> bool {
+    const READ: u32 = 0o004;
+    const ENTER: u32 = 0o001;
+    let allows = |path: &Path, right| fs::metadata(path).is_ok_and(|file| file.mode() & right != 0);
+    let Ok(path) = path.canonicalize() else { return false };
+    allows(&path, READ) && path.ancestors().skip(1).all(|folder| allows(folder, ENTER))
+}
+
 /// Lets only the owner read and write `file`.
 pub fn restrict_file(file: &File) -> io::Result<()> {
     file.set_permissions(Permissions::from_mode(PRIVATE_FILE))

@@ -9,9 +9,8 @@ use rmq_cli::error::{CommandError, CommandResult};
 use rmq_cli::output::changes::Conclude;
 use rmq_cli::output::changes::conclude_outcomes;
 use rmq_messages::java_text::{list as java_list, or_null};
-use rmq_protocol::bodies::users::{AclInfo, EntryInfo, PolicyInfo, UserInfo};
+use rmq_protocol::bodies::users::{AclInfo, EntryInfo, PolicyInfo, UserInfo, right_after_deletion};
 use rmq_protocol::headers::users::{ListAclsHeader, SubjectHeader};
-use rmq_util::text::escaping::quoted;
 
 /// Makes `change` on the broker of `-b` or on all brokers of `-c`: Apache's slaves do not copy users.
 /// `what` names the change in the output.
@@ -152,31 +151,26 @@ pub fn update_policy(call: &Call<'_>) -> CommandResult {
 pub fn delete_policy(call: &Call<'_>) -> CommandResult {
     let subject = call.required('s')?.to_owned();
     let resource = call.get('r').map(str::to_owned);
-    let header = SubjectHeader { subject, resource, policy_type: None };
-    change(call, "delete acl", &UserChange::DeleteAcl(header))?;
-    match call.get('r') {
-        Some(resource) => warn_of_default_entry(call, resource),
-        None => Ok(()),
+    if let Some(resource) = &resource {
+        refuse_lasting_right(call, resource)?;
     }
+    let header = SubjectHeader { subject, resource, policy_type: None };
+    change(call, "delete acl", &UserChange::DeleteAcl(header))
 }
 
-/// Warns if the user still has an entry for `resource` in the policy `Default`.
-fn warn_of_default_entry(call: &Call<'_>, resource: &str) -> CommandResult {
+/// Fails if the user has the right to `resource` in the policy `Default`. Apache's brokers would keep it.
+fn refuse_lasting_right(call: &Call<'_>, resource: &str) -> CommandResult {
     let target = call.target()?;
     let subject = call.required('s')?;
+    let user = subject.strip_prefix("User:").unwrap_or(subject);
     call.with_admin(async |admin| {
         for master in admin.view_of_masters(&target).await?.present() {
             let acl = admin.acl_at(&master.address, subject).await;
-            let acl = admin.if_available("the remaining entries of the user", acl)?.flatten();
-            let mut entries = acl.iter().flat_map(|acl| &acl.policies).flat_map(|it| &it.entries);
-            if entries.any(|entry| entry.resource == resource) {
-                let user = subject.strip_prefix("User:").unwrap_or(subject);
-                admin.warn(format!(
-                    "{subject} keeps its entry for {resource} in the policy Default; remove it with `rmq acl set {} --revoke {}`",
-                    quoted(user),
-                    quoted(resource)
-                ));
-                break;
+            let acl = admin.if_available("the entries of the user", acl)?.flatten();
+            if let Some(problem) =
+                acl.and_then(|acl| right_after_deletion(user, &acl.policies, resource))
+            {
+                return Err(CommandError::failed(problem));
             }
         }
         Ok(())

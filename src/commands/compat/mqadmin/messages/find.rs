@@ -26,6 +26,7 @@ use rmq_protocol::name_rules::{TOOLS_GROUP, TRACE_TOPIC};
 use rmq_protocol::names::{ClientId, GroupName, MessageQueue, QueueId, QueueOffset, TopicName};
 use rmq_util::clock::TimestampMs;
 use rmq_util::java_hash::hash_map_order;
+use rmq_util::text_file;
 
 /// Directory for the bodies of printed messages, as in Apache's mqadmin.
 const BODIES: &str = "/tmp/rocketmq/msgbodys";
@@ -354,7 +355,7 @@ fn save_body(message: &ReceivedMessage, suffix: &str) -> CommandResult<PathBuf> 
     let name = file_name(&message.message_id());
     let path = PathBuf::from(BODIES).join(format!("{name}{suffix}"));
     std::fs::create_dir_all(BODIES)
-        .and_then(|()| std::fs::write(&path, &message.body))
+        .and_then(|()| text_file::write_closed(&path, &message.body))
         .map_err(|error| CommandError::io(format!("writing {}", path.display()), &error))?;
     Ok(path)
 }

@@ -21,7 +21,9 @@ use self::policy::{Pattern, User, is_default_policy};
 use super::AclError;
 use crate::config::keys::BrokerConfig;
 use crate::state::catalog::table_file::{TableFile, TableFolder};
-use rmq_protocol::bodies::users::{PolicyInfo, UserInfo, UserRecord, UserTable};
+use rmq_protocol::bodies::users::{
+    PolicyInfo, UserInfo, UserRecord, UserTable, right_after_deletion,
+};
 use rmq_util::text::versioned;
 
 /// Largest size of all users and policies as JSON, in bytes. They must fit into one frame.
@@ -231,6 +233,13 @@ impl Users {
             let user = table.get_mut(name).ok_or("The subject is not exist.")?;
             if user.policies().is_empty() && !editor.may_repeat {
                 return Err("The acl is not exist.".to_owned());
+            }
+
+            if policy.is_none_or(str::is_empty)
+                && let Some(resource) = resource
+                && let Some(problem) = right_after_deletion(name, &user.policies(), resource)
+            {
+                return Err(problem);
             }
 
             let is_default = is_default_policy(policy)?;

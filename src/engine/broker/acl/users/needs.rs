@@ -19,6 +19,7 @@ use rmq_protocol::name_rules::is_reply_topic;
 use rmq_protocol::names::RETRY_TOPIC_PREFIX;
 use rmq_protocol::request::acl_rule::AclRule;
 use rmq_protocol::request::codes::RequestCode;
+use rmq_protocol::request::namesrv_access::{NamesrvAccess, ORDER_NAMESPACE};
 
 const PUB: Actions = Actions::PUB;
 const SUB: Actions = Actions::SUB;
@@ -31,7 +32,7 @@ const DELETE: Actions = Actions::DELETE;
 /// Where a request names the resources for which it needs a right.
 #[derive(Clone, Copy)]
 enum Location {
-    /// In a header field. A missing field needs no right.
+    /// In a header field. A missing field needs no right, if the request has another one.
     Field(Kind, &'static str),
     /// In a header field, separated by this character.
     List(Kind, &'static str, char),
@@ -118,6 +119,9 @@ fn strict_rule(code: RequestCode) -> Option<(Actions, &'static [Location])> {
         | R::GetReplicationStatus
         | R::GetBrokerClusterAclInfo => (GET, &[Location::Cluster]),
         R::CheckClientConfig | R::QueryAssignment => (SUB, &[Location::Body]),
+        _ if code.namesrv_access() == Some(NamesrvAccess::List) => {
+            (LIST, &[Location::All(Kind::Topic)])
+        }
         _ => return None,
     })
 }
@@ -146,7 +150,7 @@ fn fallback_rule(code: RequestCode) -> (Actions, &'static [Location]) {
     use RequestCode as R;
     match code {
         R::LitePullMessage => (SUB, &[TOPIC, CONSUMER]),
-        R::PurgeTopic => (DELETE, &[TOPIC]),
+        R::PurgeTopic | R::DeleteTopicInNamesrv => (DELETE, &[TOPIC]),
         R::PreviewPurge => (GET.or(DELETE), &[TOPIC]),
         R::GetEpochs | R::GetBrokerLiteInfo => (GET.or(UPDATE), &[Location::Cluster]),
         R::GetParentTopicInfo => (GET, &[TOPIC]),
@@ -189,6 +193,13 @@ fn is_open_to_operators(code: RequestCode) -> bool {
     )
 }
 
+/// Whether clients send this request without its names. Any other request without a name is about all topics
+/// or groups. A producer has no consumer group, and in the other cases the handler checks the message's topic.
+fn may_name_nothing(code: RequestCode) -> bool {
+    use RequestCode as R;
+    matches!(code, R::UnregisterClient | R::EndTransaction | R::ViewMessageById)
+}
+
 /// Calls `check` with each right that `request` needs on a broker of `cluster`. Also fails if the header
 /// or the body cannot be decoded.
 pub(in crate::acl) fn for_each_need(
@@ -224,6 +235,30 @@ pub(in crate::acl) fn for_each_need(
         && field("topic").is_some_and(|topic| check_name(Kind::Topic, topic).is_ok())
     {
         return Ok(());
+    }
+
+    // The name servers keep the order of a topic under its name, and it is a part of that topic.
+    let is_about_order = field("namespace") == Some(ORDER_NAMESPACE);
+    let on_topic =
+        |actions| field("key").is_some_and(|key| check(Need::topic(key, actions)).is_ok());
+    match code {
+        RequestCode::PutKvConfig if is_about_order && on_topic(CREATE) => return Ok(()),
+        RequestCode::DeleteKvConfig if is_about_order && on_topic(CREATE.or(DELETE)) => {
+            return Ok(());
+        }
+        _ => {}
+    }
+
+    let is_missing = |it: &Location| match *it {
+        Location::Field(_, name) | Location::List(_, name, _) => field(name).is_none(),
+        _ => false,
+    };
+    if let [Location::Field(kind, _) | Location::List(kind, ..), ..] = *locations
+        && is_strict
+        && !may_name_nothing(code)
+        && locations.iter().all(is_missing)
+    {
+        return check_name(kind, "*");
     }
 
     locations.iter().try_for_each(|location| match *location {

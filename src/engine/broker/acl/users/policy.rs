@@ -49,7 +49,7 @@ impl Actions {
 
 /// A kind of resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(in crate::acl) enum Kind {
     Cluster,
     /// Apache accepts entries for namespaces, but no request needs one.
     Namespace,
@@ -75,7 +75,7 @@ pub(in crate::acl) struct Need<'n> {
 }
 
 impl<'n> Need<'n> {
-    pub(super) fn new(kind: Kind, name: &'n str, actions: Actions) -> Self {
+    pub(in crate::acl) fn new(kind: Kind, name: &'n str, actions: Actions) -> Self {
         if kind == Kind::Topic
             && let Some(group) = name.strip_prefix(RETRY_TOPIC_PREFIX)
         {

@@ -75,7 +75,7 @@ impl UserAuth {
 
         // A broker that requires signatures of accounts also requires them of users. Otherwise any client could
         // claim to be a user.
-        let authenticates = config.authentication_enabled || config.acl_enable;
+        let authenticates = config.authentication_enabled.value || config.acl_enable;
         Ok(Some(Self {
             users: users.clone(),
             cluster: config.broker_cluster_name.clone(),
@@ -86,6 +86,11 @@ impl UserAuth {
                 config.authorization_whitelist.as_deref(),
             ),
         }))
+    }
+
+    /// The checks for the requests that no white list names.
+    pub fn usual_checks(&self) -> Checks {
+        Checks { signature: self.authentication.is_on, rights: self.authorization.is_on }
     }
 
     /// The checks for a request. `request` returns its name in the white lists.

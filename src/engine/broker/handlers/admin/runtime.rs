@@ -8,7 +8,9 @@ use std::time::Duration;
 
 use super::stats::reads_fields_of_5;
 use crate::Broker;
+use crate::config::keys::BrokerConfig;
 use crate::handlers::failover::pair;
+use crate::operations::namespaces;
 use crate::operations::policies::keeping::holder_of_full_disk;
 use crate::state::catalog::offsets::key_of;
 use crate::state::catalog::reading_modes::ReadingMode;
@@ -100,6 +102,9 @@ fn health(broker: &Broker, request: &Frame) -> HealthReport {
         log_holder: holder_of_full_disk(broker),
         unreached_name_servers: broker.registration.failing(),
         certificate_expires: broker.tls.expires(),
+        refused_strangers: broker.gate.refused(),
+        held_in_namespaces: namespaces::held(broker),
+        open_paths: open_paths(&broker.config()),
         abstention: member.and_then(|member| member.abstention()),
         diverged_members: diverged.iter().flatten().map(|id| member_name(*id)).collect(),
         slow_links: slow_links
@@ -108,6 +113,19 @@ fn health(broker: &Broker, request: &Frame) -> HealthReport {
         former_voters: former_voters.map(member_name).collect(),
         has_stopped_replicating: broker.acknowledged.master.lock().has_stopped,
     }
+}
+
+/// The folders with messages, and the files with passwords, that every user of the machine can read.
+fn open_paths(config: &BrokerConfig) -> Vec<String> {
+    let mut paths = config.commit_log_paths();
+    paths.push(config.config_file("users.json"));
+    if config.acl_enable {
+        paths.extend(
+            config.rocketmq_home.iter().map(|home| Path::new(home).join("conf/plain_acl.yml")),
+        );
+    }
+    paths.retain(|path| platform::is_open_to_others(path));
+    paths.iter().map(|path| path.display().to_string()).collect()
 }
 
 /// `TOPIC@GROUP` for the first broadcasting groups that may skip messages of this master.

@@ -64,6 +64,11 @@ pub(crate) fn change(
         }
         // AUTH_CREATE_ACL and AUTH_UPDATE_ACL, which have the same effect.
         _ => {
+            if broker.acl.as_ref().is_some_and(|acl| !acl.usual_checks().rights) {
+                return Err(refused(
+                    "this broker checks no rights, so the rule would have no effect; set authorizationEnabled=true",
+                ));
+            }
             let acl = AclInfo::decode(request.body())?;
             let name = name_in(&acl.subject).or_else(|_| name_in(&header.subject))?;
             users.add_entries(name, &acl.policies)

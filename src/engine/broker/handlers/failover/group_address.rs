@@ -62,7 +62,7 @@ impl GroupAddressRouter {
 impl Router for GroupAddressRouter {
     fn handle(&self, connection: &Arc<Connection>, frames: &mut Vec<Frame>) {
         // Reads the client's real address before the relay starts, because the relay sends it to the leader.
-        frames.retain(|frame| !proxied::begin(self.broker.acl.as_deref(), connection, frame));
+        frames.retain(|frame| !proxied::begin(&self.broker, connection, frame));
         if !self.client(connection).take(&self.broker.relayed, frames) {
             self.local.handle(connection, frames);
         }

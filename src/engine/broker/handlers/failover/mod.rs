@@ -47,9 +47,8 @@ use rmq_consensus::transport::MemberRouter;
 use rmq_consensus::{catch_up, leader};
 use rmq_protocol::frame::Frame;
 use rmq_remoting::connection::Router;
-use rmq_remoting::server::Server;
-use rmq_remoting::tls::ServerTls;
-use rmq_store::{GROUP_DIR, GROUP_MARKS_DIR, OsDisk};
+use rmq_remoting::server::{Ending, Server};
+use rmq_store::{Disk, GROUP_DIR, GROUP_MARKS_DIR, OsDisk};
 use rmq_util::platform;
 use rmq_util::tasks::{boxed, spawn};
 
@@ -124,11 +123,10 @@ impl Membership {
     pub async fn start(
         broker: &Arc<Broker>,
         group: GroupMember,
-        tls: &Arc<ServerTls>,
         clients: Arc<dyn Router>,
     ) -> Result<Self, StartError> {
         let join_plan = JoinPlan::listed(&broker.config(), group)?;
-        Self::start_with(broker, join_plan, tls, clients).await
+        Self::start_with(broker, join_plan, clients).await
     }
 
     /// Like [`Membership::start`], for a broker that has already opened its Raft log and knows its
@@ -136,7 +134,6 @@ impl Membership {
     pub(crate) async fn start_with(
         broker: &Arc<Broker>,
         join_plan: JoinPlan,
-        tls: &Arc<ServerTls>,
         clients: Arc<dyn Router>,
     ) -> Result<Self, StartError> {
         let thread = GroupThread::start().map_err(failed)?;
@@ -145,7 +142,6 @@ impl Membership {
         let joining = Joining {
             broker: broker.clone(),
             join_plan,
-            tls: tls.clone(),
             clients,
             held: Arc::new(HeldRequests::new(Handle::current())),
             runtime: thread.handle().clone(),
@@ -186,7 +182,6 @@ impl Membership {
 struct Joining {
     broker: Arc<Broker>,
     join_plan: JoinPlan,
-    tls: Arc<ServerTls>,
     clients: Arc<dyn Router>,
     held: Arc<HeldRequests>,
     runtime: Handle,
@@ -196,7 +191,7 @@ struct Joining {
 impl Joining {
     /// Starts the member, its server and its tasks on the current thread.
     async fn join(self) -> Result<(GroupPlace, Server, JoinSet<()>), StartError> {
-        let Self { broker, join_plan, tls, clients, held, runtime, stop } = self;
+        let Self { broker, join_plan, clients, held, runtime, stop } = self;
         let JoinPlan { group, raft_log, slot } = join_plan;
         let config = broker.config();
         let (work_queue, work) = mpsc::unbounded_channel();
@@ -237,7 +232,8 @@ impl Joining {
             Box::new(move |frame: &Frame, peer| known.admit(&admission_keys, frame, peer));
         let router = Arc::new(MemberRouter { member: member.clone(), admission, clients });
         let router = WithIntroductions { broker: Arc::downgrade(&broker), members: router };
-        let server = Server::bind_with(address, Arc::new(router), IDLE_TIMEOUT, tls).await;
+        let admission = broker.admission(IDLE_TIMEOUT);
+        let server = Server::bind_ending(address, Arc::new(router), admission, Ending::Orderly);
         let server = server.map_err(|source| not_bound(GROUP_PORT, address, source))?;
 
         // Founds a new group, or finds out when this member may vote.
@@ -304,7 +300,7 @@ fn storage_of(
 /// passwords of accounts.
 fn open_raft_log(config: &BrokerConfig) -> std::io::Result<RaftLog> {
     let dir = Path::new(config.root()).join(GROUP_DIR);
-    std::fs::create_dir_all(&dir)?;
+    OsDisk.create_dir(&dir)?;
     platform::restrict_path(&dir)?;
     let mut raft_log = RaftLog::open(Arc::new(OsDisk), dir, ENTRIES_PER_FILE)?;
 

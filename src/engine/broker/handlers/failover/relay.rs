@@ -22,6 +22,7 @@ use tokio::sync::{Notify, watch};
 use super::master::{BEGIN_RELAY, END_RELAY, MOVE_RELAY, RELAYING_MEMBER};
 use crate::Broker;
 use crate::handlers::clients;
+use crate::handlers::requests::namespaces;
 use crate::operations::blocking::blocking;
 use crate::operations::caller::Refusal;
 use crate::operations::presence;
@@ -241,10 +242,13 @@ impl Relay {
         let connection = self.client.connection.clone();
 
         let registering = blocking(&self.broker, move |broker| {
+            let resolved = namespaces::resolve(broker, &connection, &heartbeat)?;
+            let resolved = resolved.as_ref().map_or(&heartbeat, |resolved| &resolved.request);
             if let Some(acl) = &broker.acl {
-                acl.check(&heartbeat, connection.peer().ip()).map_err(Refusal::Forbidden)?;
+                let checked = acl.check_resolved(&heartbeat, resolved, connection.peer().ip());
+                checked.map_err(Refusal::Forbidden)?;
             }
-            Ok(clients::heartbeat(broker, &connection, &heartbeat)?)
+            Ok(clients::heartbeat(broker, &connection, resolved)?)
         });
         // The client learns of a refusal with its next heartbeat.
         drop(registering.await);

@@ -1,19 +1,18 @@
 //! Starts replication: a master listens for slaves, and a slave copies the log of its master.
 
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::watch;
 
 use crate::Broker;
-use crate::acl::Acl;
 use crate::config::keys::BrokerConfig;
 use crate::config::start_error::{REPLICATION_PORT, StartError, listen_address, not_bound};
 use rmq_replication::admission::Admission;
 use rmq_replication::master::{Master, MasterSettings};
 use rmq_replication::slave;
 use rmq_replication::slave::SlaveSettings;
+use rmq_util::addresses::Ends;
 
 /// Listens for slaves. Returns `None` if this broker is a slave itself, or
 /// belongs to a group.
@@ -31,26 +30,31 @@ pub fn listen(broker: &Arc<Broker>, config: &BrokerConfig) -> Result<Option<Mast
     let acknowledged = broker.acknowledged.clone();
     let admission = {
         let broker = broker.clone();
-        move |peer| admission(&broker.config(), broker.acl.clone(), peer)
+        move |ends| admission(&broker, ends)
     };
 
     let bound = Master::bind(address, store, acknowledged, settings, admission);
     bound.map(Some).map_err(|source| not_bound(REPLICATION_PORT, address, source))
 }
 
-/// Whether a slave at the address `peer` may copy the log, and whether it must sign.
-fn admission(config: &BrokerConfig, acl: Option<Arc<Acl>>, peer: IpAddr) -> Admission {
-    let is_listed = match (&config.slave_allow_list, &acl) {
-        (Some(list), _) => list.contains(peer),
-        (None, Some(acl)) => acl.is_white_listed(peer),
-        (None, None) => true,
-    };
-    if is_listed {
-        return Admission::Free;
-    }
-    match acl {
-        Some(acl) => Admission::Signed(Box::new(move |signature| acl.check_slave(signature))),
-        None => Admission::Refused,
+/// Whether the slave at the other end of a connection may copy the log, and whether it must sign.
+fn admission(broker: &Broker, ends: Ends) -> Admission {
+    let peer = ends.peer.ip().to_canonical();
+    let list = &broker.config().slave_allow_list.clone();
+    match (list, broker.acl.clone()) {
+        (Some(list), _) if list.contains(peer) => Admission::Free,
+        (None, Some(acl)) if acl.is_white_listed(peer) => Admission::Free,
+        (_, Some(acl)) => Admission::Signed(Box::new(move |signature| acl.check_slave(signature))),
+        (Some(_), None) => {
+            Admission::Refused("the address of the slave is not in slaveAllowList".to_owned())
+        }
+        // This port has no TLS.
+        (None, None) if broker.tls.demands_certificates() => Admission::Refused(format!(
+            "clients of this master need a certificate, so a slave needs an account or \
+             slaveAllowList={peer}"
+        )),
+        (None, None) if broker.gate.knows(ends) => Admission::Free,
+        (None, None) => Admission::Refused(broker.gate.refuse(peer)),
     }
 }
 

@@ -8,7 +8,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::proxied;
+use super::{namespaces, proxied};
 use crate::Broker;
 use crate::handlers::clients::{order_lock, relay};
 use crate::handlers::failover::master::{BEGIN_RELAY, END_RELAY, MOVE_RELAY};
@@ -29,7 +29,7 @@ use crate::stats::requests::{Exchange, RequestTimes};
 use rmq_protocol::frame::{Frame, Response};
 use rmq_protocol::request::codes::{Execution, RequestCode, for_each_request};
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_protocol::request::signature::ACCESS_KEY;
+use rmq_protocol::request::signature::BROWSER;
 use rmq_remoting::connection::{Connection, ResponseLog, Router};
 use rmq_remoting::http::HttpService;
 
@@ -130,7 +130,7 @@ impl BrokerRouter {
         let broker = &self.broker;
         // A proxy names the client of its connection in its first request, which has its own check
         // of rights.
-        if self.port == Port::Main && proxied::begin(broker.acl.as_deref(), connection, &request) {
+        if self.port == Port::Main && proxied::begin(broker, connection, &request) {
             return;
         }
         if let Some(group) = broker.group.get()
@@ -139,26 +139,7 @@ impl BrokerRouter {
             return;
         }
 
-        if let Some(acl) = &broker.acl {
-            let peer = connection.peer().ip();
-            let allowed = match self.port {
-                Port::Group => Ok(()),
-                Port::Gateway => acl.check_verified(&request, peer),
-                Port::Main | Port::Vip => acl.check(&request, peer),
-            };
-            if let Err(reason) = allowed {
-                tracing::debug!(code = request.code, %peer, reason, "not allowed");
-                let account = request.fields().get(ACCESS_KEY).ok().flatten();
-                broker.audit.refused(
-                    request.request_code().name(),
-                    account.as_deref(),
-                    connection.peer(),
-                    &reason,
-                );
-                return connection.reply(&request, &Refusal::by(acl, reason).into());
-            }
-        }
-
+        let Some(request) = self.admit(connection, request) else { return };
         if self.port == Port::Vip && request.request_code().execution() == Execution::Pull {
             return refuse_unknown(connection, &request);
         }
@@ -176,6 +157,43 @@ impl BrokerRouter {
             });
         }
         self.serve(connection, request, sends);
+    }
+
+    /// Resolves the names in `request`, and checks its rights. Responds itself, and returns `None`, if no
+    /// handler may run.
+    fn admit(&self, connection: &Connection, request: Frame) -> Option<Frame> {
+        let broker = &self.broker;
+        let reply = |response: Response| connection.reply(&request, &response);
+        let resolved = namespaces::resolve(broker, connection, &request).map_err(reply).ok()?;
+
+        if let Some(acl) = &broker.acl {
+            let peer = connection.peer().ip();
+            let allowed = match (self.port, &resolved) {
+                (Port::Group, _) => Ok(()),
+                (Port::Gateway, _) => acl.check_verified(&request, peer),
+                (Port::Main | Port::Vip, None) => acl.check(&request, peer),
+                (Port::Main | Port::Vip, Some(resolved)) => {
+                    acl.check_resolved(&request, &resolved.request, peer)
+                }
+            };
+            if let Err(reason) = allowed {
+                broker.audit_refusal(connection, &request, &reason);
+                reply(Refusal::by(acl, reason).into());
+                return None;
+            }
+            // A console asks whether its user may send this request to a name server.
+            if request.request_code().is_for_name_servers()
+                && matches!(request.fields().get(BROWSER), Ok(Some(_)))
+            {
+                reply(Response::success());
+                return None;
+            }
+        }
+
+        match resolved {
+            Some(resolved) => resolved.enter(broker, connection).map_err(reply).ok(),
+            None => Some(request),
+        }
     }
 
     /// Handles `request` if it is a request between members of a failover group, and returns whether it is.

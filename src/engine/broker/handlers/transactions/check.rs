@@ -429,7 +429,11 @@ fn producer_for(
     };
     // A check that cannot arrive would count towards `transactionCheckMax`.
     let is_reachable = |member: &Member| member.connection.accepts_requests.load(Ordering::Relaxed);
-    producers.next(group, |member| is_reachable(member) && may_publish(member))
+    // Producers in different namespaces can have the same group.
+    let is_foreign =
+        |member: &Member| member.connection.namespace.get().is_some_and(|it| it.excludes(topic));
+    producers
+        .next(group, |member| is_reachable(member) && !is_foreign(member) && may_publish(member))
 }
 
 /// Sends CHECK_TRANSACTION_STATE (39). The body is the message with its real topic and queue.

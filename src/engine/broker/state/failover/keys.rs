@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::pair::Pair;
-use crate::acl::Acl;
+use crate::acl::{Acl, is_signed_by};
 use rmq_consensus::network::dead_leader::until_refused;
 use rmq_consensus::network::pace::SMALL_REQUEST;
 use rmq_consensus::pair::is_witness;
@@ -27,7 +27,7 @@ use rmq_consensus::types::MemberId;
 use rmq_protocol::bodies::pair::{GROUP_FIELD, LEASE_FIELD, MEMBER_FIELD, NAME_FIELD};
 use rmq_protocol::frame::{Frame, Request};
 use rmq_protocol::request::ext::FieldList;
-use rmq_protocol::request::signature::{ACCESS_KEY, Credentials, SIGNATURE};
+use rmq_protocol::request::signature::{ACCESS_KEY, Credentials};
 use rmq_remoting::client::Client;
 use rmq_remoting::connection::NoRequests;
 use rmq_remoting::tls::ClientTls;
@@ -229,13 +229,7 @@ impl MemberKeys {
         let is_recent =
             |former: &&Former| TimestampMs::now().since(former.replaced).abs() < GRACE_MS;
         let former = keys.former.as_ref().filter(is_recent);
-        let Some((former, fields)) = former.zip(request.fields().to_list().ok()) else {
-            return false;
-        };
-
-        let signature = request.fields().get(SIGNATURE).ok().flatten().unwrap_or_default();
-        let fields = fields.0.iter().map(|(name, value)| (&**name, value.as_str()));
-        former.credentials().verify(fields, request.body(), &signature)
+        former.is_some_and(|former| is_signed_by(&former.credentials(), request))
     }
 }
 

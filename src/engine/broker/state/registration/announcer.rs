@@ -173,7 +173,7 @@ impl Announcer<'_> {
         // registers anyway, but leaves a large table out.
         let has_topics = is_unchanged
             && (!config.force_register || self.topics.table().count() >= MANY_TOPICS)
-            && knows_version(&connection, &config, &data_version).await?;
+            && knows_version(self.registration, &connection, &config, &data_version).await?;
         if has_topics && !config.force_register {
             return Ok(connection.id());
         }
@@ -199,7 +199,7 @@ impl Announcer<'_> {
         if unchanged_on.is_none()
             && let Some(request) = unregister_follower(&config)
         {
-            connection.call(&request, timeout).await?;
+            connection.call(&self.registration.signed(request), timeout).await?;
         }
         if self.registration.is_first_known(server) {
             self.take_over(&config, &response);
@@ -213,7 +213,7 @@ impl Announcer<'_> {
                 topic.perm &= !PERM_WRITE;
             }
         }
-        self.registration.register_request(config, table)
+        self.registration.signed(self.registration.register_request(config, table))
     }
 
     /// Applies the response to a registration: the addresses of a slave's master, and which topics

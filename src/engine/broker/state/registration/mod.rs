@@ -20,6 +20,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use self::others::Others;
+use crate::acl::Acl;
 use crate::config::keys::BrokerConfig;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
@@ -45,7 +46,7 @@ use rmq_protocol::request::responses::ResponseCode;
 use rmq_remoting::client::Client;
 use rmq_remoting::connection::{CallError, Connection, Router};
 use rmq_remoting::forwarding::routes::Routes;
-use rmq_remoting::tls::ClientTls;
+use rmq_remoting::tls::{ClientTls, TlsError};
 use rmq_util::tasks::boxed;
 
 /// Timeout for unregistering from a name server.
@@ -91,6 +92,8 @@ struct NameServer {
 /// Registers a broker with its name servers, and keeps the addresses of its master that they report.
 pub struct Registration {
     client: Arc<Client>,
+    /// Signs the requests that change routes.
+    acl: Option<Arc<Acl>>,
     wake: Wake,
     /// The name servers in the order of their list.
     servers: Mutex<Vec<NameServer>>,
@@ -111,16 +114,22 @@ pub struct Registration {
 }
 
 impl Registration {
-    /// Sends nothing yet. `wake` triggers registrations. With `tls`, connections are encrypted.
-    pub(crate) fn of(config: &BrokerConfig, wake: Wake, tls: Option<Arc<ClientTls>>) -> Self {
+    /// Sends nothing yet. `wake` triggers registrations.
+    pub(crate) fn of(
+        config: &BrokerConfig,
+        wake: Wake,
+        acl: Option<Arc<Acl>>,
+    ) -> Result<Self, TlsError> {
+        let tls = if config.use_tls { Some(ClientTls::open(&config.tls)?) } else { None };
         let others = Others::new(tls.clone());
         let client = Client::secured(Arc::new(NameServerEnd(wake.clone())), None, tls);
         let servers = Mutex::default();
         let master = watch::Sender::default();
         let runtime = OnceLock::new();
         let ha_master = watch::Sender::new(config.ha_master_address.clone());
-        Self {
+        Ok(Self {
             client,
+            acl,
             wake,
             servers,
             attempted: Notify::new(),
@@ -131,7 +140,16 @@ impl Registration {
             routes: Routes::default(),
             others,
             pair: OnceLock::new(),
+        })
+    }
+
+    /// `request` with a signature, if the broker has access control. A name server that shares the port of a
+    /// broker checks it, and others ignore it.
+    fn signed(&self, mut request: Request) -> Request {
+        if let Some(acl) = &self.acl {
+            acl.sign_registration(&mut request);
         }
+        request
     }
 
     /// Registers again soon, because something has changed.
@@ -314,8 +332,9 @@ impl Registration {
 
     /// Unregisters from all name servers that know this broker (104), and closes the connections.
     pub(crate) async fn unregister_all(&self, config: &BrokerConfig) {
-        let request =
-            Arc::new(Request::with_header(RequestCode::UnregisterBroker, &identity(config)));
+        let request = Arc::new(
+            self.signed(Request::with_header(RequestCode::UnregisterBroker, &identity(config))),
+        );
         let mut calls = JoinSet::new();
         let servers = std::mem::take(&mut *self.servers.lock());
         for NameServer { address: server, .. } in
@@ -336,12 +355,13 @@ impl Registration {
 
 /// Asks a name server whether it has the broker's topics in `version` (322).
 async fn knows_version(
+    registration: &Registration,
     connection: &Connection,
     config: &BrokerConfig,
     version: &DataVersion,
 ) -> Result<bool, RegisterError> {
     let request = Request::with_header(RequestCode::QueryDataVersion, &identity(config));
-    let request = request.with_body(version.encode());
+    let request = registration.signed(request.with_body(version.encode()));
     let response = accepted(connection.call(&request, timeout_of(config)).await?)?;
     Ok(response.header::<QueryDataVersionResponseHeader>().is_ok_and(|reply| !reply.changed))
 }

@@ -3,13 +3,13 @@
 
 use std::path::Path;
 
-use super::Problem;
+use super::defaults::{self, stricter_tls_defaults};
+use super::{Problem, problem};
 use crate::namesrv::NamesrvOptions;
 use crate::proxy::process::ProxyOptions;
 use crate::settings::{Warning, is_broker_key, is_namesrv_key};
 use rmq_broker::acl::Acl;
 use rmq_doctor::rule::Severity;
-use rmq_remoting::tls::ServerTls;
 use rmq_util::properties;
 
 #[derive(Clone, Copy)]
@@ -51,14 +51,9 @@ impl FileKind {
     /// Loads the file as its server would, and returns the warnings, or the error that prevents the
     /// start.
     pub fn problems(self, path: &Path, text: &str) -> Vec<Problem> {
-        let config = Some(path.to_owned());
-        let (server, warnings) = match self {
-            Self::NameServer => {
-                ("name server", check_name_server(&NamesrvOptions { config, ..Default::default() }))
-            }
-            Self::Proxy => {
-                ("proxy", ProxyOptions { config, ..Default::default() }.check().map_err(Into::into))
-            }
+        let (server, problems) = match self {
+            Self::NameServer => ("name server", check_name_server(path)),
+            Self::Proxy => ("proxy", check_proxy(path)),
             Self::Accounts => {
                 ("broker", Acl::check_file(path, text).map(|()| Vec::new()).map_err(Into::into))
             }
@@ -73,32 +68,41 @@ impl FileKind {
             }
         };
 
-        match warnings {
-            Ok(warnings) => warnings.into_iter().map(|warning| of_warning(path, warning)).collect(),
-            Err(error) => {
-                let found = format!("the {server} does not start: {error}");
-                vec![problem(path, Severity::Error, "cannot-start", &found, "correct the file")]
-            }
-        }
+        problems.unwrap_or_else(|error| {
+            let found = format!("the {server} does not start: {error}");
+            vec![problem(path, Severity::Error, "cannot-start", &found, "correct the file")]
+        })
     }
 }
 
-fn check_name_server(options: &NamesrvOptions) -> Result<Vec<Warning>, Box<dyn std::error::Error>> {
+type Checked = Result<Vec<Problem>, Box<dyn std::error::Error>>;
+
+fn check_name_server(path: &Path) -> Checked {
+    let options = NamesrvOptions { config: Some(path.to_owned()), ..Default::default() };
     let (config, warnings) = options.load()?;
-    ServerTls::open(config.tls.with_file()?)?;
-    Ok(warnings)
+    config.open_tls()?;
+    let mut problems =
+        Vec::from_iter(warnings.into_iter().map(|warning| of_warning(path, warning)));
+    problems.extend(defaults::changed(path, &stricter_tls_defaults(&config.tls)));
+    let named = config.trusted_networks.as_ref().or(config.write_allow_list.as_ref());
+    let refused = "register brokers or use tools; they only get routes";
+    problems.extend(defaults::strangers(path, &config.bind_address, named, refused));
+    Ok(problems)
 }
 
-fn problem(path: &Path, severity: Severity, code: &'static str, found: &str, fix: &str) -> Problem {
-    Problem {
-        severity,
-        code,
-        file: path.to_owned(),
-        line: None,
-        key: String::new(),
-        found: found.to_owned(),
-        fix: fix.to_owned(),
+fn check_proxy(path: &Path) -> Checked {
+    let options = ProxyOptions { config: Some(path.to_owned()), ..Default::default() };
+    let (config, warnings) = options.check()?;
+    let mut problems =
+        Vec::from_iter(warnings.into_iter().map(|warning| of_warning(path, warning)));
+    problems.extend(defaults::changed(path, &stricter_tls_defaults(&config.tls)));
+    if !config.enable_acl && !config.authentication_enabled.unwrap_or(config.authorization_enabled)
+    {
+        let refused = "use this proxy, unless its brokers check accounts";
+        let networks = config.trusted_networks.as_ref();
+        problems.extend(defaults::strangers(path, &config.bind_address, networks, refused));
     }
+    Ok(problems)
 }
 
 fn of_warning(path: &Path, warning: Warning) -> Problem {

@@ -2,6 +2,7 @@
 //! contradictions, and conflicts between brokers.
 
 mod conflicts;
+mod defaults;
 pub mod fix;
 mod kinds;
 mod logged;
@@ -11,6 +12,7 @@ use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 
+use self::defaults::stricter_tls_defaults;
 use self::kinds::FileKind;
 use super::broker_options::FIXED_PLACES;
 use super::{accepted_broker_keys, is_broker_key, is_namesrv_key};
@@ -30,12 +32,14 @@ use rmq_util::text::reading::Text;
 
 /// The keys whose defaults change the behaviour of a broker that switches to this version, each with the
 /// value that keeps its former behaviour.
-const CHANGED_DEFAULTS: [(&str, &str); 5] = [
+const CHANGED_DEFAULTS: [(&str, &str); 7] = [
     ("flushDiskType", "ASYNC_FLUSH"),
     ("flushCommitLogLeastPages", "4"),
     ("cleanFileForciblyEnable", "true"),
     ("keepUnreadHours", "0"),
     ("autoDeleteUnusedStats", "false"),
+    ("authenticationEnabled", "false"),
+    ("strictAuthorization", "false"),
 ];
 
 /// A problem in a configuration file.
@@ -56,6 +60,19 @@ pub struct Problem {
     pub found: String,
     /// How to solve the problem.
     pub fix: String,
+}
+
+/// A problem of the whole file at `path`.
+fn problem(path: &Path, severity: Severity, code: &'static str, found: &str, fix: &str) -> Problem {
+    Problem {
+        severity,
+        code,
+        file: path.to_owned(),
+        line: None,
+        key: String::new(),
+        found: found.to_owned(),
+        fix: fix.to_owned(),
+    }
 }
 
 /// Where a problem is in a file.
@@ -224,8 +241,7 @@ impl CheckedFile {
     /// Names the defaults that this file leaves in force, and that differ from those of Apache.
     fn check_defaults(&mut self) {
         let is_async = self.config.flush_disk_type == FlushDiskType::AsyncFlush;
-        let mut ours = Vec::new();
-        let mut former = Vec::new();
+        let mut changed = stricter_tls_defaults(&self.config.tls);
         for (key, of_apache) in CHANGED_DEFAULTS {
             let value = match key {
                 "keepUnreadHours" => Some(self.config.hours_for_unread().to_string()),
@@ -236,21 +252,11 @@ impl CheckedFile {
                 && value != of_apache
                 && self.given(key).is_none()
             {
-                ours.push(format!("{key}={value}"));
-                former.push(format!("{key}={of_apache}"));
+                changed.push((key, value, of_apache));
             }
         }
-        if !ours.is_empty() {
-            let found = format!("these defaults differ from Apache's: {}", ours.join(", "));
-            let fix = format!("none needed; Apache and rmq 0.1 behave like {}", former.join(", "));
-            self.report(
-                Severity::Note,
-                "changed-default",
-                Location { line: None, key: "" },
-                found,
-                fix,
-            );
-        }
+        self.problems.extend(defaults::changed(&self.path, &changed));
+        self.problems.extend(defaults::closed_by_broker(&self.path, &self.config));
     }
 
     /// Applies a line, unless it selects a feature that rmq lacks.

@@ -163,6 +163,19 @@ pub fn private_folder_builder() -> DirBuilder {
     DirBuilder::new()
 }
 
+pub fn closed_file_options() -> OpenOptions {
+    OpenOptions::new()
+}
+
+pub fn closed_folder_builder() -> DirBuilder {
+    DirBuilder::new()
+}
+
+/// Files inherit the access list of their folder, which rmq does not read.
+pub fn is_open_to_others(_: &Path) -> bool {
+    false
+}
+
 pub fn restrict_file(_: &File) -> io::Result<()> {
     Ok(())
 }

@@ -1,7 +1,6 @@
 //! Handles the introductions of other brokers: admits new brokers, makes them voters once they have caught
 //! up, and records the new address of a member that has moved.
 
-use std::net::IpAddr;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -37,7 +36,7 @@ impl Router for WithIntroductions {
             let Some(broker) = self.broker.upgrade() else { continue };
             let connection = connection.clone();
             spawn(async move {
-                let welcome = handle_introduction(&broker, connection.peer().ip(), &request).await;
+                let welcome = handle_introduction(&broker, &connection, &request).await;
                 let reply = welcome.map(|welcome| FrameResponse::with_body(pair::encode(&welcome)));
                 connection.reply(&request, &reply.into());
             });
@@ -50,14 +49,20 @@ impl Router for WithIntroductions {
 /// refusal says whether the caller should try again (`retry_later`) or not.
 async fn handle_introduction(
     broker: &Broker,
-    peer: IpAddr,
+    connection: &Connection,
     request: &Frame,
 ) -> Result<Welcome, FrameResponse> {
     let place = broker.group.get().ok_or_else(|| retry_later("this member is starting"))?;
     let pair = place.pair.as_deref().ok_or_else(|| FrameResponse::not_supported(request.code))?;
 
-    let is_listed =
-        broker.config().slave_allow_list.as_ref().is_none_or(|list| list.contains(peer));
+    // Without TLS, a new member would get the log although clients need a certificate.
+    let lacks_certificate =
+        broker.tls.demands_certificates() && !connection.has_verified_certificate();
+    let peer = connection.peer().ip();
+    let is_listed = match &broker.config().slave_allow_list {
+        Some(list) => list.contains(peer),
+        None => !lacks_certificate || broker.checks_accounts(),
+    };
     let allowed = if is_listed {
         place.keys.check(request, peer)
     } else {

@@ -22,7 +22,7 @@ use rmq_protocol::request::responses::ResponseCode;
 use rmq_remoting::client::Client;
 use rmq_remoting::connection::{Connection, Router};
 use rmq_remoting::http::{self, HttpService, PendingResponse};
-use rmq_remoting::server::Server;
+use rmq_remoting::server::{Ending, Server};
 use rmq_util::addresses::Ends;
 use rmq_util::monitor::{Labels, Metrics, Monitor, Monitored};
 use rmq_util::tasks::{boxed, join_all};
@@ -48,7 +48,7 @@ impl WaitNotice {
         let reason = Arc::new(Reason(Mutex::new(reason)));
         let address = listen_address(&config, config.listen_port).map_err(io::Error::other)?;
         let router = Arc::new(Refusals(reason.clone()));
-        let server = Server::bind_with(address, router, IDLE, broker.tls.clone()).await;
+        let server = Server::bind_ending(address, router, broker.admission(IDLE), Ending::Orderly);
         let server = server
             .map_err(|source| io::Error::other(not_bound("port for clients", address, source)))?;
         let mut reports = JoinSet::new();

@@ -22,6 +22,7 @@ use super::sessions::Sessions;
 use super::status::CallResponse;
 use super::{acknowledge, lite, receive, routes, send, settings, telemetry, transaction};
 use crate::stats::requests::{Exchange, RequestTimes};
+use rmq_protocol::grpc::CALLS;
 use rmq_protocol::grpc::shared::{Code, Status};
 use rmq_remoting::forwarding::link::{MAX_LEN, SERVICE};
 use rmq_remoting::http::{Arrival, Lifeline, PendingResponse, boxed, is_grpc};
@@ -50,7 +51,7 @@ pub fn handle(
     }
 
     let path = request.uri().path();
-    let name = path.strip_prefix(SERVICE).unwrap_or_default();
+    let name = path.strip_prefix(SERVICE).filter(|name| CALLS.contains(name)).unwrap_or_default();
     let caller = identify(sessions, connection, Lifeline::of(&request), name, request.headers());
     match name {
         "QueryRoute" => unary("QueryRoute", caller, request, routes::query_route),
