@@ -39,9 +39,14 @@ brokers:
   resources:
     requests: {cpu: 100m, memory: 256Mi}
 
+# Servers without accounts serve only private networks, the network around their own pod, and these.
+trustedNetworks: []      # such as [203.0.113.0/24]
+
 # Access for clients outside the Kubernetes cluster. They connect to host:ports.namesrv.
 external:
   enabled: false
+  # Nodes and load balancers hide the addresses of clients, so the brokers need accounts or client certificates.
+  withoutAccounts: false # true: everybody who reaches these ports can read, change and delete everything
   type: NodePort         # or LoadBalancer
   # Address under which these clients reach the brokers: that of a node, or of the load balancer.
   # If each broker has its own, use $(POD_NAME), such as $(POD_NAME).example.com.
@@ -52,6 +57,7 @@ external:
   annotations: {}        # of the services; $(POD_NAME) is replaced
 
 # Secret with the accounts of access control: plain_acl.yml for brokers, tools.yml for the console.
+# With accounts, a NetworkPolicy lets only the pods of this release change the name servers.
 accounts:
   existingSecret: ""
 

@@ -41,6 +41,18 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
 {{- if has .Values.brokers.mode (list "failover" "pairs") }}true{{ end -}}
 {{- end }}
 
+{{/* Not empty if the brokers demand an account. */}}
+{{- define "rmq.hasAccounts" -}}
+{{- $config := .Values.brokers.config -}}
+{{- $switches := list $config.aclEnable (ternary $config.authenticationEnabled $config.authorizationEnabled (hasKey $config "authenticationEnabled")) -}}
+{{- if or .Values.accounts.existingSecret (has "true" (toStrings $switches)) }}true{{ end -}}
+{{- end }}
+
+{{/* The value of the key trustedNetworks, for pods with the variable POD_IP. */}}
+{{- define "rmq.trustedNetworks" -}}
+{{- prepend (.Values.trustedNetworks | default list) "near:$(POD_IP)" | join ";" -}}
+{{- end }}
+
 {{/* The persistence of the name servers, as a map. As witnesses of pairs, they must remember their votes. */}}
 {{- define "rmq.namesrvPersistence" -}}
 {{- $persistence := deepCopy .Values.namesrv.persistence -}}
@@ -340,7 +352,7 @@ spec:
     statefulset.kubernetes.io/pod-name: {{ .pod }}
   ports:
     {{- range $name, $port := .ports }}
-    - {name: {{ $name }}, port: {{ $port }}, targetPort: {{ $name }}}
+    - {name: {{ $name }}, port: {{ $port }}, targetPort: {{ $port }}}
     {{- end }}
 {{ end }}
 

@@ -1,6 +1,10 @@
 {{- $name := printf "%s-broker" (include "rmq.name" .) }}
 {{- $external := .Values.external }}
 {{- if and $external.enabled (not $external.host) }}{{ fail "external.host: set the address under which clients outside the cluster reach the brokers" }}{{ end }}
+{{- $needsCertificates := and .Values.tls.enforcing (eq (get .Values.brokers.config "tls.server.need.client.auth" | toString) "require") }}
+{{- if and $external.enabled (not (or (include "rmq.hasAccounts" .) $needsCertificates $external.withoutAccounts)) }}
+{{- fail "external.enabled would let everybody who reaches these ports read and delete all messages. Set accounts.existingSecret; or, if only trusted machines reach them, external.withoutAccounts=true" }}
+{{- end }}
 {{- $sets := include "rmq.brokerSets" . | fromYamlArray }}
 {{- $hasGroups := include "rmq.hasGroups" . }}
 # Names of the pods, also before they are ready; endpoint for gRPC clients of RocketMQ 5
@@ -20,6 +24,9 @@ spec:
     app.kubernetes.io/component: broker
   ports:
     - {name: client, port: 10911, targetPort: client}
+    {{- if .Values.monitor.enabled }}
+    - {name: metrics, port: 5557, targetPort: metrics}
+    {{- end }}
 {{ range $set := $sets }}
 {{- if $hasGroups }}
 ---
@@ -48,7 +55,12 @@ spec:
 {{- end }}
 {{- end }}
 {{- range $set := $sets }}
-{{- $address := dict "brokerIP1" "$(POD_NAME).$(POD_NAMESPACE).svc" "brokerIP2" "$(POD_NAME).$(POD_NAMESPACE).svc" "drainSeconds" $.Values.brokers.drainSeconds "autoJoinCluster" true }}
+{{- $address := dict "brokerIP1" "$(POD_NAME).$(POD_NAMESPACE).svc" "brokerIP2" "$(POD_NAME).$(POD_NAMESPACE).svc" "drainSeconds" $.Values.brokers.drainSeconds "autoJoinCluster" true "trustedNetworks" (include "rmq.trustedNetworks" $) }}
+{{- if $.Values.monitor.enabled }}{{ $_ := set $address "metricsExporterType" "PROM" }}{{ end }}
+{{- /* The port for slaves has no TLS. A slave of the release signs if there are accounts. */}}
+{{- if and $needsCertificates (eq $.Values.brokers.mode "slaves") (not (include "rmq.hasAccounts" $)) (not $.Values.brokers.config.slaveAllowList) }}
+{{- fail "brokers.mode=slaves with client certificates needs accounts.existingSecret, or brokers.config.slaveAllowList: a master gives its log to no unknown slave" }}
+{{- end }}
 {{- if $hasGroups }}{{ $_ := set $address "groupDrainSeconds" $.Values.brokers.drainSeconds }}{{ end }}
 {{- if $external.enabled }}
 {{- $_ := set $address "advertise" (printf ":9877=%s:%d$(POD_INDEX)" $external.host (int $set.port)) }}
@@ -112,6 +124,9 @@ spec:
             - {name: client, containerPort: 10911}
             - {name: second, containerPort: 10909}
             - {name: replication, containerPort: 10912}
+            {{- if $.Values.monitor.enabled }}
+            - {name: metrics, containerPort: 5557}
+            {{- end }}
             {{- if $hasGroups }}
             - {name: group, containerPort: 10913}
             {{- end }}

@@ -20,6 +20,9 @@ spec:
     app.kubernetes.io/component: console
   ports:
     - {name: http, port: 8080, targetPort: http}
+    {{- if .Values.monitor.alerts }}
+    - {name: findings, port: 5557, targetPort: findings}
+    {{- end }}
 {{- if $hasPassword }}
 ---
 # Hashes of the passwords. Without a password, nobody can sign in under that name.
@@ -68,6 +71,10 @@ spec:
             {{- range $hosts }}
             - --host={{ . }}
             {{- end }}
+            {{- if .Values.monitor.alerts }}
+            - --metrics-port=5557
+            - {{ print "--metrics-networks=" (include "rmq.trustedNetworks" .) | quote }}
+            {{- end }}
             {{- if $console.readOnly }}
             - --read-only
             {{- end }}
@@ -77,11 +84,16 @@ spec:
           env:
             - name: POD_NAMESPACE
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
+            - name: POD_IP
+              valueFrom: {fieldRef: {fieldPath: status.podIP}}
             - {name: NAMESRV_ADDR, value: "{{ include "rmq.nameServers" . }}"}
             - {name: ROCKETMQ_HOME, value: /etc/rmq}
             - {name: XDG_STATE_HOME, value: /tmp}
           ports:
             - {name: http, containerPort: 8080}
+            {{- if .Values.monitor.alerts }}
+            - {name: findings, containerPort: 5557}
+            {{- end }}
           livenessProbe:
             httpGet: {path: /healthz, port: http}
             timeoutSeconds: 5

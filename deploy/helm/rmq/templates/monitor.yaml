@@ -21,9 +21,15 @@ spec:
       - {key: app.kubernetes.io/component, operator: In, values: [namesrv, broker, console]}
     {{- end }}
   {{ if eq .kind "PodMonitor" }}podMetricsEndpoints{{ else }}endpoints{{ end }}:
+    - port: metrics
+      path: /metrics
+      interval: {{ .interval }}
     - port: client
       path: /metrics
       interval: {{ .interval }}
+      # Brokers have the port above, which needs no account.
+      relabelings:
+        - {action: keep, sourceLabels: [__meta_kubernetes_pod_label_app_kubernetes_io_component], regex: namesrv}
       {{- if $.Values.tls.enforcing }}
       scheme: https
       tlsConfig:
@@ -35,7 +41,7 @@ spec:
       {{- end }}
     {{- if .alerts }}
     {{- if not $.Values.console.enabled }}{{ fail "monitor.alerts needs console.enabled: the console examines the cluster" }}{{ end }}
-    - port: http
+    - port: findings
       path: /metrics
       interval: {{ .interval }}
       {{- $instance := printf "%s/%s" $.Release.Namespace (include "rmq.name" $) }}

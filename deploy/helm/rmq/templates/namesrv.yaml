@@ -1,6 +1,12 @@
 {{- $name := printf "%s-namesrv" (include "rmq.name" .) }}
-{{- $settings := dict }}
-{{- if .Values.external.enabled }}{{ $_ := set $settings "otherListenPorts" 9877 }}{{ end }}
+{{- $settings := dict "trustedNetworks" (include "rmq.trustedNetworks" .) }}
+{{- /* With accounts, applications get ports that serve only routes, and 9876 is for the pods of the release. */}}
+{{- $hasAccounts := include "rmq.hasAccounts" . }}
+{{- $others := list }}
+{{- if $hasAccounts }}{{ $others = append $others 9875 }}{{ end }}
+{{- if .Values.external.enabled }}{{ $others = append $others 9877 }}{{ end }}
+{{- with $others }}{{ $_ := set $settings "otherListenPorts" (join ";" .) }}{{ end }}
+{{- if $hasAccounts }}{{ $_ := set $settings "routesOnlyPorts" (join ";" $others) }}{{ end }}
 {{- $ports := dict "client" 9876 }}
 {{- if eq .Values.brokers.mode "pairs" }}
 {{- $_ := merge $settings (dict "enableControllerInNamesrv" true "controllerStorePath" "/home/rocketmq/namesrv/witnesses") }}
@@ -80,9 +86,16 @@ spec:
             {{- include "rmq.settings" . | trim | nindent 12 }}
             {{- end }}
           env:
+            - name: POD_IP
+              valueFrom: {fieldRef: {fieldPath: status.podIP}}
             - {name: XDG_STATE_HOME, value: /tmp}
           ports:
+            {{- if $hasAccounts }}
+            - {name: client, containerPort: 9875}
+            - {name: release, containerPort: 9876}
+            {{- else }}
             - {name: client, containerPort: 9876}
+            {{- end }}
             {{- with $ports.controller }}
             - {name: controller, containerPort: {{ . }}}
             {{- end }}
@@ -107,3 +120,29 @@ spec:
   {{- . | nindent 2 }}
   {{- end }}
 {{- include "rmq.budget" (dict "root" . "name" $name "selector" (dict "app.kubernetes.io/component" "namesrv")) }}
+{{- if $hasAccounts }}
+---
+# Name servers and controllers know no accounts, so only the pods of this release may change them.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: {{ $name }}
+  labels:
+    {{- include "rmq.labels" . | nindent 4 }}
+spec:
+  podSelector:
+    matchLabels:
+      {{- include "rmq.selector" . | nindent 6 }}
+      app.kubernetes.io/component: namesrv
+  policyTypes: [Ingress]
+  ingress:
+    - from:
+        - podSelector:
+            matchLabels:
+              {{- include "rmq.selector" . | nindent 14 }}
+    - ports:
+        - {port: client}
+        {{- if .Values.external.enabled }}
+        - {port: external}
+        {{- end }}
+{{- end }}
