@@ -90,9 +90,9 @@ spec:
     app.kubernetes.io/instance: rmq
     statefulset.kubernetes.io/pod-name: rmq-broker-0-0
   ports:
-    - {name: client, port: 10911, targetPort: client}
-    - {name: replication, port: 10912, targetPort: replication}
-    - {name: second, port: 10909, targetPort: second}
+    - {name: client, port: 10911, targetPort: 10911}
+    - {name: replication, port: 10912, targetPort: 10912}
+    - {name: second, port: 10909, targetPort: 10909}
 ---
 apiVersion: v1
 kind: Service
@@ -110,9 +110,9 @@ spec:
     app.kubernetes.io/instance: rmq
     statefulset.kubernetes.io/pod-name: rmq-broker-0-1
   ports:
-    - {name: client, port: 10911, targetPort: client}
-    - {name: replication, port: 10912, targetPort: replication}
-    - {name: second, port: 10909, targetPort: second}
+    - {name: client, port: 10911, targetPort: 10911}
+    - {name: replication, port: 10912, targetPort: 10912}
+    - {name: second, port: 10909, targetPort: 10909}
 ---
 apiVersion: v1
 kind: Service
@@ -166,8 +166,8 @@ spec:
     app.kubernetes.io/instance: rmq
     statefulset.kubernetes.io/pod-name: rmq-namesrv-0
   ports:
-    - {name: client, port: 9876, targetPort: client}
-    - {name: controller, port: 9878, targetPort: controller}
+    - {name: client, port: 9876, targetPort: 9876}
+    - {name: controller, port: 9878, targetPort: 9878}
 ---
 apiVersion: v1
 kind: Service
@@ -185,8 +185,8 @@ spec:
     app.kubernetes.io/instance: rmq
     statefulset.kubernetes.io/pod-name: rmq-namesrv-1
   ports:
-    - {name: client, port: 9876, targetPort: client}
-    - {name: controller, port: 9878, targetPort: controller}
+    - {name: client, port: 9876, targetPort: 9876}
+    - {name: controller, port: 9878, targetPort: 9878}
 ---
 apiVersion: apps/v1
 kind: Deployment
@@ -239,6 +239,8 @@ spec:
           env:
             - name: POD_NAMESPACE
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
+            - name: POD_IP
+              valueFrom: {fieldRef: {fieldPath: status.podIP}}
             - {name: NAMESRV_ADDR, value: "rmq-namesrv-0.$(POD_NAMESPACE).svc:9876;rmq-namesrv-1.$(POD_NAMESPACE).svc:9876"}
             - {name: ROCKETMQ_HOME, value: /etc/rmq}
             - {name: XDG_STATE_HOME, value: /tmp}
@@ -369,6 +371,8 @@ spec:
             - "groupDrainSeconds=35"
             - --set
             - "groupListenPort=10913"
+            - --set
+            - "trustedNetworks=near:$(POD_IP)"
           env:
             - name: POD_NAMESPACE
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
@@ -490,7 +494,11 @@ spec:
             - "controllerStorePath=/home/rocketmq/namesrv/witnesses"
             - --set
             - "enableControllerInNamesrv=true"
+            - --set
+            - "trustedNetworks=near:$(POD_IP)"
           env:
+            - name: POD_IP
+              valueFrom: {fieldRef: {fieldPath: status.podIP}}
             - {name: XDG_STATE_HOME, value: /tmp}
           ports:
             - {name: client, containerPort: 9876}

@@ -71,9 +71,9 @@ spec:
     app.kubernetes.io/instance: rmq
     statefulset.kubernetes.io/pod-name: rmq-broker-0
   ports:
-    - {name: client, port: 10911, targetPort: client}
-    - {name: replication, port: 10912, targetPort: replication}
-    - {name: second, port: 10909, targetPort: second}
+    - {name: client, port: 10911, targetPort: 10911}
+    - {name: replication, port: 10912, targetPort: 10912}
+    - {name: second, port: 10909, targetPort: 10909}
 ---
 apiVersion: v1
 kind: Service
@@ -91,9 +91,9 @@ spec:
     app.kubernetes.io/instance: rmq
     statefulset.kubernetes.io/pod-name: rmq-broker-1
   ports:
-    - {name: client, port: 10911, targetPort: client}
-    - {name: replication, port: 10912, targetPort: replication}
-    - {name: second, port: 10909, targetPort: second}
+    - {name: client, port: 10911, targetPort: 10911}
+    - {name: replication, port: 10912, targetPort: 10912}
+    - {name: second, port: 10909, targetPort: 10909}
 ---
 apiVersion: v1
 kind: Service
@@ -111,9 +111,9 @@ spec:
     app.kubernetes.io/instance: rmq
     statefulset.kubernetes.io/pod-name: rmq-broker-2
   ports:
-    - {name: client, port: 10911, targetPort: client}
-    - {name: replication, port: 10912, targetPort: replication}
-    - {name: second, port: 10909, targetPort: second}
+    - {name: client, port: 10911, targetPort: 10911}
+    - {name: replication, port: 10912, targetPort: 10912}
+    - {name: second, port: 10909, targetPort: 10909}
 ---
 apiVersion: v1
 kind: Service
@@ -131,9 +131,9 @@ spec:
     app.kubernetes.io/instance: rmq
     statefulset.kubernetes.io/pod-name: rmq-broker-3
   ports:
-    - {name: client, port: 10911, targetPort: client}
-    - {name: replication, port: 10912, targetPort: replication}
-    - {name: second, port: 10909, targetPort: second}
+    - {name: client, port: 10911, targetPort: 10911}
+    - {name: replication, port: 10912, targetPort: 10912}
+    - {name: second, port: 10909, targetPort: 10909}
 ---
 apiVersion: v1
 kind: Service
@@ -151,9 +151,9 @@ spec:
     app.kubernetes.io/instance: rmq
     statefulset.kubernetes.io/pod-name: rmq-broker-4
   ports:
-    - {name: client, port: 10911, targetPort: client}
-    - {name: replication, port: 10912, targetPort: replication}
-    - {name: second, port: 10909, targetPort: second}
+    - {name: client, port: 10911, targetPort: 10911}
+    - {name: replication, port: 10912, targetPort: 10912}
+    - {name: second, port: 10909, targetPort: 10909}
 ---
 apiVersion: v1
 kind: Service
@@ -171,9 +171,9 @@ spec:
     app.kubernetes.io/instance: rmq
     statefulset.kubernetes.io/pod-name: rmq-broker-slave1-0
   ports:
-    - {name: client, port: 10911, targetPort: client}
-    - {name: replication, port: 10912, targetPort: replication}
-    - {name: second, port: 10909, targetPort: second}
+    - {name: client, port: 10911, targetPort: 10911}
+    - {name: replication, port: 10912, targetPort: 10912}
+    - {name: second, port: 10909, targetPort: 10909}
 ---
 apiVersion: v1
 kind: Service
@@ -191,9 +191,9 @@ spec:
     app.kubernetes.io/instance: rmq
     statefulset.kubernetes.io/pod-name: rmq-broker-slave1-1
   ports:
-    - {name: client, port: 10911, targetPort: client}
-    - {name: replication, port: 10912, targetPort: replication}
-    - {name: second, port: 10909, targetPort: second}
+    - {name: client, port: 10911, targetPort: 10911}
+    - {name: replication, port: 10912, targetPort: 10912}
+    - {name: second, port: 10909, targetPort: 10909}
 ---
 apiVersion: v1
 kind: Service
@@ -211,9 +211,9 @@ spec:
     app.kubernetes.io/instance: rmq
     statefulset.kubernetes.io/pod-name: rmq-broker-slave1-2
   ports:
-    - {name: client, port: 10911, targetPort: client}
-    - {name: replication, port: 10912, targetPort: replication}
-    - {name: second, port: 10909, targetPort: second}
+    - {name: client, port: 10911, targetPort: 10911}
+    - {name: replication, port: 10912, targetPort: 10912}
+    - {name: second, port: 10909, targetPort: 10909}
 ---
 apiVersion: v1
 kind: Service
@@ -231,9 +231,9 @@ spec:
     app.kubernetes.io/instance: rmq
     statefulset.kubernetes.io/pod-name: rmq-broker-slave1-3
   ports:
-    - {name: client, port: 10911, targetPort: client}
-    - {name: replication, port: 10912, targetPort: replication}
-    - {name: second, port: 10909, targetPort: second}
+    - {name: client, port: 10911, targetPort: 10911}
+    - {name: replication, port: 10912, targetPort: 10912}
+    - {name: second, port: 10909, targetPort: 10909}
 ---
 apiVersion: v1
 kind: Service
@@ -251,9 +251,9 @@ spec:
     app.kubernetes.io/instance: rmq
     statefulset.kubernetes.io/pod-name: rmq-broker-slave1-4
   ports:
-    - {name: client, port: 10911, targetPort: client}
-    - {name: replication, port: 10912, targetPort: replication}
-    - {name: second, port: 10909, targetPort: second}
+    - {name: client, port: 10911, targetPort: 10911}
+    - {name: replication, port: 10912, targetPort: 10912}
+    - {name: second, port: 10909, targetPort: 10909}
 ---
 apiVersion: v1
 kind: Service
@@ -307,7 +307,7 @@ spec:
     app.kubernetes.io/instance: rmq
     statefulset.kubernetes.io/pod-name: rmq-namesrv-0
   ports:
-    - {name: client, port: 9876, targetPort: client}
+    - {name: client, port: 9876, targetPort: 9876}
 ---
 apiVersion: v1
 kind: Service
@@ -325,7 +325,7 @@ spec:
     app.kubernetes.io/instance: rmq
     statefulset.kubernetes.io/pod-name: rmq-namesrv-1
   ports:
-    - {name: client, port: 9876, targetPort: client}
+    - {name: client, port: 9876, targetPort: 9876}
 ---
 apiVersion: apps/v1
 kind: Deployment
@@ -378,6 +378,8 @@ spec:
           env:
             - name: POD_NAMESPACE
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
+            - name: POD_IP
+              valueFrom: {fieldRef: {fieldPath: status.podIP}}
             - {name: NAMESRV_ADDR, value: "rmq-namesrv-0.$(POD_NAMESPACE).svc:9876;rmq-namesrv-1.$(POD_NAMESPACE).svc:9876"}
             - {name: ROCKETMQ_HOME, value: /etc/rmq}
             - {name: XDG_STATE_HOME, value: /tmp}
@@ -477,6 +479,8 @@ spec:
             - "brokerName=broker-$(POD_INDEX)"
             - --set
             - "drainSeconds=35"
+            - --set
+            - "trustedNetworks=near:$(POD_IP)"
           env:
             - name: POD_NAMESPACE
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
@@ -611,6 +615,8 @@ spec:
             - "brokerRole=SLAVE"
             - --set
             - "drainSeconds=35"
+            - --set
+            - "trustedNetworks=near:$(POD_IP)"
           env:
             - name: POD_NAMESPACE
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
@@ -719,7 +725,11 @@ spec:
             capabilities: {drop: [ALL]}
           args:
             - namesrv
+            - --set
+            - "trustedNetworks=near:$(POD_IP)"
           env:
+            - name: POD_IP
+              valueFrom: {fieldRef: {fieldPath: status.podIP}}
             - {name: XDG_STATE_HOME, value: /tmp}
           ports:
             - {name: client, containerPort: 9876}

@@ -51,6 +51,10 @@ def containers(owner: Any) -> list[Any]:
     return pod(owner).get("initContainers", []) + pod(owner)["containers"]
 
 
+def scraped(resources: Resources, port: str) -> Any:
+    return next(it for it in resources["PodMonitor"]["rmq"]["spec"]["podMetricsEndpoints"] if it["port"] == port)
+
+
 def allow_removal(resources: Resources, *pods: str) -> None:
     for name in pods:
         resources["Pod"][name]["metadata"]["annotations"] = {"rmq/removable": "true"}
@@ -144,9 +148,23 @@ class Changes(unittest.TestCase):
 
     def test_the_alerts_of_a_release_see_only_its_console(self) -> None:
         new = release("monitor.enabled=true,monitor.alerts=true")
-        instance = new["PodMonitor"]["rmq"]["spec"]["podMetricsEndpoints"][1]["relabelings"][0]["replacement"]
+        instance = scraped(new, "findings")["relabelings"][0]["replacement"]
         for rule in new["PrometheusRule"]["rmq"]["spec"]["groups"][0]["rules"]:
             self.assertEqual(rule["expr"].count("rmq_doctor_"), rule["expr"].count(f'{{instance="{instance}"'), rule)
+
+    def test_nothing_is_open_to_the_outside_without_accounts(self) -> None:
+        outside = "external.enabled=true,external.host=node"
+        self.refused("external.withoutAccounts", outside)
+        self.refused("external.withoutAccounts", outside, "brokers.config.authorizationEnabled=true,brokers.config.authenticationEnabled=false")
+        self.assertNotIn("NetworkPolicy", release(outside, "external.withoutAccounts=true"))
+
+        for accounts in "accounts.existingSecret=a", "brokers.config.authorizationEnabled=true":
+            new = release(outside, accounts)
+            namesrv = containers(new["StatefulSet"]["rmq-namesrv"])[0]
+            numbers = {port["name"]: port["containerPort"] for port in namesrv["ports"]}
+            for_all = [rule for rule in new["NetworkPolicy"]["rmq-namesrv"]["spec"]["ingress"] if "from" not in rule]
+            open_ports = [str(numbers[port["port"]]) for rule in for_all for port in rule["ports"]]
+            self.assertIn("routesOnlyPorts=" + ";".join(open_ports), namesrv["args"])
 
     def test_slaves_do_not_restart_with_their_masters(self) -> None:
         old = release(SLAVES)
@@ -182,7 +200,7 @@ class Changes(unittest.TestCase):
                 for container in containers(owner):
                     self.assertIn({"name": "client", "mountPath": "/etc/rmq/client"}, container["volumeMounts"])
                     self.assertRegex(str(container["args"]), "/etc/rmq/client/tls.crt.*/etc/rmq/client/tls.key")
-            monitor = new["PodMonitor"]["rmq"]["spec"]["podMetricsEndpoints"][0]["tlsConfig"]
+            monitor = scraped(new, "client")["tlsConfig"]
             self.assertEqual((monitor["cert"]["secret"]["name"], monitor["keySecret"]["name"]), (secret, secret))
         self.refused("needs tls.enforcing", "tls.clientSecret=own")
 
