@@ -179,17 +179,14 @@ fn confirm_deletions(cli: &Cli, plan: &Plan, wanted: &Wanted) -> CommandResult {
     cli.confirm(&format!("Delete {}, with their messages and offsets?", names.join(", ")))
 }
 
-/// Applies the changes one after the other. A failed change does not stop the later ones.
 async fn apply_changes(cli: &Cli, admin: &Admin, plan: &Plan) -> Vec<ApplyRow> {
-    let mut rows = Vec::new();
     let mut bar = Bar::new(&cli.out, Some(plan.changes.len() as u64), true);
-    for change in &plan.changes {
-        let failure = change.make(admin).await;
+    let failures = plan.make(admin, |sent| bar.set(sent as u64)).await;
+    let rows = plan.changes.iter().zip(failures).map(|(change, failure)| {
         let result = if failure.is_some() { "failed" } else { "done" };
-        rows.push(ApplyRow { result, failure, ..ApplyRow::planned(change) });
-        bar.set(rows.len() as u64);
-    }
-    rows
+        ApplyRow { result, failure, ..ApplyRow::planned(change) }
+    });
+    rows.collect()
 }
 
 /// Shows a plan that copies settings between masters, and applies it unless this is a dry run.

@@ -1,10 +1,11 @@
-//! Joins many changes of single topics into list requests. A broker writes its whole topic table
+//! Joins many changes of single topics or groups into list requests. A broker writes its whole table
 //! for each request, so the cost of single requests is quadratic in their number.
 
 use std::time::Duration;
 
 use super::effect::{header, topic_of};
 use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::groups::subscription_group::GroupConfigList;
 use rmq_protocol::bodies::lists::TopicList;
 use rmq_protocol::bodies::topic_config::{TopicConfig, TopicConfigList, TopicFilterType};
 use rmq_protocol::frame::Request;
@@ -37,6 +38,12 @@ pub(super) fn joined(changes: &[Vec<Request>]) -> Option<Request> {
             let topic_config_list = requests.into_iter().map(settings).collect::<Option<_>>()?;
             let body = TopicConfigList { topic_config_list }.encode();
             Some(Request::of(RequestCode::UpdateAndCreateTopicList).with_body(body))
+        }
+        RequestCode::UpdateAndCreateSubscriptionGroup => {
+            let group = |request: &Request| Body::decode(&request.body).ok();
+            let group_config_list = requests.into_iter().map(group).collect::<Option<_>>()?;
+            let body = GroupConfigList { group_config_list }.encode();
+            Some(Request::of(RequestCode::UpdateAndCreateGroupList).with_body(body))
         }
         RequestCode::DeleteTopicInBroker => {
             let topic = |request| Some(header::<TopicHeader>(request).ok()?.topic);

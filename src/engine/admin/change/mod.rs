@@ -18,10 +18,11 @@ use self::state::ServerState;
 use crate::servers::BrokerAt;
 use crate::servers::cluster_view::ClusterView;
 use crate::servers::outcome::{Failure, Outcome};
-use crate::{Admin, for_all};
+use crate::{Admin, MAX_AT_ONCE, for_all, run_up_to};
 use rmq_client::error::{ClientError, Result};
 use rmq_client::session::abilities::{Abilities, ServerKind};
 use rmq_protocol::frame::Request;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_util::tasks::join_all;
 
 /// How long a broker that applies a change after its response may still show the old state.
@@ -144,11 +145,7 @@ impl Admin {
         server: &BrokerAt,
         changes: Vec<Vec<Request>>,
     ) -> Vec<Option<Failure>> {
-        let mut sent = Vec::new();
-        for chunk in changes.chunks(lists::LONGEST_LIST) {
-            sent.extend(self.send_all(server, chunk).await);
-        }
-
+        let sent = self.send_in_lists(server, &changes).await;
         let mut state = ServerState::new(self, server, sent.iter().flatten().flatten().collect());
         let mut failures = Vec::new();
         for change in &sent {
@@ -160,7 +157,42 @@ impl Admin {
         failures
     }
 
+    /// Sends independent `changes` to `server`, and does not read them back. Returns the failure of each
+    /// change, if any.
+    pub(crate) async fn send_changes(
+        &self,
+        server: &BrokerAt,
+        changes: Vec<Vec<Request>>,
+    ) -> Vec<Option<Failure>> {
+        let mut failures = Vec::new();
+        let mut accepted = Vec::new();
+        for steps in changes {
+            let rejection = self.check_steps(server, &steps).await;
+            accepted.extend(rejection.is_none().then_some(steps));
+            failures.push(rejection);
+        }
+
+        let sent = self.send_in_lists(server, &accepted).await;
+        for (failure, sent) in failures.iter_mut().filter(|failure| failure.is_none()).zip(sent) {
+            *failure = sent.err();
+        }
+        failures
+    }
+
     /// Sends `changes` to `server`. Returns the expected effects of each change, or its failure.
+    async fn send_in_lists(
+        &self,
+        server: &BrokerAt,
+        changes: &[Vec<Request>],
+    ) -> Vec<Result<Vec<Effect>, Failure>> {
+        let mut sent = Vec::new();
+        for chunk in changes.chunks(lists::LONGEST_LIST) {
+            sent.extend(self.send_all(server, chunk).await);
+        }
+        sent
+    }
+
+    /// Like [`Admin::send_in_lists`], for the changes of one list.
     async fn send_all(
         &self,
         server: &BrokerAt,
@@ -183,7 +215,13 @@ impl Admin {
             }
         }
 
-        let sent = for_all(changes.to_vec(), |steps| {
+        // Apache's name servers drop a topic whose registration has the same version as the one before.
+        let sets_topic = |request: &Request| request.code == RequestCode::UpdateAndCreateTopic;
+        let takes_turns = changes.len() > 1
+            && changes.iter().flatten().any(sets_topic)
+            && !self.is_rmq(server).await;
+        let at_once = if takes_turns { 1 } else { MAX_AT_ONCE };
+        let sent = run_up_to(at_once, changes.to_vec(), |steps| {
             let admin = self.clone();
             let server = server.clone();
             async move { admin.send_steps(&server, &steps).await.map_err(Failure::from) }
@@ -197,9 +235,11 @@ impl Admin {
             return None;
         }
         let list = lists::joined(changes)?;
-        let abilities = self.abilities(&server.address).await;
-        let is_rmq = abilities.is_ok_and(|server| server.kind == ServerKind::Rmq);
-        is_rmq.then_some(list)
+        self.is_rmq(server).await.then_some(list)
+    }
+
+    async fn is_rmq(&self, server: &BrokerAt) -> bool {
+        self.abilities(&server.address).await.is_ok_and(|server| server.kind == ServerKind::Rmq)
     }
 
     /// Sends `steps` in order, up to the first that fails. Returns their expected effects.

@@ -22,7 +22,7 @@ use rmq_protocol::request::codes::RequestCode;
 use rmq_util::tasks::join_all;
 
 /// Maximum time to wait until the route shows a new or changed topic.
-const ROUTE_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const ROUTE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Pause between two checks of the route.
 const ROUTE_PAUSE: Duration = Duration::from_millis(50);
 
@@ -425,7 +425,7 @@ impl Admin {
         self.wait_for_route_until(spec, addresses, Instant::now() + ROUTE_TIMEOUT).await
     }
 
-    async fn wait_for_route_until(
+    pub(crate) async fn wait_for_route_until(
         &self,
         spec: &TopicSpec,
         addresses: &[&str],

@@ -11,6 +11,7 @@ pub(super) mod limits;
 mod orders;
 pub mod plan;
 pub(super) mod rights;
+mod sending;
 
 use std::collections::BTreeMap;
 

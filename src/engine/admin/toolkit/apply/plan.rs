@@ -1,4 +1,4 @@
-//! Compares cluster files with a cluster, and makes the changes.
+//! Compares cluster files with a cluster, and plans the changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,11 +12,7 @@ use super::rights::Account;
 use super::{Group, Topic};
 use crate::Admin;
 use crate::access::users::UserChange;
-use crate::access::{account_change, account_deletion, white_list_change};
-use crate::groups::change::{group_deletion, group_update};
 use crate::namesrv::ORDER_TOPIC_CONFIG;
-use crate::servers::outcome::{Failure, Outcome};
-use crate::servers::policies::policy_change;
 use crate::servers::{BrokerAt, Target};
 use crate::toolkit::masters::missed::Missed;
 use crate::toolkit::masters::object::Kind;
@@ -26,7 +22,7 @@ use rmq_client::error::{ClientError, Result};
 use rmq_protocol::bodies::acl::PlainAccessConfig;
 use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
 use rmq_protocol::bodies::policy::{Owner, OwnerKind};
-use rmq_protocol::bodies::topic_config::{TopicConfig, TopicFilterType};
+use rmq_protocol::bodies::topic_config::TopicConfig;
 use rmq_protocol::frame::Request;
 use rmq_protocol::names::{TopicName, is_group_topic};
 
@@ -64,11 +60,11 @@ pub struct Correction {
     /// Whether queues become unreadable, with the messages in them.
     pub strands_messages: bool,
     /// Empty for a change on the name servers or on all brokers.
-    address: String,
-    step: Step,
+    pub(super) address: String,
+    pub(super) step: Step,
 }
 
-enum Step {
+pub(super) enum Step {
     Topic(TopicSpec),
     DeleteTopic(TopicName, Vec<BrokerAt>),
     /// The settings, and the requests that change the forbidden topics.
@@ -590,61 +586,4 @@ fn share(total: &Topic, old: Option<&TopicConfig>, olds: &[Option<&TopicConfig>]
     topic.read_queues = Some(of(total.readable(), |config| config.read_queue_nums));
     topic.queues = of(total.queues, |config| config.write_queue_nums);
     topic.on("")
-}
-
-impl Correction {
-    /// Sends the change. Returns the failure of the first server that did not accept it. The caller reads all
-    /// changes back at once, with a second plan.
-    pub async fn make(&self, admin: &Admin) -> Option<Failure> {
-        match self.outcomes(admin).await {
-            Ok(outcomes) => outcomes.into_iter().find_map(|outcome| outcome.error),
-            Err(error) => Some(Failure::from(&error)),
-        }
-    }
-
-    /// Sends the requests of this change. Returns the outcomes on each server for rights, keys and
-    /// the deletion of a topic. Other changes return no outcomes, and fail with an error.
-    async fn outcomes(&self, admin: &Admin) -> Result<Vec<Outcome>> {
-        let name = self.difference.name.as_str();
-        let requests = match &self.step {
-            Step::Topic(spec) => vec![spec.request(TopicFilterType::SingleTag)],
-            Step::Group(config, forbidden_changes) => {
-                [vec![group_update(config)], forbidden_changes.clone()].concat()
-            }
-            Step::DeleteGroup => {
-                let with_offsets = admin.abilities(&self.address).await?.deletes_offsets();
-                vec![group_deletion(&name.into(), with_offsets)]
-            }
-            Step::Account(config) => vec![account_change(config)],
-            Step::DeleteAccount => vec![account_deletion(name)],
-            Step::WhiteList(addresses) => vec![white_list_change(addresses, None)],
-            Step::Users(changes) => changes.iter().map(UserChange::request).collect(),
-            Step::AccountLimits(limits) => {
-                vec![policy_change(&OwnerKind::Account.named(name), &limits.changes())]
-            }
-            Step::DeleteTopic(topic, masters) => {
-                let deleted = admin.delete_topic_on(masters, topic).await?;
-                return Ok([deleted.brokers, deleted.name_servers].concat());
-            }
-            Step::Kv(namespace, key, Some(value)) => {
-                return Ok(admin.kv_put(namespace, key, value).await);
-            }
-            Step::Kv(namespace, key, None) => return Ok(admin.kv_delete(namespace, key).await),
-        };
-
-        // Rights are read back at once. A second plan could run before Apache has reloaded them, or
-        // be refused because of them.
-        if matches!(self.difference.kind, "account" | "whiteList" | "user") {
-            return Ok(vec![admin.change_on(&BrokerAt::at(&self.address), requests).await]);
-        }
-
-        for request in &requests {
-            admin.refuse_ignored(&self.address, request).await?;
-            admin.session().ask(&self.address, None, request).await?;
-        }
-        if let Step::Topic(spec) = &self.step {
-            admin.wait_for_route(spec, &[&self.address]).await?;
-        }
-        Ok(Vec::new())
-    }
 }

@@ -1,11 +1,13 @@
 //! Gives the groups of a topic an offset in its new queues. No client then begins them at their end, and every
 //! later master can count their losses.
 
+use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::{Instant, timeout_at};
+use futures_util::{StreamExt, stream};
+use tokio::time::timeout;
 
 use crate::Broker;
 use crate::operations::progress::is_of_users;
@@ -14,24 +16,26 @@ use rmq_protocol::bodies::route::BrokerData;
 use rmq_protocol::names::{GroupName, QueueId, TopicName, is_group_topic};
 use rmq_util::tasks::spawn_and_wait;
 
-/// Timeout of the requests to other brokers. The operator waits for this time.
+/// Timeout of the requests about one topic to other brokers. The operator waits for this time.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
+/// Number of topics about which other brokers are asked at the same time.
+const QUERIES_AT_ONCE: usize = 64;
 
 /// Gives the groups of each topic an offset in its new queues.
 /// `added` has the ids of the new queues of each topic. Call it before they are in routes. Blocks.
-pub fn begin(broker: &Arc<Broker>, added: Vec<(TopicName, Range<i32>)>) {
+pub fn begin(broker: &Arc<Broker>, mut added: Vec<(TopicName, Range<i32>)>) {
     let Broker { offsets, store, .. } = &**broker;
-    let deadline = Instant::now() + QUERY_TIMEOUT;
+    added.retain(|(topic, ids)| !ids.is_empty() && !is_group_topic(topic));
+    // Only other brokers know the groups of a topic that is new on this broker.
+    let new_topics = added.iter().filter(|(_, ids)| ids.start == 0).map(|(topic, _)| topic.clone());
+    let mut elsewhere = ask_other_brokers(broker.clone(), new_topics.collect());
+
     let mut incomplete_topics = 0;
     let mut is_changed = false;
     for (topic, ids) in added {
-        if ids.is_empty() || is_group_topic(&topic) {
-            continue;
-        }
         let mut groups = offsets.groups_of(&topic);
-        // The topic is new on this broker, so only other brokers know its groups.
         if ids.start == 0 {
-            let others = ask_other_brokers(broker.clone(), topic.clone(), deadline);
+            let others = elsewhere.remove(&topic).unwrap_or_default();
             incomplete_topics += usize::from(!others.is_complete);
             // The group is created as at its first request, if that is allowed.
             let is_allowed =
@@ -84,17 +88,35 @@ struct OtherReaders {
     is_complete: bool,
 }
 
-/// Blocks until `deadline` at most.
-fn ask_other_brokers(broker: Arc<Broker>, topic: TopicName, deadline: Instant) -> OtherReaders {
-    if Instant::now() > deadline {
-        return OtherReaders::default();
+/// The readers of each of `topics`. Stops at the first timeout, so that a stalled broker costs only one. Blocks.
+fn ask_other_brokers(
+    broker: Arc<Broker>,
+    topics: Vec<TopicName>,
+) -> HashMap<TopicName, OtherReaders> {
+    if topics.is_empty() {
+        return HashMap::new();
     }
-    let query = async move {
-        let mut groups = Vec::new();
-        let result = timeout_at(deadline, add_groups_of_others(&broker, &topic, &mut groups)).await;
-        OtherReaders { groups, is_complete: result == Ok(true) }
+    let query = move |topic: TopicName| {
+        let broker = broker.clone();
+        async move {
+            let mut groups = Vec::new();
+            let asking = add_groups_of_others(&broker, &topic, &mut groups);
+            let result = timeout(QUERY_TIMEOUT, asking).await;
+            (topic, OtherReaders { groups, is_complete: result == Ok(true) }, result.is_err())
+        }
     };
-    spawn_and_wait(query).unwrap_or_default()
+    let all = async move {
+        let mut responses = stream::iter(topics).map(query).buffer_unordered(QUERIES_AT_ONCE);
+        let mut found = HashMap::new();
+        while let Some((topic, readers, has_timed_out)) = responses.next().await {
+            found.insert(topic, readers);
+            if has_timed_out {
+                break;
+            }
+        }
+        found
+    };
+    spawn_and_wait(all).unwrap_or_default()
 }
 
 /// Returns whether all other brokers of `topic` have responded.
