@@ -159,17 +159,39 @@ certificates() {
   expect "the certificate of the monitor is accepted" 200 "$("${scrape[@]}" --cert "$work/tls.crt" --key "$work/tls.key")"
 }
 
-# A third broker joins by itself and is retired again, under the load of tests/outages/growing.sh.
-growing() {
-  local setting values=()
-  pod=rmq-broker-0
-  remove
+with_accounts() {
   kubectl create namespace "$space" >/dev/null
   k create secret generic accounts \
     --from-literal=tools.yml=$'accessKey: administrator\nsecretKey: made-up-secret' \
     --from-literal=plain_acl.yml='accounts:
   - {accessKey: administrator, secretKey: made-up-secret, admin: true}
   - {accessKey: shop-account, secretKey: shop-secret, defaultTopicPerm: PUB|SUB, defaultGroupPerm: SUB}' >/dev/null
+}
+exit_code() { if "$@" >/dev/null 2>&1; then echo 0; else echo $?; fi; }
+
+# With accounts, the addresses for applications serve routes and messages, but no changes of name servers.
+accounts() {
+  local namesrv shop=(--access-key shop-account --secret-key shop-secret)
+  pod=rmq-broker-0-0
+  remove
+  with_accounts
+  change --set accounts.existingSecret=accounts,external.withoutAccounts=false,brokers.mode=pairs,brokers.replicas=1 "$(topics Orders)"
+  healthy 2
+  for namesrv in "rmq-namesrv.$space.svc:9876" "$node:30876"; do
+    expect "an account sends through $namesrv" 0 "$(exit_code rmq produce Orders hello -n "$namesrv" "${shop[@]}")"
+    expect "a wrong password does not" 6 "$(exit_code rmq produce Orders hello -n "$namesrv" "${shop[@]::3}" guessed)"
+    expect "nobody changes the name server there" 6 "$(exit_code rmq kv put notes a b -n "$namesrv")"
+  done
+  expect "a pod of the release does" 0 "$(exit_code rmq kv put notes a b)"
+  expect "the messages are stored" 2 "$(messages Orders)"
+}
+
+# A third broker joins by itself and is retired again, under the load of tests/outages/growing.sh.
+growing() {
+  local setting values=()
+  pod=rmq-broker-0
+  remove
+  with_accounts
   for setting in "${GROWING_SETTINGS[@]}"; do values+=(--set-string "brokers.config.$setting"); done
   change --set accounts.existingSecret=accounts,external.enabled=false "${values[@]}"
   healthy 2
