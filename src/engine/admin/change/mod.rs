@@ -186,8 +186,8 @@ impl Admin {
         changes: &[Vec<Request>],
     ) -> Vec<Result<Vec<Effect>, Failure>> {
         let mut sent = Vec::new();
-        for chunk in changes.chunks(lists::LONGEST_LIST) {
-            sent.extend(self.send_all(server, chunk).await);
+        for part in lists::parts(changes) {
+            sent.extend(self.send_all(server, part).await);
         }
         sent
     }

@@ -10,7 +10,7 @@ use crate::servers::BrokerAt;
 use crate::toolkit::transfer::cluster_handle::ClusterHandle;
 use crate::toolkit::transfer::tables::Committed;
 use rmq_client::error::Result;
-use rmq_protocol::bodies::topic_config::{PERM_READ, PERM_WRITE, TopicConfig, TopicType};
+use rmq_protocol::bodies::topic_config::{PERM_READ, PERM_WRITE, TopicConfig};
 use rmq_protocol::names::{MessageQueue, TopicName};
 
 /// Descriptions of the harm that changes of topics can do.
@@ -73,6 +73,7 @@ impl Stranding {
                 self.reordered.insert(new.topic.clone());
             }
         } else if new.write_queues > queues
+            && old.message_type().is_none()
             && self.may_lose_order(admin, master, &new.topic, queues).await
         {
             self.risks.push(format!("with more queues, new messages of {place} can overtake unconsumed ones with the same key; to keep their order, stop the producers until `rmq group lag` shows no lag"));
@@ -153,9 +154,6 @@ impl Stranding {
         topic: &TopicName,
         queues: i32,
     ) -> bool {
-        if !matches!(admin.topic_type(topic, &master.address).await, None | Some(TopicType::Fifo)) {
-            return false;
-        }
         match self.unconsumed(admin, master, topic, 0..queues).await {
             Ok(count) => count > 0,
             Err(error) => !error.is_refused(),

@@ -12,7 +12,7 @@ use rmq_protocol::bodies::consume_queue::ConsumeQueueBody;
 use rmq_protocol::bodies::lists::{GroupList, TopicList};
 use rmq_protocol::bodies::route::{BrokerData, TopicRouteData};
 use rmq_protocol::bodies::stats::TopicOffset;
-use rmq_protocol::bodies::topic_config::{TopicConfig, TopicConfigTable, TopicType};
+use rmq_protocol::bodies::topic_config::{TopicConfig, TopicConfigTable};
 use rmq_protocol::frame::Request;
 use rmq_protocol::headers::messages::query::QueryConsumeQueueHeader;
 use rmq_protocol::headers::route::GetTopicsByClusterHeader;
@@ -22,13 +22,6 @@ use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
 
 impl Admin {
-    /// Returns the type of the messages that `topic` accepts on the broker at `address`; `None` if it
-    /// accepts all, or if the broker knows no types.
-    #[doc(hidden)]
-    pub async fn topic_type(&self, topic: &TopicName, address: &str) -> Option<TopicType> {
-        self.topic_with_attributes(address, topic).await?.message_type()
-    }
-
     /// Returns the settings of `topic` on the broker at `address`; `None` if the broker does not have the topic.
     pub(crate) async fn topic_config_at(
         &self,
