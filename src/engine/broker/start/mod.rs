@@ -207,11 +207,9 @@ impl Broker {
         let config = live_config.current();
         let store_host = advertised(&config)?;
         let wake = Wake::default();
-        // `check_and_activate` sets the broker, which the listener and the gate need.
         let owner = Arc::<OnceLock<Weak<Self>>>::default();
         let OpenedTables { topics, groups, offsets, delay, filters, users, acl } =
             OpenedTables::open(&*disk, &config, wake.clone())?;
-        let registration = Registration::of(&config, wake, acl.clone())?;
         let new_topics = Arc::<NewTopics>::default();
         let stats = Arc::new(Stats::new());
         let timers = Arc::<Timers>::default();
@@ -239,6 +237,7 @@ impl Broker {
             new_topics,
             consumers: Consumers::new(config.group_address.is_some()),
             filters,
+            registration: Registration::of(&config, wake, acl.clone())?,
             acl,
             users,
             producers: Producers::default(),
@@ -253,7 +252,6 @@ impl Broker {
             audit: Audit::new(config.root()),
             tls: server_tls,
             gate: admission::gate(&config, owner.clone()),
-            registration,
             acknowledged: Arc::default(),
             live_config,
             long_polls,
