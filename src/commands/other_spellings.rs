@@ -50,7 +50,7 @@ const COMMANDS: &[(&str, Equivalent)] = &[
     ("tail, topic tail", Hint("`rmq consume TOPIC --tail 10` prints the last messages, and --follow waits for more")),
     ("topic add-partitions", Hint("`rmq topic update TOPIC --queues N` sets the number of queues")),
     ("group pause, group resume", Hint("`rmq group update GROUP --consume false` pauses a group, and true resumes it")),
-    ("group offset-delete, offset delete", Hint("`rmq group delete GROUP --offsets` deletes a group with its offsets")),
+    ("group offset-delete, offset delete", Hint("`rmq group delete GROUP` deletes a group with its offsets")),
     ("offset save, offset export", Hint("`rmq offset show GROUP -o json` prints a file for `rmq offset reset --from-file`")),
     ("offset restore, offset import", Hint("`rmq offset reset GROUP --from-file FILE` restores saved offsets")),
     ("request, req", Hint("`rmq produce TOPIC BODY --request` waits for a reply")),

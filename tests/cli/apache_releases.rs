@@ -97,13 +97,16 @@ fn a_setting_that_the_release_would_ignore_changes_nothing() {
         RequestCode::DeleteSubscriptionGroup,
     ];
     assert!(apache.take_codes().iter().all(|code| !forbidden.contains(code)));
+
+    let deletion = world.run(&apache.line("group delete billing --yes"));
+    assert_ends(&deletion, 0, "the offsets on broker-a stay");
 }
 
 #[test]
 fn a_deletion_that_would_only_reset_the_group_is_refused() {
     let world = with_orders(World::with_cluster());
     let apache = Disguise::start(&world, "5.5.0", |_| None);
-    let deletion = apache.line("group delete billing --topics --yes");
+    let deletion = apache.line("group delete billing --keep-offsets --topics --yes");
     assert_ends(&world.run(&deletion), 1, "5.5.0 would create the group again");
     let by_mqadmin = apache.line("mqadmin deleteSubGroup -c DefaultCluster -g billing");
     assert_ends(&world.run(&by_mqadmin), 1, "-r true");
@@ -112,7 +115,9 @@ fn a_deletion_that_would_only_reset_the_group_is_refused() {
     world.ok(&apache.line("group delete billing --offsets --yes"));
 
     world.ok("group create audit");
-    world.ok(&Disguise::start(&world, "5.5.1", |_| None).line("group delete audit --yes"));
+    world
+        .ok(&Disguise::start(&world, "5.5.1", |_| None)
+            .line("group delete audit --keep-offsets --yes"));
 
     world.ok("group create billing");
     world.ok("broker config set autoCreateSubscriptionGroup=false --yes");

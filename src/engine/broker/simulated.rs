@@ -12,7 +12,6 @@ use super::config::start_error::StartError;
 use super::state::catalog::Topics;
 use super::state::catalog::groups::Groups;
 use super::state::catalog::offsets::Offsets;
-use super::state::catalog::wake::Wake;
 use super::state::failover::changes::Changes;
 use super::state::failover::group_timing;
 use super::state::tables::entry::{Entry, Selection};
@@ -57,7 +56,7 @@ impl MemberTables {
         settings: &BrokerConfig,
         to_do: UnboundedSender<Work>,
     ) -> Result<Self, StartError> {
-        let opened = OpenedTables::open(disk, settings, Wake::default())?;
+        let opened = OpenedTables::open(disk, settings)?;
         Ok(Self { opened, changes: Arc::new(Changes::new(to_do, group_timing(settings))) })
     }
 
@@ -69,7 +68,7 @@ impl MemberTables {
     }
 
     fn tables(&self) -> Tables<'_> {
-        let OpenedTables { topics, groups, offsets, delay, filters, users, acl } = &self.opened;
+        let OpenedTables { topics, groups, offsets, delay, filters, users, acl, .. } = &self.opened;
         let users = users.as_deref();
         let accounts = acl.as_deref().filter(|acl| acl.confirmed_file().is_some());
         Tables { topics, groups, offsets, delay, filters, users, accounts, log: &NoLog }

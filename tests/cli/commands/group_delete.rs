@@ -1,8 +1,11 @@
 //! Checks what `rmq group delete` removes, and who may delete a consumer group that has a policy.
 
+use std::process::Stdio;
+
 use crate::common::clusters::two_masters_with_orders;
 use crate::common::files::{POLICIES, apply_text};
 use crate::common::output::code_and_text;
+use crate::support::node_process::NodeProcess;
 use crate::support::waiting::until;
 use crate::world::{World, assert_ends};
 
@@ -27,6 +30,40 @@ fn offsets_without_a_group_can_be_deleted() {
     world.ok("group delete copy --offsets --yes");
     assert_ends(&world.run("offset show copy Orders"), 3, "has no offsets");
     assert_ends(&world.run("group delete copy --offsets --yes"), 3, "does not exist");
+}
+
+#[test]
+fn a_deleted_group_leaves_no_offsets_and_can_get_them_back() {
+    let world = World::with_cluster();
+    world.ok("topic create Orders --queues 1");
+    world.ok("produce Orders order-%i --count 5");
+    let read =
+        |count| world.ok(&format!("consume Orders --group billing --from first --count {count}"));
+    read(3);
+
+    let deletion = world.run("group delete billing --yes");
+    assert_ends(&deletion, 0, "has 2 unread messages");
+    let undo = "offset reset billing Orders --to-offsets broker-a:0@3";
+    assert_ends(&deletion, 0, undo);
+    assert!(read(1).contains("order-1"));
+
+    world.ok("group delete billing --yes");
+    world.ok("group create billing");
+    world.ok(&format!("{undo} --yes"));
+    world.ok("group delete billing --keep-offsets --yes");
+    assert!(read(1).contains("order-4"));
+}
+
+#[test]
+fn with_members_online_the_user_decides_about_the_offsets() {
+    let world = World::with_cluster();
+    world.ok("produce Orders m");
+    let mut consume = world.command(&["consume", "Orders", "--group", "billing"]);
+    let _member = NodeProcess::spawn(consume.stdout(Stdio::null()));
+    until("the member is online", || world.run("group clients billing").status.success());
+
+    assert_ends(&world.run("group delete billing --yes"), 2, "--keep-offsets");
+    assert_ends(&world.run("group delete billing --keep-offsets --yes"), 0, "1 member online");
 }
 
 #[test]

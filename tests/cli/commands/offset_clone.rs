@@ -18,10 +18,10 @@ fn the_undo_of_a_clone_removes_only_what_the_clone_has_added() {
     assert_eq!(group_names(&world), "billing\ncopy\n");
 
     // The offsets that a deletion has left are older than the next clone.
-    world.ok("group delete copy --yes");
+    world.ok("group delete copy --keep-offsets --yes");
     world.ok("offset reset billing Orders --to @3 --yes");
     let clone = world.run("offset clone billing copy Orders --yes");
-    assert_ends(&clone, 0, "broker-a:0@2,broker-a:1@2` and `rmq group delete copy`");
+    assert_ends(&clone, 0, "broker-a:0@2,broker-a:1@2` and `rmq group delete copy --keep-offsets`");
 }
 
 #[test]

@@ -181,7 +181,9 @@ fn groups() -> Vec<Case> {
             .sets("broker-{a,b} group billing retryMaxTimes", 4),
         rmq("group update billing -c Test --retries 4")
             .sets("broker-{a,b} group billing retryMaxTimes", 4),
-        rmq("group delete billing -c Test").removes("broker-{a,b} group billing *"),
+        rmq("group delete billing -c Test")
+            .removes("broker-{a,b} {group billing,offset *@billing} *"),
+        rmq("group delete billing -c Test --keep-offsets").removes("broker-{a,b} group billing *"),
         rmq("group delete billing -c Test --offsets --topics")
             .removes("broker-{a,b} {group,offset,topic,route,message} *billing *"),
         rmq("group keep billing -c Test")

@@ -1,36 +1,46 @@
 //! `rmq group delete`: delete a consumer group.
 
+use std::collections::BTreeMap;
+
 use super::describe::unknown;
 use super::state;
 use crate::missing::nothing_to_delete;
+use crate::offset::moves::reset_command;
+use rmq_admin::Admin;
 use rmq_admin::groups::change::group_deletion;
 use rmq_admin::servers::BrokerAt;
 use rmq_admin::toolkit::masters::missed::Missed;
 use rmq_admin::toolkit::masters::object::Kind as ObjectKind;
 use rmq_cli::change::{ChangeRun, servers_of};
 use rmq_cli::command::{Command, JsonForm};
-use rmq_cli::error::{CommandResult, Kind};
+use rmq_cli::error::{CommandError, CommandResult, Kind};
 use rmq_cli::invocation::Cli;
 use rmq_cli::output::changes::{ChangeRow, conclude_outcomes, with_outcomes};
 use rmq_cli::target::TargetArgs;
 use rmq_cli::values::counted;
-use rmq_protocol::names::{GroupName, dead_letter_topic};
+use rmq_client::error::ClientError;
+use rmq_protocol::bodies::stats::ConsumeStats;
+use rmq_protocol::names::{GroupName, dead_letter_topic, is_group_topic};
 use rmq_util::tasks::join_all;
+use rmq_util::text::escaping::quoted;
 
 /// Delete a consumer group
 ///
-/// Deletes the group from all masters that have it. Offsets, retry topic and dead-letter topic are
-/// kept unless you add --offsets or --topics. Stop all members first: the next heartbeat of a
-/// member creates the group again.
+/// Deletes the group and its offsets from all masters that have it, and prints the command that
+/// restores the offsets. Its retry topic and dead-letter topic are kept unless you add --topics.
+/// Stop all members first: the next heartbeat of a member creates the group again.
 #[derive(Debug, clap::Args)]
 pub struct GroupDelete {
     /// Name of the consumer group
     group: String,
     #[command(flatten)]
     target: TargetArgs,
-    /// Also delete the offsets of the consumer group
+    /// Delete the offsets although members are online
     #[arg(long)]
     offsets: bool,
+    /// Keep the offsets; a new group of this name continues there
+    #[arg(long, conflicts_with = "offsets")]
+    keep_offsets: bool,
     /// Also delete the retry topic and dead-letter topic of the group
     #[arg(long)]
     topics: bool,
@@ -43,10 +53,8 @@ pub struct GroupDelete {
 }
 
 impl Command for GroupDelete {
-    const EXAMPLES: &'static [&'static str] = &[
-        "rmq group delete my-group --dry-run",
-        "rmq group delete my-group --offsets --topics --yes",
-    ];
+    const EXAMPLES: &'static [&'static str] =
+        &["rmq group delete my-group --dry-run", "rmq group delete my-group --topics --yes"];
     const EXITS: &'static [Kind] =
         &[Kind::Failed, Kind::NotFound, Kind::Partial, Kind::Unreachable, Kind::Refused];
     const JSON: &'static [JsonForm] = &[JsonForm::rows::<ChangeRow>("")];
@@ -54,6 +62,28 @@ impl Command for GroupDelete {
     fn run(self, cli: &Cli) -> CommandResult {
         cli.change(self.dry_run, async |run| self.delete(run).await)
     }
+}
+
+/// What happens to the offsets of the group on a master.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Offsets {
+    Deleted,
+    /// The user has asked for that.
+    Kept,
+    /// The command cannot delete them, for this reason.
+    Staying(&'static str),
+}
+
+/// A master that has the group, or only its offsets.
+struct Holder {
+    master: BrokerAt,
+    /// The settings of the group, in words.
+    state: String,
+    offsets: Offsets,
+    /// Empty if the account may not read it.
+    progress: ConsumeStats,
+    /// Number of members that are online.
+    members: usize,
 }
 
 /// Deletes the retry topics and the dead-letter topic of `group` on those of `masters` that have them.
@@ -97,71 +127,141 @@ impl GroupDelete {
             run.add_to_scope(view.affected_by(&|master| concerned.absent().contains(master)));
         run.record_for_absent_masters([Missed::deleted(ObjectKind::Group.named(&group))]);
 
-        let mut holders = Vec::new();
-        let mut plan = Vec::new();
-        let states = join_all(masters.iter().map(async |master| {
-            match admin.group_config_at(&master.address, &group).await {
-                // An account can have the right to delete the group, and not to list groups.
-                Err(error) if error.is_refused() => Ok(Some("unknown".to_owned())),
-                // `offset clone` and an earlier deletion leave offsets without a group.
-                Ok(None) if self.offsets => {
-                    let offsets = admin.group_stats_at(&master.address, &group).await?.offset_table;
-                    Ok((!offsets.0.is_empty()).then(|| "only offsets".to_owned()))
-                }
-                settings => Ok(settings?.as_ref().map(state)),
-            }
-        }));
-
-        for (master, before) in admin.responding_brokers(&masters, states.await)? {
-            if before.is_some() {
-                plan.push(ChangeRow::planned(&master.name, &master.address, before, None));
-                holders.push(master.clone());
-            }
-        }
-        if plan.is_empty() {
+        let found = join_all(masters.iter().map(|master| self.find(admin, master, &group))).await;
+        let found = admin.responding_brokers(&masters, found)?;
+        let holders = Vec::from_iter(found.into_iter().filter_map(|(_, holder)| holder));
+        if holders.is_empty() {
             return nothing_to_delete(cli, self.if_exists, unknown(&group));
         }
+        let plan = Vec::from_iter(holders.iter().map(|Holder { master, state, .. }| {
+            ChangeRow::planned(&master.name, &master.address, Some(state.clone()), None)
+        }));
 
-        let online = admin.group_connections(&group).await.ok().flatten();
-        if let Some(online) = online.filter(|online| !online.connection_set.is_empty()) {
-            let members = counted(online.connection_set.len(), "member");
-            cli.out.warn(&format!(
-                "consumer group {group} has {members} online, which will create it again"
-            ));
-        }
-
-        let deletion = group_deletion(&group, self.offsets);
-        for holder in &holders {
+        self.check_members(cli, &holders)?;
+        let mut deletions = Vec::new();
+        for Holder { master, offsets, .. } in &holders {
+            let deletion = group_deletion(&group, *offsets == Offsets::Deleted);
             // Fail before any change if a broker would accept the request without doing all of it.
-            admin.refuse_ignored(&holder.address, &deletion).await?;
+            admin.refuse_ignored(&master.address, &deletion).await?;
+            deletions.push((master.clone(), vec![deletion]));
+            if let Offsets::Staying(reason) = offsets {
+                cli.out.warn(&format!("the offsets on {} stay, because {reason}", master.name));
+            }
+        }
+        let unread = holders.iter().map(|holder| holder.progress.lag()).sum::<i64>();
+        if unread > 0 {
+            let messages = counted(unread as usize, "unread message");
+            cli.out.note(&format!("Consumer group {group} has {messages}"));
         }
         if self.dry_run {
             return cli.out.list(&plan);
         }
 
-        run.confirm_with_cluster_check(&servers_of(&plan), Some(&self.question(&plan)))?;
+        run.confirm_with_cluster_check(&servers_of(&plan), Some(&self.question(&holders)))?;
         // The group is deleted last: after an interruption, the same command finds its topics through it.
         if self.topics {
-            masters.retain(|master| holders.iter().any(|holder| holder.cluster == master.cluster));
+            masters.retain(|master| holders.iter().any(|it| it.master.cluster == master.cluster));
             delete_topics(run, &masters, &group).await?;
         }
 
-        let outcomes = admin.change_each(&holders, deletion).await;
+        let outcomes = admin.change_servers(deletions).await;
         cli.out.list(&with_outcomes(&plan, &outcomes))?;
+        if let Some(undo) = self.undo(&holders) {
+            let create = format!("`rmq group create {}` with the former settings", quoted(&group));
+            cli.out.note(&cli.suggestion(&format!("To undo this, run {create}, and {undo}")));
+        }
         conclude_outcomes(&outcomes)
     }
 
-    fn question(&self, plan: &[ChangeRow]) -> String {
-        let brokers = servers_of(plan);
-        let more = if self.offsets && self.topics {
-            " with its offsets, retry topic and dead-letter topic"
+    /// Returns `None` if `master` has nothing that the command would delete.
+    async fn find(
+        &self,
+        admin: &Admin,
+        master: &BrokerAt,
+        group: &GroupName,
+    ) -> Result<Option<Holder>, ClientError> {
+        let address = &master.address;
+        // An account can have the right to delete the group, and not to read it.
+        let settings = unless_refused(admin.group_config_at(address, group).await)?;
+        let progress = unless_refused(admin.group_stats_at(address, group).await)?;
+        let members = unless_refused(admin.members_at(group, address).await)?;
+
+        let offsets = if self.keep_offsets {
+            Offsets::Kept
         } else if self.offsets {
-            " with its offsets"
-        } else if self.topics {
-            " with its retry topic and dead-letter topic"
+            Offsets::Deleted
+        } else if !admin.abilities(address).await?.deletes_offsets() {
+            Offsets::Staying("its release of Apache RocketMQ cannot delete them")
+        } else if members.is_none() {
+            Offsets::Staying("this account cannot see whether members are online; add --offsets")
         } else {
-            ""
+            Offsets::Deleted
+        };
+        let progress = progress.unwrap_or_default();
+        let state = match settings {
+            None => "unknown".to_owned(),
+            Some(Some(settings)) => state(&settings),
+            Some(None) if offsets == Offsets::Deleted && !progress.offset_table.is_empty() => {
+                "only offsets".to_owned()
+            }
+            Some(None) => return Ok(None),
+        };
+        let members = members.flatten().map_or(0, |online| online.connection_set.len());
+        Ok(Some(Holder { master: master.clone(), state, offsets, progress, members }))
+    }
+
+    /// Members that stay online create the group again. Without its offsets, they can skip messages at their
+    /// next start, so the user has to choose.
+    fn check_members(&self, cli: &Cli, holders: &[Holder]) -> CommandResult {
+        let Some(count @ 1..) = holders.iter().map(|holder| holder.members).max() else {
+            return Ok(());
+        };
+        let members = counted(count, "member");
+        let online = format!(
+            "consumer group {} has {members} online, which will create it again",
+            self.group
+        );
+        if !self.offsets && holders.iter().any(|holder| holder.offsets == Offsets::Deleted) {
+            return Err(CommandError::usage(online)
+                .hint("stop the members, or add --keep-offsets or --offsets"));
+        }
+        cli.out.warn(&online);
+        Ok(())
+    }
+
+    fn question(&self, holders: &[Holder]) -> String {
+        let brokers = Vec::from_iter(holders.iter().map(|holder| holder.master.name.as_str()));
+        let with_offsets = holders.iter().any(|holder| holder.offsets == Offsets::Deleted);
+        let more = match (with_offsets, self.topics) {
+            (true, true) => " with its offsets, retry topic and dead-letter topic",
+            (true, false) => " with its offsets",
+            (false, true) => " with its retry topic and dead-letter topic",
+            (false, false) => "",
         };
         format!("Delete consumer group {}{more} on {}?", self.group, brokers.join(", "))
+    }
+
+    /// The commands that restore the deleted offsets; `None` if there were none.
+    fn undo(&self, holders: &[Holder]) -> Option<String> {
+        let mut by_topic = BTreeMap::<_, Vec<_>>::new();
+        for holder in holders.iter().filter(|holder| holder.offsets == Offsets::Deleted) {
+            for (queue, progress) in holder.progress.offset_table.iter() {
+                let place = (&queue.broker_name, queue.queue_id, progress.consumer_offset);
+                by_topic.entry(&queue.topic).or_default().push(place);
+            }
+        }
+        by_topic.retain(|topic, _| !(self.topics && is_group_topic(topic)));
+        let commands = by_topic
+            .into_iter()
+            .map(|(topic, places)| reset_command(&self.group, topic, places.into_iter()));
+        Some(Vec::from_iter(commands).join(" and ")).filter(|commands| !commands.is_empty())
+    }
+}
+
+/// Turns a refusal for lack of rights into `None`.
+fn unless_refused<T>(result: Result<T, ClientError>) -> Result<Option<T>, ClientError> {
+    match result {
+        Err(error) if error.is_refused() => Ok(None),
+        result => result.map(Some),
     }
 }

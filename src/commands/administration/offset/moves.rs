@@ -416,16 +416,8 @@ impl Plan<'_> {
     fn commands_for(&self, offset_of: fn(&OffsetMove) -> QueueOffset) -> String {
         let changes = Vec::from_iter(self.moves.iter().filter(|row| row.result == WOULD_CHANGE));
         let commands = changes.chunk_by(|a, b| a.topic == b.topic).map(|rows| {
-            let places = rows
-                .iter()
-                .map(|row| format!("{}:{}@{}", row.broker_name, row.queue_id, offset_of(row)));
-            let places = Vec::from_iter(places).join(",");
-            format!(
-                "`rmq offset reset {} {} --to-offsets {}`",
-                quoted(self.group),
-                quoted(&rows[0].topic),
-                quoted(&places)
-            )
+            let places = rows.iter().map(|row| (&row.broker_name, row.queue_id, offset_of(row)));
+            reset_command(self.group, &rows[0].topic, places)
         });
         Vec::from_iter(commands).join(" and ")
     }
@@ -568,4 +560,20 @@ pub async fn to_goal(
         moves.push(moved);
     }
     Ok(moves)
+}
+
+/// Returns the `rmq offset reset` command, in backticks, that moves `group` to these places in `topic`.
+pub(crate) fn reset_command<'p>(
+    group: &str,
+    topic: &str,
+    places: impl Iterator<Item = (&'p BrokerName, QueueId, QueueOffset)>,
+) -> String {
+    let places = places.map(|(broker, queue, offset)| format!("{broker}:{queue}@{offset}"));
+    let places = Vec::from_iter(places).join(",");
+    format!(
+        "`rmq offset reset {} {} --to-offsets {}`",
+        quoted(group),
+        quoted(topic),
+        quoted(&places)
+    )
 }

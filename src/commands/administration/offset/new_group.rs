@@ -119,7 +119,7 @@ impl NewGroup {
             return reset;
         }
         if self.has_old_offsets {
-            return format!("{reset} and `{deletion}`");
+            return format!("{reset} and `{deletion} --keep-offsets`");
         }
         format!("`{deletion} --offsets`")
     }

@@ -90,7 +90,7 @@ impl Admin {
         }
         let reason = format!(
             "{server} would create the group again, with default settings; delete its offsets too \
-             (--offsets, or -r true for mqadmin), or set autoCreateSubscriptionGroup=false"
+             (with mqadmin: -r true), or set autoCreateSubscriptionGroup=false"
         );
         Err(ClientError::unsupported(request.code, address, reason))
     }

@@ -49,10 +49,7 @@ impl Admin {
 
     /// Makes independent changes in parallel. Each change is a server and the requests for it, as
     /// in [`Admin::change_on`]. Returns the outcomes in the same order.
-    pub(crate) async fn change_servers(
-        &self,
-        changes: Vec<(BrokerAt, Vec<Request>)>,
-    ) -> Vec<Outcome> {
+    pub async fn change_servers(&self, changes: Vec<(BrokerAt, Vec<Request>)>) -> Vec<Outcome> {
         let checks =
             Vec::from_iter(changes.iter().map(|(server, steps)| self.check_steps(server, steps)));
         let rejections = join_all(checks).await;

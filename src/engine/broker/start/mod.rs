@@ -48,7 +48,6 @@ use crate::operations::{pop::receive_modes, timers};
 use crate::state::appends::Appender;
 use crate::state::audit::Audit;
 use crate::state::catalog::new_topics::NewTopics;
-use crate::state::catalog::wake::Wake;
 use crate::state::limiters::Limiters;
 use crate::state::lite::Lite;
 use crate::state::marks::Marks;
@@ -206,10 +205,9 @@ impl Broker {
     ) -> Result<Arc<Self>, StartError> {
         let config = live_config.current();
         let store_host = advertised(&config)?;
-        let wake = Wake::default();
         let owner = Arc::<OnceLock<Weak<Self>>>::default();
-        let OpenedTables { topics, groups, offsets, delay, filters, users, acl } =
-            OpenedTables::open(&*disk, &config, wake.clone())?;
+        let OpenedTables { topics, groups, offsets, delay, filters, users, acl, wake } =
+            OpenedTables::open(&*disk, &config)?;
         let new_topics = Arc::<NewTopics>::default();
         let stats = Arc::new(Stats::new());
         let timers = Arc::<Timers>::default();

@@ -26,15 +26,14 @@ pub struct OpenedTables {
     pub filters: Arc<Filters>,
     pub users: Option<Arc<Users>>,
     pub acl: Option<Arc<Acl>>,
+    /// Is woken when topics change.
+    pub wake: Wake,
 }
 
 impl OpenedTables {
-    /// `registration` is woken when topics change. Blocks.
-    pub fn open(
-        disk: &dyn Disk,
-        config: &BrokerConfig,
-        registration: Wake,
-    ) -> Result<Self, StartError> {
+    /// Blocks.
+    pub fn open(disk: &dyn Disk, config: &BrokerConfig) -> Result<Self, StartError> {
+        let wake = Wake::default();
         let folder = TableFolder::new(disk.for_tables(), config);
         let failed = |name: &str| {
             let path = config.config_file(name);
@@ -43,7 +42,7 @@ impl OpenedTables {
 
         let users = Users::open(&folder, config)?;
         let acl = access_control(&folder, config, users.as_ref())?;
-        let topics = Topics::open(&folder, config, registration).map_err(failed("topics.json"))?;
+        let topics = Topics::open(&folder, config, wake.clone()).map_err(failed("topics.json"))?;
         let groups = Groups::open(&folder).map_err(failed("subscriptionGroup.json"))?;
         let offsets = Offsets::open(&folder, config).map_err(failed("consumerOffset.json"))?;
         let filters = Filters::open(&folder, config, TimestampMs::now())
@@ -52,6 +51,6 @@ impl OpenedTables {
 
         let delay = Arc::new(delay);
         let filters = Arc::new(filters);
-        Ok(Self { topics, groups, offsets, delay, filters, users, acl })
+        Ok(Self { topics, groups, offsets, delay, filters, users, acl, wake })
     }
 }
