@@ -194,6 +194,8 @@ final class Env implements AutoCloseable {
 
         @Override
         public void close() {
+            // Otherwise the client does not commit a message whose listener is about to return.
+            consumer.setAwaitTerminationMillisWhenShutdown(10_000);
             consumer.shutdown();
         }
     }
