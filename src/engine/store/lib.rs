@@ -397,7 +397,7 @@ impl Store {
     /// The time used to decide whether messages have expired. It is the wall-clock time, except
     /// that a jump forward is ignored until it has lasted for `fileReservedTime`.
     pub fn trusted_now(&self) -> TimestampMs {
-        self.cleaning.trusted_time(self.now())
+        self.cleaning.trusted_time(|| self.now())
     }
 
     /// The handle of a queue, created on first use. Later calls are a map lookup.

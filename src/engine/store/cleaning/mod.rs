@@ -175,7 +175,7 @@ impl Cleaning {
         moment: Moment,
     ) -> Result<usize, StoreError> {
         let is_requested = self.take_request();
-        let now = self.trusted_time(moment.time);
+        let now = self.trusted_time(|| moment.time);
         let mut used = self.space.most_used();
         let mut removed = 0;
         let mut queues_flushed_to = PhysicalOffset(0);
@@ -278,11 +278,13 @@ impl Cleaning {
             && queues.all().iter().all(begins_later)
     }
 
-    /// Returns the wall-clock time `wall`. If the clock was set forward less than
+    /// Returns the time of the wall clock `wall`. If the clock was set forward less than
     /// `fileReservedTime` ago, returns the time without that change.
-    pub fn trusted_time(&self, wall: TimestampMs) -> TimestampMs {
+    pub fn trusted_time(&self, wall: impl FnOnce() -> TimestampMs) -> TimestampMs {
         let keep = self.config.load().cleaning.keep;
-        self.state.clock.lock().time(Instant::now(), wall, keep)
+        // The clocks are read under the lock, because an outdated reading would look like a jump.
+        let mut clock = self.state.clock.lock();
+        clock.time(Instant::now(), wall(), keep)
     }
 
     /// Deletes the files of queues whose records have all left the log. Returns the number of

@@ -22,7 +22,6 @@ fn all_readers(broker: &Broker) -> BTreeSet<(TopicName, GroupName)> {
 /// Records what each group does in its topics.
 pub fn sample_readers(broker: &Broker) {
     let Broker { offsets, store, consumers, stats, .. } = broker;
-    let _sampling = offsets.readers.sampling.lock();
     let modes = offsets.modes.to_list().into_iter();
     let broadcasts = modes.filter(|seen| seen.mode == ReadingMode::Broadcast);
     let broadcasts = BTreeSet::from_iter(broadcasts.map(|seen| (seen.topic, seen.group)));

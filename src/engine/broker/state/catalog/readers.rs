@@ -84,17 +84,13 @@ impl Reader {
 }
 
 #[derive(Default)]
-pub struct Readers {
-    all: Mutex<BTreeMap<(TopicName, GroupName), Reader>>,
-    /// Held from taking a sample to recording it, so that an older sample never replaces a newer one.
-    pub sampling: Mutex<()>,
-}
+pub struct Readers(Mutex<BTreeMap<(TopicName, GroupName), Reader>>);
 
 impl Readers {
     /// Takes a sample of all groups and topics, and forgets the others. Returns whether the saved list
     /// has changed.
     pub fn record(&self, samples: Vec<Sample>, now: TimestampMs) -> bool {
-        let mut readers = self.all.lock();
+        let mut readers = self.0.lock();
         let mut earlier = std::mem::take(&mut *readers);
         let mut is_changed = false;
         for Sample { topic, group, activity, committed } in samples {
@@ -110,7 +106,7 @@ impl Readers {
 
     /// Whether `group` has read `topic` within seven days, and does not broadcast.
     pub fn is_active(&self, topic: &TopicName, group: &GroupName, now: TimestampMs) -> bool {
-        let readers = self.all.lock();
+        let readers = self.0.lock();
         let reader = readers.get(&(topic.clone(), group.clone()));
         let idle_since = reader.and_then(|reader| reader.saved.idle_since);
         idle_since.is_none_or(|since| now.since(since) < ACTIVE_MS)
@@ -118,7 +114,7 @@ impl Readers {
 
     /// The offset up to which a broadcasting group has pulled a queue.
     pub fn broadcast_to(&self, topic: &TopicName, queue: QueueId) -> Option<QueueOffset> {
-        let readers = self.all.lock();
+        let readers = self.0.lock();
         let from = readers.range((topic.clone(), GroupName::default())..);
         let of_topic = from.take_while(|((name, _), _)| name == topic);
         let positions = of_topic.flat_map(|(_, reader)| &reader.saved.broadcast_to);
@@ -127,12 +123,12 @@ impl Readers {
 
     /// Keeps the readers whose group and topic `is_kept` accepts.
     pub fn retain(&self, is_kept: &dyn Fn(&str, &str) -> bool) {
-        self.all.lock().retain(|(topic, group), _| is_kept(group, topic));
+        self.0.lock().retain(|(topic, group), _| is_kept(group, topic));
     }
 
     pub fn to_list(&self) -> Vec<SavedReader> {
         let mut list = Vec::new();
-        for ((topic, group), Reader { saved, .. }) in self.all.lock().iter() {
+        for ((topic, group), Reader { saved, .. }) in self.0.lock().iter() {
             if *saved != Saved::default() {
                 let saved = saved.clone();
                 list.push(SavedReader { topic: topic.clone(), group: group.clone(), saved });
@@ -147,7 +143,7 @@ impl Readers {
         let readers = list.into_iter().map(|SavedReader { topic, group, saved }| {
             ((topic, group), Reader { saved, ..Reader::default() })
         });
-        *self.all.lock() = readers.collect();
+        *self.0.lock() = readers.collect();
         is_changed
     }
 }
