@@ -1,6 +1,7 @@
 //! Runs random histories on a whole broker and its slave, or on a group, with simulated disks and clock, and
 //! compares the master with a model after every step. In `concurrent/`, clients act at the same time instead,
-//! while disks and networks fail. `lite/` has histories with lite topics.
+//! while disks and networks fail. `lite/` has histories with lite topics, and `positions/` those of consumers
+//! that keep their own positions.
 //!
 //! The seeds are fixed, but `RMQ_MODEL_SECONDS=600` draws new ones for ten minutes. A failure prints its
 //! seed and the shortest list of steps that still fails. `RMQ_MODEL_SEED=<seed>` repeats the steps, and
@@ -13,6 +14,7 @@ mod history;
 mod lite;
 pub mod machine;
 mod members;
+mod positions;
 pub mod steps;
 
 use std::fmt::Debug;
@@ -63,6 +65,12 @@ impl Playable for Step {
 impl Playable for lite::steps::Step {
     async fn play(steps: &[Self], ports: Ports, patience: Duration) -> Result<(), Finding> {
         lite::play(steps, ports, patience).await
+    }
+}
+
+impl Playable for positions::steps::Step {
+    async fn play(steps: &[Self], ports: Ports, _: Duration) -> Result<(), Finding> {
+        positions::play(steps, ports).await
     }
 }
 
@@ -123,6 +131,16 @@ fn no_history_loses_or_reorders_a_lite_message() {
 #[test]
 fn no_failover_loses_or_reorders_a_lite_message() {
     check(lite::steps::for_group, &[2]);
+}
+
+#[test]
+fn no_position_skips_a_message() {
+    check(positions::steps::for_single, &[1, 2, 3, 4]);
+}
+
+#[test]
+fn no_position_skips_a_message_in_a_failover_group() {
+    check(positions::steps::for_group, &[1, 2]);
 }
 
 #[test]
