@@ -8,7 +8,7 @@ use rmq_protocol::bodies::groups::connections::ConsumerConnection;
 use rmq_protocol::bodies::groups::heartbeat::{HeartbeatData, SubscriptionData};
 use rmq_protocol::frame::{Request, Response};
 use rmq_protocol::headers::messages::pull::PullMessageHeader;
-use rmq_protocol::headers::messages::send::SendMessageHeader;
+use rmq_protocol::headers::messages::send::{SendMessageHeader, SendMessageResponseHeader};
 use rmq_protocol::names::{GroupName, TopicName};
 use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::ext::FieldList;
@@ -99,9 +99,11 @@ async fn works(broker: &TestBroker, neighbour: &mut AsyncPeer) {
         };
         let send =
             Request::with_short_header(RequestCode::SendMessageV2, &header).with_body(&b"x"[..]);
-        assert_eq!(raw.ask(&send, 1).await.response_code(), ResponseCode::Success);
+        let sent = raw.ask(&send, 1).await;
+        assert_eq!(sent.response_code(), ResponseCode::Success);
         broker.dispatched();
         let header = PullMessageHeader {
+            queue_offset: sent.header::<SendMessageResponseHeader>().unwrap().queue_offset,
             consumer_group: "G".into(),
             topic: "Good".into(),
             max_msg_nums: 1,

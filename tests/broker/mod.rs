@@ -17,6 +17,7 @@ mod config;
 mod damaged_files;
 mod damaged_store;
 mod delays;
+mod deletions;
 mod diverged_logs;
 mod failing_disk;
 mod figures;

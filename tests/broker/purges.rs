@@ -126,8 +126,7 @@ async fn a_purge_spares_a_new_topic_whose_predecessor_apache_has_deleted() {
     shop.fill(FIRST, 2).await;
     shop.fill(SECOND, 2).await;
     shop.ok(purge("topic=T")).await;
-    shop.ok(request(RequestCode::DeleteTopicInBroker, "topic=T")).await;
-    shop.ok(create_topic("T")).await;
+    tokio::task::block_in_place(|| shop.running.broker.store().remove_topics(&["T"])).unwrap();
     shop.fill(FIRST, 3).await;
     shop.fill(SECOND, 1).await;
     shop.running.broker.stop().await;

@@ -194,7 +194,7 @@ async fn who_consumes_a_topic() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_deleted_topic_starts_at_zero_again() {
+async fn the_queue_of_a_deleted_topic_is_empty_and_keeps_its_end() {
     let root = tempfile::tempdir().unwrap();
     let broker = TestBroker::start(root.path(), "").await;
     let peer = TestClient::new(&broker.address);
@@ -204,7 +204,9 @@ async fn a_deleted_topic_starts_at_zero_again() {
         Request::with_header(RequestCode::DeleteTopicInBroker, &TopicHeader { topic: "T".into() });
     assert_eq!(peer.call(delete).await.response_code(), ResponseCode::Success);
     assert!(broker.broker.topics().get("T").is_none());
-    assert_eq!(offset(&peer.call(queue_request(RequestCode::GetMaxOffset, "T")).await), 0);
+    for code in [RequestCode::GetMinOffset, RequestCode::GetMaxOffset] {
+        assert_eq!(offset(&peer.call(queue_request(code, "T")).await), 1);
+    }
     broker.broker.stop().await;
 }
 

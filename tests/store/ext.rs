@@ -240,7 +240,7 @@ fn without_its_extension_a_message_is_not_lost() {
     // Without an extension, the store returns all messages and the consumer filters them.
     let all = listed.iter().filter(|m| m["topic"] == "Wire" && m["queue"] == 1).count();
     assert_eq!(read_all(&store, "Wire", 1, &|_| false).len(), all);
-    store.delete_topics(&["Wire"]).unwrap();
+    store.remove_topics(&["Wire"]).unwrap();
     assert!(!root.join("consumequeue_ext/Wire").exists());
 }
 

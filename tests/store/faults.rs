@@ -435,7 +435,7 @@ fn sends_to_a_topic_that_is_being_deleted_stop_no_other_topic() {
     append(&store, &config, &[Message::new("T", 0, "before")]);
     wait_dispatched(&store);
     disk.set_hook(Arc::new(SendsMeanwhile(Mutex::new(Some((store.clone(), config.clone()))))));
-    store.delete_topics(&["T"]).unwrap();
+    store.remove_topics(&["T"]).unwrap();
     for topic in ["U", "T", "U"] {
         append(&store, &config, &[Message::new(topic, 0, "after")]);
         wait_dispatched(&store);

@@ -53,7 +53,7 @@ fn stored(properly: bool) -> Stored {
         messages.push((message, placed[0]));
     }
     wait_dispatched(&store);
-    store.delete_topics(&["Gone"]).unwrap();
+    store.remove_topics(&["Gone"]).unwrap();
     let mut image = disk.image(Crash::Kill, &mut StdRng::seed_from_u64(0));
     store.close().unwrap();
     if properly {
@@ -233,7 +233,7 @@ fn a_deleted_topic_stays_deleted_whatever_happens_to_one_copy_of_the_list() {
         |disk: &MemDisk| Store::open_on(Arc::new(disk.clone()), config(), Arc::new(Deaf)).unwrap();
     let old = disk.image(Crash::Kill, random);
     let store = open(&disk);
-    store.delete_topics(&["A"]).unwrap();
+    store.remove_topics(&["A"]).unwrap();
     store.close().unwrap();
     drop(store);
     // Each round relies on the copy that the start before has mended.

@@ -187,7 +187,7 @@ impl Ledger {
     /// Deletes the topic [`DELETED`]. No message may be in progress.
     pub fn delete(&self, store: &Store) {
         self.deletions_begun.fetch_add(1, Ordering::SeqCst);
-        if store.delete_topics(&[DELETED]).is_ok() {
+        if store.remove_topics(&[DELETED]).is_ok() {
             self.deletions_done.fetch_add(1, Ordering::SeqCst);
         }
     }

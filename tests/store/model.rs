@@ -141,7 +141,7 @@ fn run(steps: Vec<Step>) {
             }
             Step::DeleteTopic(topic) => {
                 wait_dispatched(&store);
-                store.delete_topics(&[topic]).unwrap();
+                store.remove_topics(&[topic]).unwrap();
                 model.retain(|(of, _), _| of != topic);
             }
         }

@@ -326,7 +326,7 @@ fn a_topic_that_is_no_folder_name_gets_no_files() {
     assert_eq!(placed[0].status, AppendStatus::QueueGone);
     wait_dispatched(&store);
     assert_eq!(files(dir.path()), ["store"]);
-    store.delete_topics(&[".."]).unwrap();
+    store.remove_topics(&[".."]).unwrap();
     assert_eq!(
         append(&store, &config, &[Message::new("T", 0, "b")])[0].status,
         AppendStatus::Stored
@@ -371,7 +371,7 @@ fn a_deleted_queue_that_returns_with_a_torn_unit_stays_empty() {
     let path = dir.path().join("consumequeue/T/0/00000000000000000000");
     let mut units = std::fs::read(&path).unwrap();
     let store = open(config.clone());
-    store.delete_topics(&["T"]).unwrap();
+    store.remove_topics(&["T"]).unwrap();
     store.close().unwrap();
     drop(store);
     units[24..32].fill(1);
@@ -389,7 +389,7 @@ fn a_handle_of_a_deleted_topic_leads_nowhere() {
     append(&store, &config, &[Message::new("T", 0, "before")]);
     wait_dispatched(&store);
     let (late, receiver) = group(&store, &config, &[Message::new("T", 0, "late")]);
-    store.delete_topics(&["T"]).unwrap();
+    store.remove_topics(&["T"]).unwrap();
     store.submit(late).unwrap();
     let placed = receiver.recv_timeout(std::time::Duration::from_secs(20)).unwrap();
     assert_eq!(placed[0].status, AppendStatus::QueueGone);

@@ -21,6 +21,7 @@
 mod append;
 mod cleaning;
 mod config;
+mod deletions;
 mod disk;
 mod dispatch;
 mod error;
@@ -412,7 +413,9 @@ impl Store {
 
     /// All topics that have queues in this store, with their queue ids.
     pub fn topics(&self) -> Vec<(TopicName, Vec<QueueId>)> {
-        self.queues.topics()
+        let mut topics = self.queues.topics();
+        topics.retain(|(topic, _)| !self.is_vacant(topic));
+        topics
     }
 
     /// An empty buffer for the records of a [`Group`], reused from an earlier group if possible.
@@ -535,29 +538,25 @@ impl Store {
         self.find_queue(topic, id).map(|queue| queue.max()).unwrap_or_default()
     }
 
-    /// Deletes the queues of topics. Their records stay in the log until their files expire.
-    pub fn delete_topics(&self, topics: &[&str]) -> Result<(), StoreError> {
+    /// Removes the queues of topics, whose offsets then begin at 0 again. Their records stay in the log until
+    /// their files expire. `deletions.rs` has the deletion that keeps the offsets.
+    pub fn remove_topics(&self, topics: &[&str]) -> Result<(), StoreError> {
         // In a group, other records may still replace those that are not committed.
-        self.queues.delete_topics(topics, self.oldest_kept()..self.log.readable_end())
+        self.queues.remove_topics(topics, self.oldest_kept()..self.log.readable_end())
     }
 
-    /// The deleted topics whose records the log may still contain, each with the log offset at which
-    /// its deleted records end.
-    pub fn deleted_topics(&self) -> Vec<(TopicName, PhysicalOffset)> {
-        self.queues.deleted_topics.all()
+    /// The removed topics whose records the log may still contain, each with the log offset at which
+    /// these records end.
+    pub fn removed_topics(&self) -> Vec<(TopicName, PhysicalOffset)> {
+        self.queues.deleted_topics.removals()
     }
 
-    /// On a slave or follower: deletes the messages of `topic` before `end`, as its master did. The
+    /// On a slave or follower: removes the messages of each topic before its log offset, as the master did. The
     /// topic may have been created again since. Blocks.
-    pub fn delete_messages(&self, topic: &str, end: PhysicalOffset) -> Result<(), StoreError> {
-        self.repeat_deletions(&[(topic, end)])
-    }
-
-    /// Like [`Store::delete_messages`], with one write of the list of deleted topics.
-    pub fn repeat_deletions(&self, deletions: &[(&str, PhysicalOffset)]) -> Result<(), StoreError> {
+    pub fn repeat_removals(&self, removals: &[(&str, PhysicalOffset)]) -> Result<(), StoreError> {
         let mut new = Vec::new();
         let mut unfinished = Vec::new();
-        for &(topic, end) in deletions.iter().filter(|(_, end)| *end > self.oldest_kept()) {
+        for &(topic, end) in removals.iter().filter(|(_, end)| *end > self.oldest_kept()) {
             if !self.is_deleted(topic, end.plus(-1)) {
                 new.push((topic, end));
             } else if self.queues.has_older(topic, end) {
@@ -565,7 +564,7 @@ impl Store {
             }
         }
         if !new.is_empty() {
-            self.queues.deleted_topics.add(&new, self.oldest_kept())?;
+            self.queues.deleted_topics.add_removals(&new, self.oldest_kept())?;
         } else if unfinished.is_empty() {
             return Ok(());
         }

@@ -16,8 +16,8 @@ pub struct PurgedQueue {
     pub end: QueueOffset,
     /// Whether the queues are still being completed from the log.
     pub is_growing: bool,
-    /// Whether the topic was deleted after the purge.
-    pub was_deleted: bool,
+    /// Whether the queues of the topic were removed after the purge.
+    pub was_removed: bool,
     /// Whether the last message to purge was stored after the purge.
     pub has_later_message: bool,
 }
@@ -38,8 +38,8 @@ pub fn reach(queue: PurgedQueue) -> Reach {
         PurgedQueue { start, purged_to, .. } if start <= purged_to => Reach::AlreadyApplied,
         // The purged queue had reached `start`, so a complete queue that is shorter is another one.
         PurgedQueue { start, end, is_growing: false, .. } if start > end => Reach::EarlierTopic,
-        // This store knows that the topic was deleted.
-        PurgedQueue { was_deleted: true, .. } => Reach::EarlierTopic,
+        // This store knows that the queue has begun at 0 again.
+        PurgedQueue { was_removed: true, .. } => Reach::EarlierTopic,
         // Apache or the master has created the topic again, and left no trace of the deletion here.
         PurgedQueue { has_later_message: true, .. } => Reach::EarlierTopic,
         // It is the queue that was purged.
@@ -56,7 +56,7 @@ mod tests {
         purged_to: QueueOffset(9),
         end: QueueOffset(10),
         is_growing: false,
-        was_deleted: false,
+        was_removed: false,
         has_later_message: false,
     };
 
@@ -78,7 +78,7 @@ mod tests {
 
     #[test]
     fn a_new_topic_with_the_same_name_is_spared() {
-        assert_eq!(reach(PurgedQueue { was_deleted: true, ..PURGED }), Reach::EarlierTopic);
+        assert_eq!(reach(PurgedQueue { was_removed: true, ..PURGED }), Reach::EarlierTopic);
         assert_eq!(reach(PurgedQueue { has_later_message: true, ..PURGED }), Reach::EarlierTopic);
     }
 }

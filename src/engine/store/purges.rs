@@ -3,7 +3,7 @@
 //! A purge is a *purge record* in the commit log. It follows the messages that it purges, so every copy
 //! of the log has it for as long as the copy has one of these messages, and it is never ahead of the
 //! log. Queue files and index stay as they are. A purge record can be applied any number of times, and
-//! in any order.
+//! in any order. The deletion of a topic is such a record too (`deletions.rs`).
 
 use std::ops::Range;
 use std::sync::atomic::Ordering;
@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use super::error::Unavailable;
 use super::purge_reach::{PurgedQueue, Reach, reach};
+use super::queues::deleted_topics::Deletion;
 use super::queues::fit::{Target, UnitReader};
 use super::{Queue, Store, StoreError};
 use rmq_protocol::message::properties::{property, property_values};
@@ -55,6 +56,9 @@ pub struct Purge {
     /// All purged records are before this log offset. It distinguishes a queue from a later queue with
     /// the same name.
     pub log_end: PhysicalOffset,
+    /// Whether the topic is deleted. A version that does not know this key still hides the messages.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_deletion: bool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -153,6 +157,7 @@ impl Store {
             for offset in records.clone().rev().map(QueueOffset) {
                 result = result.and(self.follow_record(purger, offset, before));
             }
+            result = result.and(self.queues.deleted_topics.save());
             if result.is_ok() {
                 self.queues.purged.next[purger as usize].store(records.end, Ordering::Release);
             }
@@ -194,6 +199,7 @@ impl Store {
             return Ok(());
         };
 
+        let deletions = Vec::from_iter(purges.iter().filter_map(|purge| self.deletion_in(purge)));
         for Purge { topic, starts, log_end, .. } in &mut purges {
             starts.retain(|(id, start)| {
                 self.find_queue(topic, *id)
@@ -204,7 +210,26 @@ impl Store {
         for purge in &purges {
             self.apply(purge);
         }
+        for deletion in deletions {
+            self.queues.deleted_topics.add_deletion(deletion);
+        }
         Ok(())
+    }
+
+    fn deletion_in(&self, purge: &Purge) -> Option<Deletion> {
+        let Purge { topic, starts, log_end, is_deletion, .. } = purge;
+        let is_current = *is_deletion && !self.is_removed_after(topic, *log_end);
+        is_current.then(|| Deletion {
+            topic: topic.clone(),
+            log_end: *log_end,
+            since: self.now(),
+            ends: starts.iter().copied().collect(),
+        })
+    }
+
+    /// Whether the queues of `topic` were removed when the log ended at `log_end` or later.
+    fn is_removed_after(&self, topic: &str, log_end: PhysicalOffset) -> bool {
+        self.queues.deleted_topics.is_removed(topic, log_end.plus(-1))
     }
 
     /// Whether a purge up to `start`, made when the log ended at `log_end`, takes messages from `queue`.
@@ -218,7 +243,7 @@ impl Store {
             purged_to,
             end,
             is_growing: self.queues.are_incomplete.load(Ordering::Acquire),
-            was_deleted: self.is_deleted(queue.topic(), log_end.plus(-1)),
+            was_removed: self.is_removed_after(queue.topic(), log_end),
             has_later_message: is_new
                 && self.is_stored_after(queue, start.min(end).plus(-1), log_end),
         };
@@ -234,7 +259,7 @@ impl Store {
     }
 
     fn apply(&self, purge: &Purge) {
-        let Purge { topic, starts, waiting_before, log_end } = purge;
+        let Purge { topic, starts, waiting_before, log_end, .. } = purge;
         let purged = &self.queues.purged;
         purged.end.fetch_max(log_end.0, Ordering::AcqRel);
         if waiting_before.0 > 0 {
@@ -267,5 +292,13 @@ mod tests {
         assert_eq!(purges[0].starts, [(QueueId(2), QueueOffset(7))]);
         assert_eq!(Purge::encode(purges), record);
         assert_eq!(Purge::decode(record, PhysicalOffset(899)), None);
+    }
+
+    #[test]
+    fn a_deletion_is_a_purge_record_with_one_more_key() {
+        let record = br#"{"format":1,"purges":[{"topic":"T","starts":[[2,7]],"waitingBefore":0,"logEnd":900,"isDeletion":true}]}"#;
+        let purges = Purge::decode(record, PhysicalOffset(900)).unwrap();
+        assert!(purges[0].is_deletion);
+        assert_eq!(Purge::encode(purges), record);
     }
 }

@@ -55,10 +55,11 @@ impl Store {
         self.rescued.names().into_iter().fold(self.log.min(), PhysicalOffset::min)
     }
 
-    /// Whether cleaning has taken nothing from the queue, and its first message counts as in memory.
+    /// Whether cleaning has taken no message of `topic` from the queue, and the first one counts as in memory.
     pub fn is_young(&self, topic: &str, id: QueueId) -> bool {
-        self.find_queue(topic, id)
-            .is_none_or(|queue| queue.min().0 <= 0 && !self.is_on_disk(topic, id, queue.start()))
+        self.find_queue(topic, id).is_none_or(|queue| {
+            queue.min() <= self.origin(topic, id) && !self.is_on_disk(topic, id, queue.start())
+        })
     }
 
     /// Whether the disk is so full that files are deleted before they expire, or that sends are refused.
@@ -148,10 +149,5 @@ impl Store {
             }
         }
         self.queues.flush()
-    }
-
-    /// Whether `topic` was deleted after the record at `offset` was stored.
-    pub fn is_deleted(&self, topic: &str, offset: PhysicalOffset) -> bool {
-        self.queues.deleted_topics.covers(topic, offset)
     }
 }

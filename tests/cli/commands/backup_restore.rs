@@ -9,7 +9,9 @@ use rmq_util::clock::TimestampMs;
 
 use crate::common::clusters::two_masters_with_orders;
 use crate::common::disguise::Disguise;
-use crate::common::messages::{bodies, produce_numbered, send_requests, until_stored};
+use crate::common::messages::{
+    bodies, produce_numbered, replace_store, send_requests, until_stored,
+};
 use crate::common::output::{column, json, jsonl_rows, total};
 use crate::common::processes::run_with_input;
 use crate::support::connection::Peer;
@@ -131,11 +133,20 @@ fn a_partial_backup_leaves_the_delayed_messages_of_its_missing_master_in_force()
 
 #[test]
 fn a_chain_across_a_topic_that_was_created_again_is_refused_before_any_change() {
+    refuses_chain_across(|source| drop(source.ok("topic delete Orders --yes")));
+}
+
+#[test]
+fn a_chain_across_offsets_that_began_again_is_refused_before_any_change() {
+    refuses_chain_across(replace_store);
+}
+
+fn refuses_chain_across(deletion: fn(&World)) {
     let source = World::with_cluster();
     source.ok("topic create Orders --queues 1");
     produce_numbered(&source, "Orders", 0..3);
     source.ok("backup create 1.rmq");
-    source.ok("topic delete Orders --yes");
+    deletion(&source);
     source.ok("topic create Orders --queues 1");
     produce_numbered(&source, "Orders", 0..5);
     source.ok("backup create 2.rmq --since 1.rmq");
@@ -177,7 +188,8 @@ fn the_mark_that_apache_4_keeps_of_a_deleted_topic_is_not_copied() {
     create_letters(0..3);
     let apache = Disguise::start(&source, "4.9.7", |_| None);
     source.ok(&apache.line("dlq discard billing --all --yes"));
-    source.ok("topic delete %DLQ%billing --yes");
+    replace_store(&source);
+    source.ok("group create billing");
     create_letters(3..8);
     send_requests(&source, [commit("TOOLS_CONSUMER", LETTERS, 3)]);
     source.ok(&apache.line("backup create all.rmq"));

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::common::disguise::Disguise;
-use crate::common::messages::{produce_numbered, send_requests, until_stored};
+use crate::common::messages::{produce_numbered, replace_store, send_requests, until_stored};
 use crate::common::output::{json, json_until, jsonl_rows, string, total, values_at};
 use crate::support::connection::Peer;
 use crate::support::requests::{commit, pull, request, send};
@@ -124,7 +124,8 @@ fn the_mark_that_apache_4_keeps_of_a_deleted_topic_hides_no_new_letter() {
     world.ok(&apache.line("dlq discard billing --all --yes"));
     assert_eq!(world.ok(&apache.line("dlq list billing -o name")), "");
 
-    world.ok("topic delete %DLQ%billing --yes");
+    replace_store(&world);
+    world.ok("group create billing");
     create_letters(&world, 5);
     send_requests(&world, [commit("TOOLS_CONSUMER", LETTERS, 3)]);
     assert_eq!(world.ok(&apache.line("dlq list billing -o name")).lines().count(), 5);

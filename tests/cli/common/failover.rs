@@ -11,7 +11,8 @@ use crate::world::World;
 /// The number of messages in `topic`.
 pub fn message_count(world: &World, topic: &str) -> i64 {
     let queues = rows(world, &format!("topic status {topic}"));
-    queues.iter().map(|queue| queue["maxOffset"].as_i64().expect("an offset")).sum()
+    let offset = |queue: &Value, key: &str| queue[key].as_i64().expect("an offset");
+    queues.iter().map(|queue| offset(queue, "maxOffset") - offset(queue, "minOffset")).sum()
 }
 
 /// Kills all brokers, and leaves their files as after a restart of the machine.

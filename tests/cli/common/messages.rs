@@ -5,11 +5,13 @@ use std::net::SocketAddr;
 use std::ops::Range;
 
 use rmq_protocol::frame::Request;
+use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
 
 use crate::common::output::{assert_code, jsonl_rows, text, total};
 use crate::common::processes::run_with_input;
 use crate::support::connection::Peer;
+use crate::support::requests::{field, request};
 use crate::support::waiting::until_ok;
 use crate::world::{World, assert_ends};
 
@@ -22,9 +24,29 @@ pub fn send_requests(world: &World, requests: impl IntoIterator<Item = Request>)
     }
 }
 
-/// Returns the sum of the end offsets of `topic`, or 0 if the topic is unknown.
+/// Returns the number of messages that `topic` has ever had, or 0 if the topic is unknown. If it was created
+/// again, it must have one queue.
 pub fn stored(world: &World, topic: &str) -> u64 {
-    total(world, &format!("topic status {topic}"), "maxOffset")
+    let status = format!("topic status {topic}");
+    let end = total(world, &status, "maxOffset");
+    let Ok(mut broker) =
+        Peer::try_connect(world.broker().parse::<SocketAddr>().expect("an address"))
+    else {
+        return end;
+    };
+    let first =
+        broker.ask(&request(RequestCode::GetMinOffset, &format!("topic={topic},queueId=0")));
+    end.saturating_sub(field(&first, "rmqOrigin").map_or(0, i64::unsigned_abs))
+}
+
+/// Starts the only broker with an empty store. Its topics then begin at offset 0, as they do when Apache has
+/// deleted them.
+pub fn replace_store(world: &World) {
+    let nodes = jsonl_rows(world, "ps");
+    let broker = nodes.iter().find(|node| node["role"] == "broker").expect("a broker");
+    world.ok("stop broker-a");
+    std::fs::remove_dir_all(broker["store"].as_str().expect("a path")).unwrap();
+    world.ok("start broker-a");
 }
 
 /// Waits until the queues of `topic` have `count` messages.

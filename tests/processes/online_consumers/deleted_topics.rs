@@ -33,7 +33,7 @@ fn create_again(cluster: &PairCluster, broker: usize) -> Vec<String> {
 }
 
 #[test]
-fn running_consumers_are_taken_back() {
+fn running_consumers_continue_in_the_new_topic() {
     let cluster = with_master();
     let mut consumers = reading_old(&ALL_KINDS, &cluster);
     delete_topic(&cluster);
@@ -65,7 +65,7 @@ fn an_old_commit_in_the_new_topic_misleads_no_new_member() {
 }
 
 #[test]
-fn the_check_survives_a_restart() {
+fn offsets_continue_after_a_restart() {
     let mut cluster = with_master();
     let mut consumers = reading_old(&COMMITTING_KINDS, &cluster);
     delete_topic(&cluster);
@@ -75,7 +75,7 @@ fn the_check_survives_a_restart() {
 }
 
 #[test]
-fn the_check_survives_a_failover() {
+fn offsets_continue_after_a_failover() {
     let mut cluster = PairCluster::with_pair("");
     // Without heartbeats, the follower does not know of the members.
     send(&cluster, 0, "old", OLD);

@@ -17,7 +17,7 @@ use rmq_protocol::request::codes::RequestCode;
 use self::consumer::{Consumer, Kind};
 use crate::pairs::cluster::{PairCluster, QUEUE};
 use crate::support::connection::Peer;
-use crate::support::requests::{committed, create_topic, field, request};
+use crate::support::requests::{committed, create_topic, field, pulled, request};
 use crate::support::waiting::until;
 
 const SLAVE: &str = "brokerId=1 brokerRole=SLAVE";
@@ -48,7 +48,9 @@ fn send(cluster: &PairCluster, broker: usize, prefix: &str, count: usize) -> Vec
         cluster.send(broker, body);
     }
     until("the messages are in their queue", || {
-        let stored = Peer::local(cluster.port(broker)).read_queue(QUEUE.0, QUEUE.1);
+        let last = QueueOffset(end_of_queue(cluster, broker) - 1);
+        let answer = Peer::local(cluster.port(broker)).pull(QUEUE.0, QUEUE.1, last, 1);
+        let (_, stored) = pulled(&answer).unwrap_or_default();
         stored.last().map(|message| &*message.body) == bodies.last().map(String::as_bytes)
     });
     bodies
@@ -58,7 +60,8 @@ fn send(cluster: &PairCluster, broker: usize, prefix: &str, count: usize) -> Vec
 fn until_copied(cluster: &PairCluster, slave: usize, count: usize) {
     until("the slave has the topic and its messages", || {
         let answer = Peer::local(cluster.port(slave)).pull(QUEUE.0, QUEUE.1, QueueOffset(0), 1);
-        field(&answer, "maxOffset") == Some(count as i64)
+        let ends = field(&answer, "minOffset").zip(field(&answer, "maxOffset"));
+        ends.is_some_and(|(min, max)| max - min == count as i64)
     });
 }
 

@@ -263,9 +263,13 @@ impl<'b> LossCounter<'b> {
     /// Counts the unread messages that `purges` remove. Call it before they take effect, because
     /// consumers skip the messages at once afterwards. Blocks.
     pub fn before_purges(self, purger: Purger, purges: &[Purge]) {
-        let cause = if purger == Purger::Operator { LossCause::Purged } else { LossCause::Expired };
         let kept = kept_topics(self.0);
-        for Purge { topic, starts, .. } in purges {
+        for Purge { topic, starts, is_deletion, .. } in purges {
+            let cause = match purger {
+                Purger::Operator if *is_deletion => LossCause::Deleted,
+                Purger::Operator => LossCause::Purged,
+                Purger::Retention => LossCause::Expired,
+            };
             for group in readers_of(self.0, &kept, topic) {
                 for (queue, start) in starts {
                     self.count(
@@ -387,8 +391,7 @@ impl<'b> LossCounter<'b> {
         self.0.lite.record_move(topic, group);
     }
 
-    /// Counts the unread messages of `topics` as deleted. Call it before their offsets and queues
-    /// are deleted.
+    /// Counts the unread messages of `topics` as deleted. Call it before their offsets are deleted.
     pub fn before_deletion(self, topics: &BTreeSet<&str>) {
         let Broker { offsets, store, .. } = self.0;
         let all = QueueOffset(0)..QueueOffset(i64::MAX);
@@ -399,7 +402,6 @@ impl<'b> LossCounter<'b> {
                 }
             }
         }
-        offsets.losses.topics_deleted(topics);
     }
 
     /// Replicates and saves the changes of the ledger. Blocks.

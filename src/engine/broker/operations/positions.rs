@@ -3,7 +3,7 @@
 //!
 //! `state/catalog/move_guards.rs` and `state/catalog/positions.rs` have the state and the rules.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
 
 use crate::Broker;
@@ -17,7 +17,7 @@ use crate::state::catalog::reading_modes::ReadingMode;
 use rmq_protocol::headers::messages::pull::PullMessageHeader;
 use rmq_protocol::light::is_light_queue;
 use rmq_protocol::message::sys_flag;
-use rmq_protocol::names::{GroupName, QueueId, QueueOffset};
+use rmq_protocol::names::{PhysicalOffset, QueueId, QueueOffset};
 use rmq_remoting::connection::Connection;
 use rmq_store::StoreError;
 use rmq_util::clock::TimestampMs;
@@ -77,45 +77,6 @@ fn begin_checks(broker: &Broker) {
         }
     }
     offsets.positions.check_all(ends);
-}
-
-/// Checks the consumers that keep positions in `deleted` topics, in case these are created again. Call
-/// it before the offsets and the queues are removed.
-pub fn check_in_new_topics(broker: &Broker, deleted: &BTreeSet<&str>) {
-    let Broker { offsets, store, .. } = broker;
-    // Otherwise the checks of topics that never return would accumulate.
-    let is_forgotten =
-        |topic: &str| broker.topics.get(topic).is_none() && !was_deleted(broker, topic);
-    offsets.positions.end_checks(&is_forgotten);
-
-    for &topic in deleted {
-        for group in offsets.modes.groups(&topic.into(), ReadingMode::Broadcast) {
-            for queue in store.queue_ids(topic) {
-                let end = store.max_offset(topic, queue);
-                offsets.positions.check_broadcast_in_new_topic((&group, topic, queue), end);
-            }
-        }
-
-        for group in offsets.groups_of(topic) {
-            let has_cursors = broker.pops.get(topic, &group).is_some();
-            if has_cursors || is_built_in(&group) || !may_have_members(broker, &group) {
-                continue;
-            }
-            for (queue, committed) in offsets.of_group(&group, topic) {
-                offsets.positions.check_in_new_topic((&group, topic, queue), committed);
-            }
-        }
-    }
-}
-
-/// Whether the log still has the place at which a topic of this name was deleted.
-fn was_deleted(broker: &Broker, topic: &str) -> bool {
-    broker.store.is_deleted(topic, broker.store.min_physical_offset())
-}
-
-/// A follower learns of members late, so it assumes that every group has some.
-fn may_have_members(broker: &Broker, group: &GroupName) -> bool {
-    broker.consumers.is_online(group) || broker.config().is_slave()
 }
 
 /// Checks the offset of a pull. Returns `None` if the pull may read there. `was_held` says whether
@@ -197,7 +158,7 @@ fn continues_reading(broker: &Broker, header: &PullMessageHeader<'_>, claim: &Cl
     }
 
     // These signs also fit a program that has been given an offset, so they count only where it can
-    // have read before the takeover or the deletion.
+    // have read before the takeover.
     let uses_heartbeats = header.sys_flag & sys_flag::PULL_SUBSCRIPTION == 0;
     (uses_heartbeats || claim.committed.is_some()) && positions.can_be_outdated(place)
 }
@@ -301,9 +262,9 @@ pub fn check_commit(
     place: GroupQueue<'_>,
     offset: QueueOffset,
 ) -> CommitVerdict {
-    // A consumer goes on committing after the deletion of its topic. A new topic would inherit the offset.
+    // A consumer goes on committing after the deletion of its topic. The group would count as its reader.
     let (_, topic, _) = place;
-    if broker.topics.get(topic).is_none() && was_deleted(broker, topic) {
+    if broker.topics.get(topic).is_none() && broker.store.is_deleted(topic, PhysicalOffset(-1)) {
         return CommitVerdict::Ignore;
     }
     if !broker.offsets.guards.admit_commit(place, offset) {

@@ -10,6 +10,7 @@ use tokio::time::MissedTickBehavior;
 use crate::Broker;
 use crate::handlers::clients;
 use crate::handlers::failover::shared;
+use crate::operations::lifecycle::deletions;
 use crate::operations::policies::limits;
 use crate::operations::policies::purge;
 use crate::operations::progress::activity::sample_readers;
@@ -27,6 +28,9 @@ const FILTER_PERIOD_S: u64 = 10;
 
 /// Seconds between two samples of the progress of all consumer groups.
 const PROGRESS_PERIOD_S: u64 = 5;
+
+/// Seconds between two searches for the queues of topics that were deleted long ago.
+const DELETION_PERIOD_S: u64 = 60;
 
 /// Runs until `stop` is true.
 pub(super) async fn run(broker: Arc<Broker>, mut stop: watch::Receiver<bool>) {
@@ -87,6 +91,12 @@ pub(super) async fn run(broker: Arc<Broker>, mut stop: watch::Receiver<bool>) {
         if seconds.is_multiple_of(FILTER_PERIOD_S) {
             let saver = broker.clone();
             drop(spawn_blocking(move || saver.save_filters()).await);
+        }
+        if seconds.is_multiple_of(DELETION_PERIOD_S) {
+            let broker = broker.clone();
+            if let Ok(Err(error)) = spawn_blocking(move || deletions::end_old(&broker)).await {
+                tracing::warn!(%error, "the queues of deleted topics are not removed yet");
+            }
         }
     }
 }

@@ -43,8 +43,15 @@ impl LetterCase {
             return None;
         }
         let creating = self.creating.lock();
-        let by_lower_case = topics().into_iter().map(|topic| (topic.to_lowercase(), topic));
+        let taken = self.stored().into_iter().chain(topics());
+        let by_lower_case = taken.map(|topic| (topic.to_lowercase(), topic));
         Some(Folders { by_lower_case: by_lower_case.collect(), _creating: creating })
+    }
+
+    /// The topics that have a folder, such as deleted ones. Empty if the disk distinguishes letter case. Blocks.
+    pub fn stored(&self) -> Vec<TopicName> {
+        let folders = self.probe.read_dir().into_iter().flatten().flatten();
+        folders.filter_map(|folder| Some(folder.file_name().to_str()?.into())).collect()
     }
 }
 

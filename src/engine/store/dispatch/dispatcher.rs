@@ -213,7 +213,7 @@ impl Dispatcher {
     ) -> Result<Added, StoreError> {
         let record = &scanned.record;
         // The record was written before its topic was deleted.
-        if self.queues.deleted_topics.covers(record.topic, scanned.offset) {
+        if self.queues.deleted_topics.is_removed(record.topic, scanned.offset) {
             return Ok(Added::Skipped);
         }
 

@@ -101,7 +101,7 @@ fn write_all(
     for file in &files[..files_in_use(&**disk, &files)?] {
         walk_file(disk, file, file.log_base(), true, &mut |item| {
             let ScanItem::Record(scanned) = item else { return Ok(true) };
-            let is_deleted = |topic| deleted.covers(topic, scanned.offset);
+            let is_deleted = |topic| deleted.is_deleted(topic, scanned.offset);
             for place in light::places(&scanned.record) {
                 if is_folder_name(place.queue)
                     && !is_deleted(place.queue)

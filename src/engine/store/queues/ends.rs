@@ -53,7 +53,7 @@ impl QueueEnd {
 
     fn is_missing(&self, queues: &Queues) -> bool {
         queues.find(&self.topic, self.id).is_none_or(|queue| queue.max() < self.max)
-            && !queues.deleted_topics.covers(&self.topic, self.physical_end.plus(-1))
+            && !queues.deleted_topics.is_removed(&self.topic, self.physical_end.plus(-1))
     }
 }
 

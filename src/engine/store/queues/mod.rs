@@ -41,7 +41,6 @@ pub struct LastUnit {
 pub struct Queues {
     /// The files of all queues.
     pub files: QueueFiles,
-    /// Topics whose records in the log get no queue units.
     pub deleted_topics: DeletedTopics,
     pub purged: Purged,
     /// Set while damage in the log keeps the recovery from completing the queues.
@@ -134,7 +133,10 @@ impl Queues {
 
     /// Calls [`Queues::clear_older`] for all deleted topics.
     pub fn clear_deleted(&self) -> Result<(), StoreError> {
-        self.deleted_topics.all().iter().try_for_each(|(topic, end)| self.clear_older(topic, *end))
+        self.deleted_topics
+            .removals()
+            .iter()
+            .try_for_each(|(topic, end)| self.clear_older(topic, *end))
     }
 
     /// Every queue.
@@ -163,23 +165,24 @@ impl Queues {
         Some(queues)
     }
 
-    /// Deletes the queues of topics and their files. `log` is the range of the commit log.
+    /// Removes the queues of topics and their files. `log` is the range of the commit log.
     /// Messages may be sent to a topic in the meantime: the files of its new queues are created
     /// after the old files are removed.
-    pub fn delete_topics(
+    pub fn remove_topics(
         &self,
         topics: &[&str],
         log: Range<PhysicalOffset>,
     ) -> Result<(), StoreError> {
         // Saved first: after a crash, recovery must not rebuild the deleted queues.
         let deletions = Vec::from_iter(topics.iter().map(|topic| (*topic, log.end)));
-        self.deleted_topics.add(&deletions, log.start)?;
+        self.deleted_topics.add_removals(&deletions, log.start)?;
         // The list covers all topics, so a failure must not leave the queues of the others.
         let results = Vec::from_iter(topics.iter().map(|topic| self.remove_files(topic)));
         results.into_iter().collect()
     }
 
-    fn remove_files(&self, topic: &str) -> Result<(), StoreError> {
+    /// Removes the queues of a topic. A replay of its records would restore them.
+    pub fn remove_files(&self, topic: &str) -> Result<(), StoreError> {
         let _removal = self.files.removal.begin(topic);
         let Some(queues) = self.take_out(topic) else { return Ok(()) };
         for queue in queues.values() {

@@ -348,7 +348,7 @@ impl Recovery<'_> {
         let record = &scanned.record;
         scanned.offset >= known
             || record.place().is_none()
-            || self.queues.deleted_topics.covers(record.topic, scanned.offset)
+            || self.queues.deleted_topics.is_removed(record.topic, scanned.offset)
             || self
                 .queues
                 .find(record.topic, record.queue_id)

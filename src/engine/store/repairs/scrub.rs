@@ -117,7 +117,7 @@ impl Scrub<'_> {
                 return Ok(true);
             }
             pass.lacks_sums |= sums.sum(at).is_none();
-            if queues.deleted_topics.covers(record.topic, at) {
+            if queues.deleted_topics.is_removed(record.topic, at) {
                 return Ok(true);
             }
             if let Some((topic, id, offset)) = record.place()

@@ -138,7 +138,7 @@ impl Rebuild<'_> {
             if let Some((topic, id, offset)) = scanned.record.place()
                 && topic == queue.topic().as_str()
                 && id == queue.id()
-                && !self.queues.deleted_topics.covers(topic, scanned.offset)
+                && !self.queues.deleted_topics.is_removed(topic, scanned.offset)
                 && offsets.contains(&offset)
             {
                 let unit = unit_of(self.config, &scanned);

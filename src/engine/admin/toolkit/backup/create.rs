@@ -461,7 +461,13 @@ async fn span(
     if earlier.to > max {
         return Ok(span);
     }
-    // A topic that was deleted and created again has newer messages at the same offsets.
+    // A topic that was deleted and created again continues after the old messages.
+    if let Some(last) = earlier.after.filter(|last| last.offset < min)
+        && last.offset < cluster.origin(&span.queue).await?
+    {
+        return Ok(span);
+    }
+    // On Apache, it has newer messages at the same offsets.
     if earlier.to > min {
         let last = earlier.after.filter(|last| last.offset >= min);
         let bytes = cluster.record_at(&span.queue, last.map_or(min, |last| last.offset)).await?;

@@ -42,7 +42,10 @@ impl Landmark {
         let at = QueueOffset(self.offset);
         let chunk = cluster.read(queue, at..at.plus(1), Duration::ZERO).await?;
         let found = records(&chunk.records).next().filter(|(record, _)| record.queue_offset == at);
-        let is_same = found.map_or(at < chunk.max, |(record, _)| Self::of(&record) == self);
+        let is_same = match found.map(|(record, _)| Self::of(&record)) {
+            Some(found) => found == self,
+            None => at < chunk.max && at >= cluster.origin(queue).await?,
+        };
         Ok(is_same.then_some(chunk.max.0))
     }
 }
@@ -211,6 +214,9 @@ impl TargetQueue {
     pub(super) async fn add_sent(&mut self, batch: &[Record<'_>], start: i64) -> Result<()> {
         let last = self.last;
         if start > self.end() {
+            // A new queue can continue the offsets of a deleted topic.
+            let (min, _) = self.cluster.ends(&self.queue).await?;
+            self.alignment.lock().expire(min.0.min(start));
             self.cluster.until_dispatched(&self.queue.broker_name).await?;
             self.read_until(start).await?;
         }

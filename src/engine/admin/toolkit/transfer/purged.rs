@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use super::cluster_handle::ClusterHandle;
 use rmq_client::error::{ClientError, Result, unreadable};
-use rmq_protocol::bodies::policy::PURGED_TO;
+use rmq_protocol::bodies::policy::{ORIGIN, PURGED_TO};
 use rmq_protocol::frame::Request;
 use rmq_protocol::headers::offsets::TopicQueueHeader;
 use rmq_protocol::names::{MessageQueue, QueueOffset, RETRY_TOPIC_PREFIX};
@@ -14,11 +14,20 @@ use rmq_protocol::request::codes::RequestCode;
 impl ClusterHandle {
     /// The offset before which `queue` is purged; 0 on Apache.
     pub(crate) async fn purged_to(&self, queue: &MessageQueue) -> Result<QueueOffset> {
+        self.offset_field(queue, PURGED_TO).await
+    }
+
+    /// The offset before which `queue` belonged to a deleted topic of the same name; 0 on Apache.
+    pub(crate) async fn origin(&self, queue: &MessageQueue) -> Result<QueueOffset> {
+        self.offset_field(queue, ORIGIN).await
+    }
+
+    async fn offset_field(&self, queue: &MessageQueue, name: &'static str) -> Result<QueueOffset> {
         let code = RequestCode::GetMinOffset;
         let broker = &queue.broker_name;
         let header = TopicQueueHeader { topic: queue.topic.clone(), queue_id: queue.queue_id };
         let response = self.ask(broker, &Request::with_header(code, &header)).await?;
-        let Some(text) = response.fields().get(PURGED_TO).map_err(unreadable(code, broker))? else {
+        let Some(text) = response.fields().get(name).map_err(unreadable(code, broker))? else {
             return Ok(QueueOffset(0));
         };
         text.parse()
@@ -35,11 +44,11 @@ impl ClusterHandle {
         if gaps.iter().all(Range::is_empty) {
             return Ok(0);
         }
-        let purged_to = self.purged_to(queue).await?;
+        let (origin, purged_to) = tokio::try_join!(self.origin(queue), self.purged_to(queue))?;
 
         let mut purged = 0;
         for gap in gaps {
-            purged += gap.end.min(purged_to).since(gap.start).max(0).unsigned_abs();
+            purged += gap.end.min(purged_to).since(gap.start.max(origin)).max(0).unsigned_abs();
             // The purge of a topic also deletes single messages from the retry topics of its
             // groups.
             if queue.topic.starts_with(RETRY_TOPIC_PREFIX) {

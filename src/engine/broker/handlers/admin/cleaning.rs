@@ -30,7 +30,8 @@ fn refused(error: StoreError) -> Response {
     Response::refuse(ResponseCode::SystemError, error.without_paths())
 }
 
-/// CLEAN_UNUSED_TOPIC (316): deletes the queues of topics that this broker does not know.
+/// CLEAN_UNUSED_TOPIC (316): removes the queues of topics that this broker does not know. Those of a deleted
+/// topic stay for their time.
 pub fn unused_topics(
     broker: &Broker,
     connection: &Arc<Connection>,
@@ -55,15 +56,8 @@ pub fn unused_topics(
         tracing::info!(%topic, from = %connection.peer(), "queues of an unknown topic are removed");
         unused.push(name);
     }
-    if unused.is_empty() {
-        return Ok(Response::success());
-    }
-
-    // The offsets are removed and saved before the queues are deleted, so that a crash leaves no
-    // offsets for a new topic of the same name.
-    lifecycle::forget_topics(broker, &unused);
-    broker.tables().check_saved()?;
-    broker.store.delete_topics(&unused).map_err(refused)?;
+    lifecycle::removals::remove(broker, &unused)?;
+    lifecycle::deletions::end_old(broker).map_err(refused)?;
     if broker.config().auto_delete_unused_stats {
         unused.iter().for_each(|topic| broker.stats.forget_topic(topic));
     }

@@ -18,7 +18,9 @@ use rmq_util::clock::TimestampMs;
 /// SURVEY_QUEUES (51137). Leaves out light queues, and the queues that have never had a message.
 pub fn queues(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Response, Response> {
     await_dispatch(&broker.store);
-    let queues = broker.store.queue_ends().into_iter().map(|(topic, id, max)| {
+    let mut ends = broker.store.queue_ends();
+    ends.retain(|(topic, ..)| broker.topics.get(topic).is_some() || !broker.store.is_vacant(topic));
+    let queues = ends.into_iter().map(|(topic, id, max)| {
         let name = format!("{topic} {id}");
         let min = broker.store.min_offset(&topic, id);
         (name, QueueOnBroker { topic, id, min, max })

@@ -12,7 +12,7 @@ use crate::Broker;
 use crate::handlers::failover::settings::{confirm, share};
 use crate::operations::caller::Caller;
 use crate::operations::presence;
-use crate::operations::{lifecycle, light, lite};
+use crate::operations::{lifecycle, light};
 use crate::state::catalog::Topics;
 use crate::state::catalog::settings::{Settings, Snapshot};
 use crate::state::catalog::topic_ages::TopicsWithAges;
@@ -185,6 +185,10 @@ fn store(
     broker: &Broker,
     topics: Vec<(TopicName, TopicConfig)>,
 ) -> Result<Snapshot<TopicConfig>, Response> {
+    lifecycle::removals::make_room_for(
+        broker,
+        &Vec::from_iter(topics.iter().map(|(name, _)| name)),
+    )?;
     let mut folders = broker.topics.folders();
     if let Some(folders) = &mut folders {
         let claimed = topics.iter().try_for_each(|(name, _)| folders.claim(name));
@@ -335,26 +339,9 @@ fn remove(broker: &Broker, connection: &Connection, topics: &[TopicName]) -> Res
     broker.topics.remove_all(&names);
     confirm(broker)?;
 
-    // The offsets are removed and saved before the queues are deleted, so that a crash leaves no
-    // offsets for a new topic of the same name.
-    lifecycle::forget_topics(broker, &names);
-    broker.tables().check_saved()?;
-    let deleted = broker.store.delete_topics(&names);
+    let deleted = lifecycle::deletions::delete(broker, topics);
     share(broker, |changed| changed.topics.extend(topics.iter().map(ToString::to_string)))?;
-    deleted.map_err(|error| {
-        let remark = format!("the messages of the topic are not deleted; try again: {error}");
-        Response::refuse(ResponseCode::ServiceNotAvailable, remark)
-    })?;
-
-    for topic in topics {
-        lite::expiry::forget_deleted(broker, topic);
-        if broker.config().auto_delete_unused_stats {
-            broker.stats.forget_topic(topic);
-        }
-    }
-    // A name in `topics` can also be that of a light queue.
-    light::plain::forget_deleted(broker);
-    Ok(())
+    deleted
 }
 
 /// Refuses to create or delete topics with reserved or invalid names.
@@ -375,7 +362,7 @@ pub fn all(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Response {
 fn encode_for_slave(broker: &Broker, table: TopicConfigTable) -> Vec<u8> {
     let TopicConfigTable { data_version, topic_config_table } = table;
     let topic_ages = broker.topics.ages.for_copy(topic_config_table.keys());
-    let deleted_topics = broker.store.deleted_topics().into_iter().collect();
+    let deleted_topics = broker.store.removed_topics().into_iter().collect();
     let all = TopicsWithAges { data_version, topic_config_table, topic_ages, deleted_topics };
     let body = all.encode();
     if body.len() <= MAX_FRAME_LEN - HEADER_RESERVE {

@@ -22,8 +22,11 @@ use rmq_protocol::names::GroupName;
 pub fn write_entry(broker: &Broker, changes: &Changes, selection: Selection, entry: &mut Entry) {
     let is_whole = selection.is_whole();
     let Selection { scope, changed, progress } = selection;
+    let is_deleted =
+        |topic: &&String| broker.topics.get(topic).is_none() && broker.store.is_vacant(topic);
+    entry.added.deleted_topics = changed.topics.iter().filter(is_deleted).cloned().collect();
     if let Some(settings) = entry.settings() {
-        let deleted = broker.store.deleted_topics().into_iter();
+        let deleted = broker.store.removed_topics().into_iter();
         let deleted = deleted.filter(|(topic, _)| settings.topics.covers(topic));
         settings.deleted = deleted.map(|(topic, end)| (topic.to_string(), end)).collect();
         settings.without_offsets = changed.without_offsets;
@@ -52,6 +55,10 @@ pub fn apply_entry(
     let deleted = entry.settings().map_or(Ok(()), |settings| apply_deletions(broker, settings));
 
     let added = &mut entry.added;
+    lifecycle::forget_topics(
+        broker,
+        &Vec::from_iter(added.deleted_topics.iter().map(String::as_str)),
+    );
     broker.order_locks.adopt(mem::take(&mut added.locks), added.is_whole, Instant::now());
 
     let mut known = changes.consumers.lock();
@@ -67,22 +74,13 @@ pub fn apply_entry(
     deleted
 }
 
-/// Tries every deletion, and returns the first error.
 fn apply_deletions(broker: &Broker, settings: &SettingsContent) -> Result<(), NotApplied> {
     for group in &settings.without_offsets {
         lifecycle::forget_group(broker, group);
     }
-
-    let store = &broker.store;
-    let mut result = Ok(());
-    for (topic, end) in &settings.deleted {
-        // The list also has earlier deletions, after which the topic may exist again.
-        if *end > store.min_physical_offset() && !store.is_deleted(topic, end.plus(-1)) {
-            lifecycle::forget_topics(broker, &[topic]);
-        }
-        result = result.and(store.delete_messages(topic, *end).map(drop));
-    }
-    Ok(result?)
+    let removals =
+        Vec::from_iter(settings.deleted.iter().map(|(topic, end)| (topic.as_str(), *end)));
+    Ok(lifecycle::removals::follow_leader(broker, &removals)?)
 }
 
 fn replace(

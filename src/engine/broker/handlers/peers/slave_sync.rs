@@ -31,6 +31,7 @@ use super::report::Report;
 use crate::Broker;
 use crate::config::live::ChangeError;
 use crate::handlers::admin::config;
+use crate::operations::lifecycle::removals;
 use crate::state::catalog::slave_progress::FirstPull;
 use crate::state::tables::master_copy::{CopiedProgress, Copying, MasterCopy};
 use crate::state::tables::{Kind, NotApplied};
@@ -285,7 +286,7 @@ impl Round<'_> {
         Ok(())
     }
 
-    /// Deletes the messages of the topics that the master has deleted, and the progress in them.
+    /// Removes the queues that the master has removed, and the progress in them.
     async fn delete_messages(
         &self,
         deleted_topics: BTreeMap<TopicName, PhysicalOffset>,
@@ -299,8 +300,7 @@ impl Round<'_> {
             let local_end = broker.store.max_physical_offset();
             let reached = deleted_topics.iter().filter(|(_, end)| **end <= local_end);
             let deletions = Vec::from_iter(reached.map(|(topic, end)| (topic.as_str(), *end)));
-            restart_offsets(broker, &deletions);
-            broker.store.repeat_deletions(&deletions)
+            removals::follow_master(broker, &deletions)
         });
         deleting.await?.map_err(|error| CopyError::NotAdopted(error.into()))
     }
@@ -462,27 +462,6 @@ impl Round<'_> {
         let done = spawn_blocking(move || work(&broker)).await;
         done.map_err(|panic| CopyError::NotAdopted(panic.to_string().into()))
     }
-}
-
-/// Moves all groups to the start of the topics whose deletion is new to this slave. If such a topic
-/// exists again, the copy of the master's offsets does not remove those of the old one.
-fn restart_offsets(broker: &Broker, deletions: &[(&str, PhysicalOffset)]) {
-    let Broker { offsets, store, .. } = broker;
-    let is_new = |(topic, end): &&(&str, PhysicalOffset)| {
-        *end > store.min_physical_offset() && !store.is_deleted(topic, end.plus(-1))
-    };
-    let new = Vec::from_iter(deletions.iter().filter(is_new));
-    if new.is_empty() {
-        return;
-    }
-
-    for (topic, _) in new {
-        for queue in store.queue_ids(topic) {
-            offsets.restart_queue(topic, queue);
-        }
-    }
-    // Saved before the deletion, which a restarted slave would not repeat.
-    offsets.save_behind(store);
 }
 
 fn log_end_in(info: &KvTable) -> Result<PhysicalOffset, CopyError> {

@@ -316,7 +316,8 @@ fn response_code(
         code = keep_offset(read, code, header.queue_offset);
     }
 
-    let purged = || QueueOffset(0)..broker.store.purged_to(&header.topic, header.queue_id);
+    let (store, topic, queue) = (&broker.store, &header.topic, header.queue_id);
+    let purged = || QueueOffset(0)..store.purged_to(topic, queue).max(store.origin(topic, queue));
     let is_purged =
         read.status == ReadStatus::OffsetTooSmall && purged().contains(&header.queue_offset);
     // After PULL_OFFSET_MOVED, a member would drop the queue for up to 30 s.

@@ -17,7 +17,7 @@ use crate::state::appends::hidden_messages::is_withdrawn;
 use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::consume_queue::{ConsumeQueueBody, ConsumeQueueData};
 use rmq_protocol::bodies::policy::PURGED;
-use rmq_protocol::bodies::policy::PURGED_TO;
+use rmq_protocol::bodies::policy::{ORIGIN, PURGED_TO};
 use rmq_protocol::frame::{Frame, MAX_FRAME_LEN, Response};
 use rmq_protocol::headers::messages::query::{
     QueryConsumeQueueHeader, QueryMessageHeader, QueryMessageResponseHeader, ViewMessageHeader,
@@ -281,10 +281,13 @@ pub fn min_offset(
         return Ok(offset_reply(OpenQueue::open(broker, &header.topic)?.start()?));
     }
     let mut reply = offset_reply(broker.store.min_offset(&header.topic, header.queue_id));
-    // Lets tools distinguish purged messages from those that were deleted with their log file.
+    // Let tools distinguish purged messages and deleted topics from messages that have expired.
     let purged_to = broker.store.purged_to(&header.topic, header.queue_id);
-    if purged_to > QueueOffset(0) {
-        reply.fields.get_or_insert_default().set(PURGED_TO, purged_to.to_string());
+    let origin = broker.store.origin(&header.topic, header.queue_id);
+    for (name, offset) in [(PURGED_TO, purged_to), (ORIGIN, origin)] {
+        if offset > QueueOffset(0) {
+            reply.fields.get_or_insert_default().set(name, offset.to_string());
+        }
     }
     Ok(reply)
 }

@@ -2,7 +2,9 @@
 //! moved, a topic or the offsets of a group are deleted. Each event has one implementation for all
 //! kinds of client. The functions block on disk I/O.
 
+pub mod deletions;
 pub mod new_queues;
+pub mod removals;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -152,8 +154,7 @@ fn save_moves(broker: &Broker) -> bool {
     has_cursors && has_backlogs
 }
 
-/// Forgets the progress of all groups in `topics`. Call it before the queues are deleted, so that a
-/// crash leaves no offsets for the queues of a new topic with such a name.
+/// Forgets the progress of all groups in `topics`, and counts their unread messages as deleted.
 pub fn forget_topics(broker: &Broker, topics: &[&str]) {
     if topics.is_empty() {
         return;
@@ -161,8 +162,6 @@ pub fn forget_topics(broker: &Broker, topics: &[&str]) {
     let names: BTreeSet<&str> = topics.iter().copied().collect();
     let is_deleted = |topic: &str| names.contains(topic);
 
-    broker.offsets.positions.forget_topics(&is_deleted);
-    positions::check_in_new_topics(broker, &names);
     for topic in topics {
         broker.offsets.record_move("", topic);
     }

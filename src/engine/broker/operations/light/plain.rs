@@ -36,7 +36,7 @@ pub fn open(broker: &Broker) {
 
 /// Ends the queues that an operator has deleted, unless they have got a message since.
 pub fn forget_deleted(broker: &Broker) {
-    for (queue, end) in broker.store.deleted_topics() {
+    for (queue, end) in broker.store.removed_topics() {
         if is_light_queue(&queue)
             && let Ok(Some(head)) = OpenQueue::as_indexed(broker, &queue).map(|open| open.head())
             && head.last_at < end

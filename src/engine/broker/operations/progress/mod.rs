@@ -123,7 +123,7 @@ pub fn start_of(broker: &Broker, place: GroupQueue<'_>) -> Option<QueueOffset> {
     // A queue is young if its first message still exists and is recent, or if the table of offsets
     // is lost. As in Apache, a new group then reads the whole queue.
     if broker.is_young(topic, queue) {
-        return Some(store.purged_to(topic, queue));
+        return Some(store.min_offset(topic, queue));
     }
 
     let committed = offsets.of_group(group, topic);

@@ -173,8 +173,8 @@ impl Losses {
         });
     }
 
-    /// Keeps only the numbers, because a new topic with such a name has the same offsets.
-    pub fn topics_deleted(&self, topics: &BTreeSet<&str>) {
+    /// Keeps only the numbers, because new queues with such a name have the same offsets.
+    pub fn queues_removed(&self, topics: &BTreeSet<&str>) {
         self.revise(|(_, topic, _), loss| {
             if topics.contains(topic.as_str()) {
                 loss.offsets = Range::default();
@@ -391,12 +391,12 @@ mod tests {
     }
 
     #[test]
-    fn an_offset_is_counted_once_until_its_topic_is_deleted() {
+    fn an_offset_is_counted_once_until_its_queue_is_removed() {
         let losses = Losses::default();
         assert_eq!(add(&losses, LossCause::Damaged, 4..5), 1);
         assert_eq!(add(&losses, LossCause::Expired, 0..10), 9);
         assert_eq!(add(&losses, LossCause::Expired, 0..12), 2);
-        losses.topics_deleted(&["T"].into());
+        losses.queues_removed(&["T"].into());
         losses.take_back(PLACE, &[LossCause::Expired], QueueOffset(0));
         assert_eq!(add(&losses, LossCause::Expired, 0..3), 3);
         assert_eq!(counts(&losses), [1, 4, 7, 3].map(|count| (count, false)));

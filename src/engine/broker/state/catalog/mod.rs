@@ -102,6 +102,15 @@ impl Topics {
         self.letter_case.folders(&|| self.snapshot().entries.keys().cloned().collect())
     }
 
+    /// The other topics whose folders `new` ones would share on a disk that ignores letter case. Blocks.
+    pub(crate) fn folders_like(&self, new: &[&TopicName]) -> Vec<TopicName> {
+        let mut stored = self.letter_case.stored();
+        stored.retain(|other| {
+            new.iter().any(|name| *name != other && name.eq_ignore_ascii_case(other))
+        });
+        stored
+    }
+
     /// Adds the built-in topics of `config` that are missing.
     pub(crate) fn create_built_in(&self, config: &BrokerConfig) {
         let built_in = system_topics::built_in(config);

@@ -5,9 +5,7 @@
 //! store shows the restore, so a master checks positions after every start: a position is *explained* if
 //! the log had reached it at the takeover, or if this master has since delivered up to it or named it.
 //!
-//! A topic that is deleted and created again reuses offsets too. Its queues count as having ended at 0.
-//!
-//! Persisted with the offsets: the ends of the queues at the takeover or deletion, for each consumer
+//! Persisted with the offsets: the ends of the queues at the takeover, for each consumer
 //! group that had offsets and has not pulled since. The check of such a group survives a restart and a
 //! failover. All else is in memory.
 
@@ -74,8 +72,6 @@ struct Position {
     shared_end: QueueOffset,
     /// Whether the position is persisted, because the group had offsets and has not pulled.
     is_unchecked: bool,
-    /// Whether the group has read a deleted topic of this name.
-    follows_deletion: bool,
     /// See [`Unexplained::delivered_to`].
     delivered_to: QueueOffset,
     /// The highest offset that was not explained. Other members probably have similar positions.
@@ -89,16 +85,10 @@ impl Position {
         Self {
             shared_end,
             is_unchecked: false,
-            follows_deletion: false,
             delivered_to: shared_end,
             lost_to: shared_end,
             readers: BTreeSet::new(),
         }
-    }
-
-    /// The check in a topic that replaces a deleted one, in which the group has read up to `read_to`.
-    fn after_deletion(read_to: QueueOffset) -> Self {
-        Self { follows_deletion: true, lost_to: read_to, ..Self::new(QueueOffset(0)) }
     }
 
     fn explains(&self, claim: &Claim) -> bool {
@@ -275,7 +265,7 @@ impl Positions {
     }
 
     /// Whether the group can have read messages in `place` that the log no longer has: its topic existed
-    /// at the takeover, or replaces a deleted topic that the group has read.
+    /// at the takeover, or an earlier master has left its check open.
     pub fn can_be_outdated(&self, place: GroupQueue<'_>) -> bool {
         let (_, topic, _) = place;
         let mut table = self.table.lock();
@@ -283,7 +273,7 @@ impl Positions {
             return true;
         }
         let position = table.positions.get_mut(place);
-        position.is_some_and(|position| position.is_unchecked || position.follows_deletion)
+        position.is_some_and(|position| position.is_unchecked)
     }
 
     /// Whether the store is new, and no commit in `place` has hinted at an earlier one.
@@ -369,7 +359,7 @@ impl Positions {
         });
     }
 
-    /// Call it when `topic` is deleted. A new topic with this name begins at offset 0.
+    /// Call it when the queues of topics are removed, so that their offsets begin at 0 again.
     pub fn forget_topics(&self, is_deleted: &dyn Fn(&str) -> bool) {
         let mut table = self.table.lock();
         table.lookups.retain(|topic, _| !is_deleted(topic));
@@ -379,29 +369,6 @@ impl Positions {
         table.positions.retain(&mut |(_, topic, _), position| {
             self.changed.fetch_or(is_deleted(topic) && position.is_unchecked, Ordering::AcqRel);
             !is_deleted(topic)
-        });
-    }
-
-    /// Call it after [`Positions::forget_topics`] for a consumer group with running members. They keep
-    /// their positions, up to `committed` and beyond, and would skip the messages of a new topic.
-    pub fn check_in_new_topic(&self, place: GroupQueue<'_>, committed: QueueOffset) {
-        let position = Position { is_unchecked: true, ..Position::after_deletion(committed) };
-        self.table.lock().positions.insert(place, position);
-        self.changed.store(true, Ordering::Release);
-    }
-
-    /// Like [`Positions::check_in_new_topic`], for a broadcasting group and the `end` of the deleted queue.
-    /// The check is not persisted: without commits, no other broker could tell when it is over.
-    pub fn check_broadcast_in_new_topic(&self, place: GroupQueue<'_>, end: QueueOffset) {
-        self.table.lock().positions.insert(place, Position::after_deletion(end));
-    }
-
-    /// Ends the persisted checks in the topics that `is_gone` accepts.
-    pub fn end_checks(&self, is_gone: &dyn Fn(&str) -> bool) {
-        self.table.lock().positions.retain(&mut |(_, topic, _), position| {
-            let ends = position.is_unchecked && is_gone(topic);
-            self.changed.fetch_or(ends, Ordering::AcqRel);
-            !ends
         });
     }
 

@@ -38,7 +38,7 @@ pub struct TopicsWithAges {
     pub topic_config_table: BTreeMap<TopicName, TopicConfig>,
     /// Empty from a master of Apache.
     pub topic_ages: AgeTable,
-    /// Deleted topics, each with the end of the log at its deletion. Empty from a master of Apache.
+    /// Topics whose queues were removed, each with the end of the log then. Empty from a master of Apache.
     pub deleted_topics: BTreeMap<TopicName, PhysicalOffset>,
 }
 

@@ -359,6 +359,12 @@ impl<V: Settings> VersionedTable<V> {
         true
     }
 
+    /// Calls `work`, and lets changes of the table wait meanwhile.
+    pub(crate) fn without_changes<T>(&self, work: impl FnOnce() -> T) -> T {
+        let _changing = self.recent.lock();
+        work()
+    }
+
     fn notify_listener<'n>(&self, names: impl Iterator<Item = &'n V::Name>)
     where
         V::Name: 'n,

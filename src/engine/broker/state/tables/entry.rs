@@ -67,7 +67,7 @@ pub enum Content {
 pub struct SettingsContent {
     pub topics: TablePart,
     pub groups: TablePart,
-    /// Deleted topics, each with the log offset before which its messages are deleted.
+    /// Topics whose queues were removed, each with the log offset at which its records end.
     pub deleted: Vec<(String, PhysicalOffset)>,
     /// Consumer groups whose offsets were deleted.
     pub without_offsets: BTreeSet<String>,
@@ -103,6 +103,9 @@ pub struct Added {
     pub locks: Owners,
     /// `None` for a consumer group that is offline.
     pub consumers: Vec<(GroupName, Option<ConsumerConnection>)>,
+    /// Topics whose offsets were deleted. The log has the deletion of their messages.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub deleted_topics: Vec<String>,
     /// The offsets that an operator has set.
     pub offsets: ConsumerOffsetTable,
     /// The guards of the moves in `offsets`.

@@ -97,7 +97,7 @@ impl<'a> IndexCheck<'a> {
         let is_whole = hashes.as_slice().iter().all(|hash| found.contains(hash));
         if is_whole {
             self.report_missing(findings);
-        } else if !self.deleted.covers(record.topic, scanned.offset) {
+        } else if !self.deleted.is_removed(record.topic, scanned.offset) {
             self.missed(scanned.offset);
         }
     }

@@ -88,7 +88,7 @@ impl<'a> QueueCheck<'a> {
     ) -> Result<(), StoreError> {
         let record = &scanned.record;
         // A record needs no unit if it belongs to no queue, or if its topic was deleted later.
-        if record.place().is_none() || self.deleted.covers(record.topic, scanned.offset) {
+        if record.place().is_none() || self.deleted.is_removed(record.topic, scanned.offset) {
             return Ok(());
         }
         let queue = self.queues.get_mut(record.topic).and_then(|ids| ids.get_mut(&record.queue_id));

@@ -1,4 +1,4 @@
-//! Purges messages of a topic for an operator. `store/purges.rs` follows the state records that
+//! Purges or deletes the messages of a topic for an operator. `store/purges.rs` follows the state records that
 //! this module writes. The functions block on disk I/O.
 
 mod failed;
@@ -6,6 +6,7 @@ pub mod retention;
 mod retries;
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -79,10 +80,7 @@ pub fn purge(broker: &Broker, request: &PurgeHeader) -> Result<PurgeEffect, Resp
     let unconfirmed = |error: NotPut| {
         unavailable(format!("the purge is not confirmed, and may be incomplete: {error}"))
     };
-    let records = encode_records(broker, &[purge]);
-    // Twice, so that one damaged record does not bring the messages back.
-    let twice = [records.clone(), records].concat();
-    store_records(broker, Purger::Operator, &twice).map_err(unconfirmed)?;
+    store_for_operator(broker, &[purge]).map_err(unconfirmed)?;
 
     // A due retry is counted when its group passes it.
     for Unread { group, .. } in &effect.unread {
@@ -93,6 +91,43 @@ pub fn purge(broker: &Broker, request: &PurgeHeader) -> Result<PurgeEffect, Resp
     follow(broker)?;
     broker.loss_counter().publish();
     Ok(effect)
+}
+
+/// Deletes the messages of `topics`, also the hidden ones. Their retries stay, because these can stem from the
+/// topic on another master. Returns when the state record is on disk.
+pub fn delete(broker: &Broker, topics: &[&str]) -> Result<(), Response> {
+    if topics.is_empty() {
+        return Ok(());
+    }
+    let store = &broker.store;
+    let not_deleted = |cause: &dyn Display| {
+        unavailable(format!("the messages of the topic are not deleted; try again: {cause}"))
+    };
+    // A waiting message that was delivered meanwhile would escape.
+    let _timers = broker.timers.state.lock();
+    if !store.wait_for_whole_log(DISPATCH_TIMEOUT) {
+        return Err(not_deleted(&"the queues lag behind the log"));
+    }
+
+    let deletion_of = |topic: &&str| {
+        let ends = store.queue_ids(topic).into_iter().map(|id| (id, store.max_offset(topic, id)));
+        Purge {
+            topic: (*topic).into(),
+            starts: ends.collect(),
+            waiting_before: PhysicalOffset(0),
+            log_end: store.max_physical_offset(),
+            is_deletion: true,
+        }
+    };
+    store_for_operator(broker, &Vec::from_iter(topics.iter().map(deletion_of)))
+        .map_err(|error| not_deleted(&error))?;
+    follow(broker).map_err(|error| not_deleted(&error.without_paths()))
+}
+
+/// Stores each state record twice, so that one damaged record does not bring the messages back.
+fn store_for_operator(broker: &Broker, purges: &[Purge]) -> Result<(), NotPut> {
+    let records = encode_records(broker, purges);
+    store_records(broker, Purger::Operator, &[records.clone(), records].concat())
 }
 
 fn unavailable(remark: String) -> Response {
@@ -164,6 +199,7 @@ fn purge_up_to(
         starts,
         waiting_before: PhysicalOffset(0),
         log_end,
+        is_deletion: false,
     })
 }
 

@@ -124,7 +124,7 @@ fn is_empty_or_young(
     firsts: &mut FirstByQueue,
 ) -> Result<bool, StoreError> {
     let offset = store.min_offset(topic, id);
-    // An old entry is read again, because its topic may have been deleted and created anew.
+    // An old entry is read again, because its queue may have been removed and created anew.
     if firsts.get(&id).is_some_and(|first| first.offset == offset && first.stored >= oldest) {
         return Ok(true);
     }
