@@ -7,6 +7,7 @@ mod acl;
 mod acl_consumers;
 mod acl_others;
 mod audit;
+mod beginnings;
 mod changed_settings;
 mod cleaning;
 mod clients;

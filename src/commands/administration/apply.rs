@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use serde::Serialize;
 
+use crate::consumer_wait::SkipWait;
 use crate::topic::confirm_stranding;
 use rmq_admin::Admin;
 use rmq_admin::servers::Target;
@@ -53,6 +54,8 @@ pub struct Apply {
     /// Allow fewer queues, although their messages become unreadable
     #[arg(long)]
     fewer_queues: bool,
+    #[command(flatten)]
+    skip_wait: SkipWait,
     /// Show the differences without applying them
     #[arg(long)]
     dry_run: bool,
@@ -137,6 +140,7 @@ impl Apply {
             cli.confirm(&format!("Let the messages of {names} expire sooner?"))?;
         }
 
+        self.skip_wait.await_readers(cli, admin, &plan.added_queues).await?;
         let rows = apply_changes(cli, admin, plan).await;
         cli.out.list(&rows)?;
         verify(admin, target, wanted, self.prune, &rows).await
@@ -324,6 +328,7 @@ impl Setup {
                 cli.out.warn(&format!("the file lets the messages of {owner} expire sooner"));
             }
             refuse_fewer_queues(&plan)?;
+            SkipWait::default().await_readers(cli, admin, &plan.added_queues).await?;
             let rows = apply_changes(cli, admin, &plan).await;
             verify(admin, &target, &self.0, false, &rows).await?;
         }

@@ -9,6 +9,7 @@ pub mod apply;
 pub mod broker;
 pub mod clients;
 pub mod cluster;
+mod consumer_wait;
 pub mod context;
 pub mod export;
 pub mod find;

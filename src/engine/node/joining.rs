@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 
 use rmq_admin::servers::BrokerAt;
 use rmq_admin::servers::outcome::Failure;
-use rmq_admin::toolkit::masters::opening::{AwaitedGroup, ConsumerWait, DEFAULT_WAIT};
 use rmq_admin::toolkit::masters::plan::listed;
+use rmq_admin::toolkit::masters::wait::{AwaitedGroup, ConsumerWait, DEFAULT_WAIT};
 use rmq_admin::toolkit::masters::{Detail, Masters};
 use rmq_admin::toolkit::transfer::cluster_handle::is_temporary;
 use rmq_admin::{Admin, cluster};

@@ -5,6 +5,7 @@
 //! doubled. The masters agree, or the doctor says that they do not. The test reads the tables of the
 //! brokers itself, and knows nothing of how copies are marked.
 
+mod added_queues;
 mod applications;
 mod cluster;
 mod commands;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use super::consumer_wait::{SkipWait, require_readers};
 use crate::apply::{ApplyRow, report_plan};
+use crate::consumer_wait::{SkipWait, require_readers};
 use rmq_admin::Admin;
 use rmq_admin::toolkit::masters::{Detail, Masters};
 use rmq_admin::toolkit::transfer::cluster_handle::ClusterHandle;

@@ -14,7 +14,6 @@ pub mod retire;
 pub mod status;
 pub mod write_perm;
 
-mod consumer_wait;
 pub mod entries;
 mod give_up;
 mod leaving;

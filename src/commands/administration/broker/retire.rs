@@ -5,15 +5,15 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use super::consumer_wait::{SkipWait, require_readers};
 use super::give_up::GivenUp;
 use super::leaving::{Leaving, subject};
+use crate::consumer_wait::{SkipWait, require_readers};
 use rmq_admin::namesrv::ORDER_TOPIC_CONFIG;
 use rmq_admin::toolkit::apply::plan::{Action, Difference};
 use rmq_admin::toolkit::masters::join::order_without;
 use rmq_admin::toolkit::masters::missed::Missed;
-use rmq_admin::toolkit::masters::opening::DEFAULT_WAIT;
 use rmq_admin::toolkit::masters::plan::{Plan, listed};
+use rmq_admin::toolkit::masters::wait::DEFAULT_WAIT;
 use rmq_admin::toolkit::masters::{Master, Masters};
 use rmq_admin::toolkit::retire::obstacle::Obstacle;
 use rmq_admin::toolkit::retire::{Retirement, RetirementOptions};

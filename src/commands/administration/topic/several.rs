@@ -2,7 +2,9 @@
 
 use serde::Serialize;
 
+use crate::consumer_wait::SkipWait;
 use rmq_admin::ResultSummary;
+use rmq_admin::toolkit::masters::added_queues::AddedQueues;
 use rmq_admin::topics::change::TopicUpdate;
 use rmq_cli::change::ChangeRun;
 use rmq_cli::error::{CommandError, CommandResult, Kind};
@@ -34,6 +36,7 @@ impl TopicChange {
 /// The planned updates of the topics that `words` name, with a row for each.
 pub(super) struct TopicChanges<'w> {
     pub words: &'w [String],
+    pub skip_wait: &'w SkipWait,
     pub updates: Vec<TopicUpdate>,
     pub rows: Vec<ChangeRow>,
 }
@@ -41,11 +44,15 @@ pub(super) struct TopicChanges<'w> {
 impl TopicChanges<'_> {
     /// Sends the updates that change something, unless this `is_preview`, and prints the rows.
     pub async fn apply(self, run: &ChangeRun<'_>, is_preview: bool) -> CommandResult {
-        let Self { words, updates, mut rows } = self;
+        let Self { words, skip_wait, updates, mut rows } = self;
         let mut outcomes = Vec::new();
         if !is_preview {
             let changed = updates.iter().zip(&mut rows).filter(|(_, row)| row.result != UNCHANGED);
             let (changed, changed_rows): (Vec<_>, Vec<_>) = changed.unzip();
+            let added = changed.iter().filter_map(|own: &&TopicUpdate| {
+                AddedQueues::of(&own.master, own.old.as_ref(), &own.new)
+            });
+            skip_wait.await_readers(run.cli, &run.admin, &Vec::from_iter(added)).await?;
             outcomes = run.admin.update_topics(&changed).await;
             for (row, outcome) in changed_rows.into_iter().zip(&outcomes) {
                 *row = row.clone().with_outcome(outcome);

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::settings::TopicSettings;
 use super::several::{TopicChange, TopicChanges, WITH_SEVERAL};
+use crate::consumer_wait::SkipWait;
 use crate::without_default;
 use rmq_admin::toolkit::masters::missed::Missed;
 use rmq_admin::toolkit::masters::object::Kind as ObjectKind;
@@ -23,7 +24,8 @@ use rmq_util::text::escaping::quoted;
 ///
 /// Settings that you do not specify stay as they are on each broker. To reduce the number of queues
 /// without losing messages, first lower --write-queues. Lower --read-queues after consumers have
-/// read the remaining messages.
+/// read the remaining messages. Producers get added queues when the online consumers read them, which
+/// takes Java clients up to a minute.
 ///
 /// With --retention, brokers purge older messages every 5 s, whether or not they were read. They spare the
 /// unread messages of a group that is marked with `rmq group keep`. `rmq limit set` limits the rates of a topic.
@@ -39,6 +41,8 @@ pub struct TopicUpdate {
     target: TargetArgs,
     #[command(flatten)]
     settings: TopicSettings,
+    #[command(flatten)]
+    skip_wait: SkipWait,
     /// Show the planned changes without applying them
     #[arg(long)]
     dry_run: bool,
@@ -60,7 +64,7 @@ impl Command for TopicUpdate {
             let topics =
                 topic_patterns::expand(&run.admin, &self.topics, self.target.cluster()).await?;
             let updates = existing(run, &self.target, &topics).await?;
-            carry_out(run, &self.topics, &self.settings, updates, self.dry_run).await
+            carry_out(run, &self.topics, &self.settings, &self.skip_wait, updates).await
         })
     }
 }
@@ -77,7 +81,8 @@ pub async fn update(
     ChangeRun::with(cli, admin, dry_run, async |run| {
         let mut updates = existing(run, target, std::slice::from_ref(topic)).await?;
         updates.iter_mut().for_each(|update| change(&mut update.new));
-        carry_out(run, &[topic.to_string()], &TopicSettings::default(), updates, dry_run).await
+        let words = [topic.to_string()];
+        carry_out(run, &words, &TopicSettings::default(), &SkipWait::default(), updates).await
     })
     .await
 }
@@ -124,13 +129,14 @@ async fn carry_out(
     run: &ChangeRun<'_>,
     words: &[String],
     settings: &TopicSettings,
+    skip_wait: &SkipWait,
     mut updates: Vec<change::TopicUpdate>,
-    dry_run: bool,
 ) -> CommandResult {
+    let dry_run = run.is_preview;
     let rows = settings.plan(&run.admin, &mut updates).await?.confirm(run.cli, dry_run)?;
     let options = Way { dry_run, question: None };
     if !options.is_only_shown(&rows) {
         run.confirm_with_cluster_check(&servers_of(&rows), None)?;
     }
-    TopicChanges { words, updates, rows }.apply(run, dry_run).await
+    TopicChanges { words, skip_wait, updates, rows }.apply(run, dry_run).await
 }

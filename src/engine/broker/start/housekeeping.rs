@@ -1,6 +1,7 @@
 //! Runs the periodic work of the broker: updates statistics, removes expired clients and queue
 //! locks, and saves tables to files.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -10,7 +11,7 @@ use tokio::time::MissedTickBehavior;
 use crate::Broker;
 use crate::handlers::clients;
 use crate::handlers::failover::shared;
-use crate::operations::lifecycle::deletions;
+use crate::operations::lifecycle::{deletions, new_queues};
 use crate::operations::policies::limits;
 use crate::operations::policies::purge;
 use crate::operations::progress::activity::sample_readers;
@@ -31,6 +32,9 @@ const PROGRESS_PERIOD_S: u64 = 5;
 
 /// Seconds between two searches for the queues of topics that were deleted long ago.
 const DELETION_PERIOD_S: u64 = 60;
+
+/// First and longest pause before other brokers are asked again for the groups of a new topic.
+const READERS_PAUSE: Range<Duration> = Duration::from_secs(1)..Duration::from_secs(60);
 
 /// Runs until `stop` is true.
 pub(super) async fn run(broker: Arc<Broker>, mut stop: watch::Receiver<bool>) {
@@ -98,6 +102,23 @@ pub(super) async fn run(broker: Arc<Broker>, mut stop: watch::Receiver<bool>) {
                 tracing::warn!(%error, "the queues of deleted topics are not removed yet");
             }
         }
+    }
+}
+
+/// Lets a master learn the groups of its new topics from the brokers that have not responded yet.
+pub(super) async fn ask_for_readers(broker: Arc<Broker>) {
+    let mut pause = READERS_PAUSE.start;
+    loop {
+        tokio::time::sleep(pause).await;
+        let topics = broker.topics.ages.lacking_readers();
+        if topics.is_empty() || !*broker.pops.is_ready.borrow() {
+            pause = READERS_PAUSE.start;
+            continue;
+        }
+        pause = READERS_PAUSE.end.min(pause * 2);
+        let broker = broker.clone();
+        // A panic is already reported. The next round tries again.
+        drop(spawn_blocking(move || new_queues::complete(&broker, topics)).await);
     }
 }
 

@@ -399,6 +399,7 @@ impl Broker {
         let mut tasks = JoinSet::new();
         tasks.spawn(boxed(housekeeping::run(self.clone(), stop.subscribe())));
         tasks.spawn(boxed(housekeeping::purge_regularly(self.clone())));
+        tasks.spawn(boxed(housekeeping::ask_for_readers(self.clone())));
         tasks.spawn(boxed(light::upkeep::run(self.clone())));
         tasks.spawn(boxed(flow_control::run(self.clone(), stop.subscribe())));
         tasks.spawn(boxed(grpc::expire(sessions)));

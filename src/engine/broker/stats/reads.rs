@@ -9,7 +9,7 @@ use std::time::Instant;
 use rmq_protocol::names::QueueOffset;
 
 const MAX_PASSES: usize = 4;
-/// Maximum number of connections that are remembered for a queue without messages.
+/// Maximum number of connections that are remembered for a queue that is closed to producers.
 const MAX_EARLY_PULLERS: usize = 4096;
 /// Longest tag expression that is remembered, in bytes.
 const MAX_TAGS_LEN: usize = 128;
@@ -33,7 +33,7 @@ struct Pass {
 #[derive(Debug, Default)]
 pub struct QueueReads {
     pub last_pull: Option<LastPull>,
-    /// The connections that have pulled while the queue was read-only and had never had a message.
+    /// The connections that have pulled since the queue is closed to producers.
     pub early_pullers: BTreeSet<u64>,
     /// The newest one is last.
     passes: Vec<Pass>,
@@ -42,7 +42,7 @@ pub struct QueueReads {
 impl QueueReads {
     pub fn record_pull(&mut self, pull: LastPull, is_writable: bool) {
         self.last_pull = Some(pull);
-        if is_writable || pull.next > QueueOffset(0) {
+        if is_writable {
             self.early_pullers.clear();
             return;
         }

@@ -37,6 +37,9 @@ pub struct TopicAge {
     pub since: TimestampMs,
     /// Whether it was created at that time.
     pub is_exact: bool,
+    /// Whether this master has yet to learn which groups read the topic on other masters.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub lacks_readers: bool,
 }
 
 /// Body of ADD_TOPICS (51134).
@@ -84,9 +87,9 @@ pub struct Reader {
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct FirstReads {
-    /// Whether each queue has been read by at least one member.
+    /// Whether each queue that is closed to producers has been read by at least one member.
     pub covers_all_queues: bool,
-    /// The members that have each pulled all queues.
+    /// The members that have each pulled all these queues.
     pub members_in_all_queues: BTreeSet<ClientId>,
 }
 

@@ -94,6 +94,12 @@ impl Default for TopicConfig {
 }
 
 impl TopicConfig {
+    /// The number of queues that accept messages.
+    #[doc(hidden)]
+    pub fn writable_queues(&self) -> i32 {
+        if self.perm & PERM_WRITE == 0 { 0 } else { self.write_queue_nums.max(0) }
+    }
+
     /// A topic that can be read and written, with `queues` read queues and as many write queues.
     pub fn new(name: impl Into<TopicName>, queues: i32) -> Self {
         Self {

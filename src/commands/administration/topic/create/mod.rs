@@ -4,6 +4,7 @@ mod like;
 
 use super::settings::TopicSettings;
 use super::several::{TopicChange, TopicChanges, WITH_SEVERAL};
+use crate::consumer_wait::SkipWait;
 use rmq_admin::Admin;
 use rmq_admin::servers::{BrokerAt, Target};
 use rmq_admin::toolkit::masters::missed::Missed;
@@ -26,6 +27,7 @@ use rmq_protocol::name_rules::check_topic;
 /// topic. With --update, this command does so too, and creates the topic where it is missing. --like adds an
 /// existing topic to the masters that lack it, such as a new one, and changes no other master.
 #[derive(Debug, clap::Args)]
+#[command(mut_arg("skipped", |skipped| skipped.hide_short_help(true)))]
 pub struct TopicCreate {
     /// Names of the topics: letters, digits, `-`, `_`, `%` and `|`
     #[arg(required = true, value_name = "TOPIC")]
@@ -34,6 +36,8 @@ pub struct TopicCreate {
     target: TargetArgs,
     #[command(flatten)]
     settings: TopicSettings,
+    #[command(flatten)]
+    skip_wait: SkipWait,
     /// Take all settings from the topic on this broker
     #[arg(long, value_name = "BROKER")]
     #[arg(conflicts_with_all = ["queues", "read_queues", "write_queues", "perm", "kind", "lite_expiry", "retention", "update"])]
@@ -92,7 +96,8 @@ impl TopicCreate {
             Some(source) => like::plan(run, source, &topics, &mut updates).await?,
             None => self.plan(run, &mut updates).await?,
         };
-        let changes = TopicChanges { words: &self.topics, updates, rows };
+        let changes =
+            TopicChanges { words: &self.topics, skip_wait: &self.skip_wait, updates, rows };
         changes.apply(run, self.dry_run).await
     }
 

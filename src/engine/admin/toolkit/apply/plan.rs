@@ -14,6 +14,7 @@ use crate::Admin;
 use crate::access::users::UserChange;
 use crate::namesrv::ORDER_TOPIC_CONFIG;
 use crate::servers::{BrokerAt, Target};
+use crate::toolkit::masters::added_queues::AddedQueues;
 use crate::toolkit::masters::missed::Missed;
 use crate::toolkit::masters::object::Kind;
 use crate::topics::change::TopicSpec;
@@ -82,6 +83,7 @@ pub(super) enum Step {
 /// The changes that make a cluster match the files.
 #[derive(Default)]
 pub struct Plan {
+    pub added_queues: Vec<AddedQueues>,
     /// In the order in which they are made.
     pub changes: Vec<Correction>,
     /// Differences that are left as they are.
@@ -348,8 +350,10 @@ impl Plan {
         if before.as_ref().is_some_and(|before| new.keeps_less_than(before)) {
             self.expiring.insert(OwnerKind::Topic.named(name));
         }
+        let spec = new.spec(name, old);
+        self.added_queues.extend(AddedQueues::of(master, old, &spec));
         let mut comparison = Comparison { plan: self, kind: "topic", broker: Some(master) };
-        let step = Step::Topic(new.spec(name, old));
+        let step = Step::Topic(spec);
         if let Some(change) = comparison.put(name, before.as_ref(), &new, false, step) {
             change.strands_messages =
                 before.is_some_and(|before| new.readable() < before.readable());

@@ -6,6 +6,7 @@
 //! until consumers read them. The only state is in the name servers: records of the changes that a
 //! master has missed (`missed.rs`).
 
+pub mod added_queues;
 pub mod align;
 mod consumers;
 pub mod drift;
@@ -17,6 +18,7 @@ pub mod plan;
 mod reading;
 pub(super) mod requests;
 mod source;
+pub mod wait;
 
 use std::collections::{BTreeMap, BTreeSet};
 

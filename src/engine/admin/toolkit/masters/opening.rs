@@ -5,47 +5,19 @@
 //! plan opens the topics that an interrupted one has left read-only.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use super::consumers::{NewQueues, Subscribers, are_members_known};
 use super::object::{Kind, Object};
 use super::plan::{MissingModes, ObjectChange, Part, Plan, listed};
+use super::wait::{AwaitedGroup, ConsumerWait, POLL, REPORT_PAUSE};
 use super::{Master, Masters};
 use crate::Admin;
 use crate::servers::outcome::Failure;
 use crate::toolkit::transfer::cluster_handle::is_temporary;
 use rmq_client::error::Result;
 use rmq_protocol::bodies::topic_config::{PERM_WRITE, TopicConfig};
-use rmq_protocol::names::{BrokerName, GroupName, TopicName};
-
-/// Enough for a Java client to fetch the route, to send a heartbeat, and to rebalance.
-pub const DEFAULT_WAIT: Duration = Duration::from_secs(120);
-/// Pause between two checks of the consumers.
-const POLL: Duration = Duration::from_millis(500);
-/// Time between two reports of the awaited groups.
-const REPORT_PAUSE: Duration = Duration::from_secs(20);
-
-/// How long to wait for consumers, and for which.
-pub struct ConsumerWait {
-    pub limit: Duration,
-    /// Groups that are not waited for.
-    pub skipped: Vec<GroupName>,
-}
-
-/// A group that is online, and does not read the new queues of a topic yet.
-#[derive(Debug)]
-pub struct AwaitedGroup {
-    pub group: GroupName,
-    topic: TopicName,
-    broker: BrokerName,
-}
-
-impl fmt::Display for AwaitedGroup {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} ({} on {})", self.group, self.topic, self.broker)
-    }
-}
+use rmq_protocol::names::{GroupName, TopicName};
 
 pub struct PlanResult {
     /// An entry for each of [`Plan::differences`]: its failure, or `None` if it was removed.
@@ -169,9 +141,7 @@ impl Opening<'_> {
             let queues = NewQueues { master, topic: &topic.name, age: self.began.elapsed() };
             let mut awaited = Vec::new();
             for (name, group) in online {
-                if !self.wait.skipped.contains(name)
-                    && !queues.are_read_by(self.admin, name, group).await?
-                {
+                if !self.wait.skips(name) && !queues.are_read_by(self.admin, name, group).await? {
                     awaited.push(name.clone());
                 }
             }
@@ -204,7 +174,7 @@ impl Opening<'_> {
         for topic in &self.closed {
             for group in self.masters.broadcasters_of(&topic.name) {
                 if is_wanted(group)
-                    && !self.wait.skipped.contains(group)
+                    && !self.wait.skips(group)
                     && !are_members_known(self.admin, self.masters, group, &topic.name).await?
                 {
                     reconnecting.insert((topic.name.clone(), group.clone()));

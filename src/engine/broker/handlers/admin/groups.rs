@@ -22,7 +22,7 @@ use rmq_protocol::bodies::lists::GroupsToDelete;
 use rmq_protocol::bodies::policy::{ACCOUNT_LIMITS, OwnerKind, is_policy};
 use rmq_protocol::frame::{Frame, Response};
 use rmq_protocol::headers::groups::{DeleteSubscriptionGroupHeader, GroupHeader};
-use rmq_protocol::headers::rmq_only::EXISTING_ONLY;
+use rmq_protocol::headers::rmq_only::{EXISTING_ONLY, WITH_AGES};
 use rmq_protocol::names::{GroupName, check_len};
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_remoting::connection::Connection;
@@ -94,7 +94,8 @@ fn merged_settings(
     requested.group_retry_policy.iter().try_for_each(check_policy).map_err(refuse)?;
 
     let before = broker.groups.get(&requested.group_name);
-    let before = before.map(|before| (*before).clone()).unwrap_or_default();
+    let before =
+        before.map_or_else(|| broker.groups.new_group(&requested.group_name), Arc::unwrap_or_clone);
     let attributes =
         changed_attributes(before.attributes.clone(), &requested.attributes).map_err(refuse)?;
     // Checks the changed attributes that are policies, such as rate limits.
@@ -105,6 +106,7 @@ fn merged_settings(
         consume_timeout_minute: requested.consume_timeout_minute.or(before.consume_timeout_minute),
         group_retry_policy: requested.group_retry_policy.or(before.group_retry_policy),
         group_sys_flag: requested.group_sys_flag.or(before.group_sys_flag),
+        created_at: before.created_at,
         // Only the requests 353 and 401 change these.
         forbidden_topics: before.forbidden_topics,
         pop_topics: before.pop_topics,
@@ -234,8 +236,12 @@ fn remove(
 }
 
 /// GET_ALL_SUBSCRIPTIONGROUP_CONFIG (201).
-pub fn all(broker: &Broker, _: &Arc<Connection>, _: &Frame) -> Response {
-    Response::with_body(SubscriptionGroupConfig::to_file(&broker.groups.snapshot()).encode())
+pub fn all(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Response {
+    let mut table = SubscriptionGroupConfig::to_file(&broker.groups.snapshot());
+    if !matches!(request.fields().get(WITH_AGES), Ok(Some(_))) {
+        table.subscription_group_table.values_mut().for_each(|group| group.created_at = None);
+    }
+    Response::with_body(table.encode())
 }
 
 /// GET_SUBSCRIPTIONGROUP_CONFIG (352) of RocketMQ 5.

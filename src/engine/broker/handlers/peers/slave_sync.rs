@@ -396,7 +396,7 @@ impl Round<'_> {
         for code in table.requests {
             responses.push(match code {
                 RequestCode::GetAllConsumerOffset => self.report(false).await?,
-                RequestCode::GetAllTopicConfig => {
+                RequestCode::GetAllTopicConfig | RequestCode::GetAllSubscriptionGroupConfig => {
                     let mut request = Request::of(*code);
                     request.fields.set(WITH_AGES, true.to_string());
                     self.call(&request).await?

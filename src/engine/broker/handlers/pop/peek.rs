@@ -9,11 +9,10 @@ use super::deadline;
 use crate::Broker;
 use crate::config::keys::BrokerConfig;
 use crate::operations::pop::receive::{
-    MAX_MESSAGES, SearchResult, Subscription, admit, first_offset, inherited, poll,
+    MAX_MESSAGES, SearchResult, Subscription, admit, inherited, poll,
 };
+use crate::operations::progress::beginning::Beginning;
 use crate::operations::read_checks::read_limits;
-use crate::state::catalog::Topics;
-use crate::state::catalog::offsets::Offsets;
 use crate::state::pop::Progress;
 use rmq_protocol::frame::{Frame, Response};
 use rmq_protocol::headers::messages::pop::{
@@ -23,7 +22,6 @@ use rmq_protocol::headers::messages::pop::{
 use rmq_protocol::names::{QueueId, QueueOffset, retry_topic};
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_remoting::connection::Connection;
-use rmq_store::Store;
 use rmq_util::clock::TimestampMs;
 use rmq_util::tasks::spawn_blocking;
 
@@ -84,15 +82,13 @@ pub(super) fn unread(
 
 /// The messages of a topic that a group has yet to receive.
 struct Backlog<'a> {
-    store: &'a Store,
-    topics: &'a Topics,
-    offsets: &'a Offsets,
+    broker: &'a Broker,
     progress: &'a Progress,
 }
 
 impl<'a> Backlog<'a> {
     fn of(broker: &'a Broker, progress: &'a Progress) -> Self {
-        Self { store: &broker.store, topics: &broker.topics, offsets: &broker.offsets, progress }
+        Self { broker, progress }
     }
 
     /// Reads at most `max` messages that the group has not received yet. Also returns how many there are.
@@ -105,8 +101,13 @@ impl<'a> Backlog<'a> {
             rest += unread.end.since(unread.start);
             let limits = read_limits(config, remaining);
             if remaining > 0 && !unread.is_empty() && body.len() < limits.memory_bytes {
-                let read =
-                    self.store.read(&self.progress.topic, id, unread.start, &limits, &|_| true);
+                let read = self.broker.store.read(
+                    &self.progress.topic,
+                    id,
+                    unread.start,
+                    &limits,
+                    &|_| true,
+                );
 
                 remaining -= i32::try_from(read.records.len()).unwrap_or(remaining);
                 read.records.iter().for_each(|record| body.extend_from_slice(record));
@@ -116,19 +117,20 @@ impl<'a> Backlog<'a> {
     }
 
     fn queues(&self, only: Option<QueueId>) -> impl Iterator<Item = QueueId> {
-        let count = self.topics.get(&self.progress.topic).map_or(0, |topic| topic.read_queue_nums);
+        let count =
+            self.broker.topics.get(&self.progress.topic).map_or(0, |topic| topic.read_queue_nums);
         (0..count).map(QueueId).filter(move |id| only.is_none_or(|only| only == *id))
     }
 
     /// The offsets of queue `id` that the group has not received yet.
     fn unread(&self, id: QueueId) -> Range<QueueOffset> {
-        let next = self.progress.update(self.offsets, id, |cursor| cursor.next());
-        let next = next.or_else(|| self.progress.committed(self.offsets, id));
-        let is_new =
-            || self.offsets.of_group(&self.progress.group, &self.progress.topic).is_empty();
-        let next =
-            next.unwrap_or_else(|| first_offset(self.store, &self.progress.topic, id, is_new()));
-        next..self.store.max_offset(&self.progress.topic, id).max(next)
+        let next = self.progress.update(&self.broker.offsets, id, |cursor| cursor.next());
+        let next = next.or_else(|| self.progress.committed(&self.broker.offsets, id));
+        let Progress { group, topic, .. } = self.progress;
+        let next = next.unwrap_or_else(|| {
+            Beginning::of(self.broker, group, topic).offset_in(&self.broker.store, topic, id)
+        });
+        next..self.broker.store.max_offset(&self.progress.topic, id).max(next)
     }
 
     /// Succeeds if the group has a new message, or one whose invisible time is over.
@@ -136,7 +138,8 @@ impl<'a> Backlog<'a> {
         if self.queues(only).any(|id| !self.unread(id).is_empty()) {
             return Ok(());
         }
-        let expiry = |id| self.progress.update(self.offsets, id, |cursor| cursor.first_expiry())?;
+        let expiry =
+            |id| self.progress.update(&self.broker.offsets, id, |cursor| cursor.first_expiry())?;
         match self.queues(only).filter_map(expiry).min() {
             Some(first) if first <= now => Ok(()),
             first => Err(first),

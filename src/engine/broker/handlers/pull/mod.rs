@@ -34,7 +34,7 @@ use crate::stats::counter::Count;
 use crate::stats::reads::LastPull;
 use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
 use rmq_protocol::bodies::route::MASTER_ID;
-use rmq_protocol::bodies::topic_config::{PERM_WRITE, TopicConfig};
+use rmq_protocol::bodies::topic_config::TopicConfig;
 use rmq_protocol::frame::{Frame, Head, HeaderForm, Response};
 use rmq_protocol::headers::messages::pull::{PullMessageHeader, PullMessageResponseHeader};
 use rmq_protocol::light::is_light_queue;
@@ -351,7 +351,7 @@ fn record_pull(
     let PullMessageHeader { consumer_group, topic, queue_id, queue_offset, .. } = header;
     positions::record_read(broker, (consumer_group, topic, *queue_id), *queue_offset..pull.next);
     broker.stats.by_topic.update_reads(consumer_group, topic, *queue_id, |reads| {
-        reads.record_pull(pull, settings.perm & PERM_WRITE != 0);
+        reads.record_pull(pull, queue_id.0 < settings.writable_queues());
         reads.record(*queue_offset..pull.next, tags);
     });
 }

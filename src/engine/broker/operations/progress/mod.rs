@@ -1,6 +1,7 @@
 //! Reports the progress of consumer groups, for every kind of client.
 
 pub mod activity;
+pub mod beginning;
 pub mod first_reads;
 pub mod lag;
 pub mod observer;
@@ -62,9 +63,11 @@ fn keeps_by_name(groups: &Groups, group: &str, topic: &str) -> bool {
         .is_some_and(|settings| kept_by_name(&settings.attributes).any(|kept| kept == topic))
 }
 
-/// Whether the mark of `group` has kept all messages of `topic` for it, although it has no offsets there.
+/// Whether `group` gets all messages of `topic` although it has no offsets there: its mark has kept them, or it
+/// may read the topic on other masters.
 pub fn begins_at_first(broker: &Broker, group: &str, topic: &str) -> bool {
     keeps_by_name(&broker.groups, group, topic)
+        || broker.topics.ages.lacks_readers(topic)
         || (broker.marks.has_consumed(group, topic)
             && broker.offsets.of_group(group, topic).is_empty())
 }

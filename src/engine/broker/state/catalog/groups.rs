@@ -60,13 +60,17 @@ impl Groups {
             allowed && check_len(group).is_ok() && self.table.get(group).is_none()
         };
         let new = groups.iter().filter(is_new);
-        let new: Vec<_> = new
-            .map(|group| (GroupName::from(*group), SubscriptionGroupConfig::new(*group)))
-            .collect();
+        let new = Vec::from_iter(new.map(|group| (GroupName::from(*group), self.new_group(group))));
         if !new.is_empty() {
             self.table.add_missing(new);
         }
         groups.iter().map(|group| self.table.get(group)).collect()
+    }
+
+    /// The default settings for a `group` that is created now.
+    pub(crate) fn new_group(&self, group: &str) -> SubscriptionGroupConfig {
+        let created_at = Some(self.table.file.disk().now());
+        SubscriptionGroupConfig { created_at, ..SubscriptionGroupConfig::new(group) }
     }
 
     /// Creates or replaces the settings of a group.

@@ -72,7 +72,7 @@ impl TopicAges {
     /// Records that `topics` exist now, unless they have an age. With `are_new`, they did not exist
     /// before.
     pub fn record<'t>(&self, topics: impl Iterator<Item = &'t TopicName>, are_new: bool) {
-        let age = TopicAge { since: self.clock.now(), is_exact: are_new };
+        let age = TopicAge { since: self.clock.now(), is_exact: are_new, lacks_readers: false };
         let mut ages = self.ages.lock();
         for topic in topics {
             if !is_group_topic(topic) && !ages.contains_key(topic) {
@@ -84,6 +84,27 @@ impl TopicAges {
 
     pub fn get(&self, topic: &str) -> Option<TopicAge> {
         self.ages.lock().get(topic).copied()
+    }
+
+    /// See [`TopicAge::lacks_readers`].
+    pub fn lacks_readers(&self, topic: &str) -> bool {
+        self.get(topic).is_some_and(|age| age.lacks_readers)
+    }
+
+    pub fn lacking_readers(&self) -> Vec<TopicName> {
+        let ages = self.ages.lock();
+        ages.iter().filter(|(_, age)| age.lacks_readers).map(|(topic, _)| topic.clone()).collect()
+    }
+
+    /// Returns whether that is a change.
+    pub fn set_lacks_readers(&self, topic: &str, lacks: bool) -> bool {
+        let mut ages = self.ages.lock();
+        let Some(age) = ages.get_mut(topic).filter(|age| age.lacks_readers != lacks) else {
+            return false;
+        };
+        age.lacks_readers = lacks;
+        self.is_unsaved.store(true, Ordering::Release);
+        true
     }
 
     /// The ages of `topics` for a slave or follower.

@@ -43,7 +43,12 @@ pub fn own_route(config: &BrokerConfig, topic: &TopicConfig) -> TopicRouteData {
 impl Announcer<'_> {
     /// Asks for the route of `topic`. `None` if no name server names one.
     pub async fn route(&self, topic: &str) -> Option<TopicRouteData> {
-        self.fetch_route(&route_request(topic)).await.ok()?.map(Arc::unwrap_or_clone)
+        self.current_route(topic).await.ok()?.map(Arc::unwrap_or_clone)
+    }
+
+    /// Like [`Announcer::route`], but fails if no name server responds.
+    pub async fn current_route(&self, topic: &str) -> LookupResult<TopicRouteData> {
+        self.fetch_route(&route_request(topic)).await
     }
 
     /// The last known route of `topic`. If that is older than `max_age`, waits a moment for a new one.

@@ -10,6 +10,7 @@ use crate::bodies::data_version::DataVersion;
 use crate::bodies::impl_body;
 use crate::bodies::topic_config::PERM_READ;
 use crate::names::{GroupName, TopicName};
+use rmq_util::clock::TimestampMs;
 
 /// Attribute with the percentage of a group's requests that receive high priorities first.
 pub const PRIORITY_FACTOR: &str = "priority.factor";
@@ -35,6 +36,10 @@ pub struct SubscriptionGroupConfig {
     /// Minutes for which a consumer may work on a message (RocketMQ 5).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub consume_timeout_minute: Option<i32>,
+    /// When this master has created the group. Only brokers of rmq exchange it, in `createdAt` of the table.
+    #[serde(skip)]
+    #[doc(hidden)]
+    pub created_at: Option<TimestampMs>,
     /// Topics that the group must not read (request 353). The table lists them in `forbiddenTable`.
     #[serde(skip)]
     pub forbidden_topics: BTreeSet<TopicName>,
@@ -70,6 +75,7 @@ impl Default for SubscriptionGroupConfig {
             consume_from_min_enable: true,
             consume_message_orderly: false,
             consume_timeout_minute: None,
+            created_at: None,
             forbidden_topics: BTreeSet::new(),
             group_name: GroupName::default(),
             group_retry_policy: None,
@@ -111,6 +117,9 @@ pub struct SubscriptionGroupTable {
 #[derive(Default, Serialize, schemars::JsonSchema, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 struct StoredTable {
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    #[schemars(skip)]
+    created_at: BTreeMap<GroupName, TimestampMs>,
     /// Version of the table.
     data_version: DataVersion,
     /// Permission bits that groups lack, by group and topic.
@@ -129,6 +138,9 @@ impl From<StoredTable> for SubscriptionGroupTable {
                 groups.entry(name.clone()).or_insert_with(new).forbidden_topics.insert(topic);
             }
         }
+        for (name, time) in stored.created_at {
+            groups.entry(name).and_modify(|group| group.created_at = Some(time));
+        }
         Self { data_version: stored.data_version, subscription_group_table: groups }
     }
 }
@@ -136,13 +148,15 @@ impl From<StoredTable> for SubscriptionGroupTable {
 impl From<SubscriptionGroupTable> for StoredTable {
     fn from(table: SubscriptionGroupTable) -> Self {
         let mut forbidden_table = BTreeMap::<_, BTreeMap<_, _>>::new();
+        let mut created_at = BTreeMap::new();
         for (name, group) in &table.subscription_group_table {
+            created_at.extend(group.created_at.map(|time| (name.clone(), time)));
             for topic in &group.forbidden_topics {
                 forbidden_table.entry(name.clone()).or_default().insert(topic.clone(), PERM_READ);
             }
         }
         let SubscriptionGroupTable { data_version, subscription_group_table } = table;
-        Self { data_version, forbidden_table, subscription_group_table }
+        Self { created_at, data_version, forbidden_table, subscription_group_table }
     }
 }
 

@@ -21,7 +21,7 @@ use crate::filter::message_filter::MessageFilter;
 use crate::operations::policies::limits;
 use crate::operations::pop::roster::roster;
 use crate::operations::presence::record_mode;
-use crate::operations::progress::begins_at_first;
+use crate::operations::progress::beginning::Beginning;
 use crate::operations::read_checks::{NotServed, ReadMode, check, create_group, read_limits};
 use crate::operations::retry::move_to_dead_letters;
 use crate::operations::state_logs::cursors;
@@ -39,11 +39,10 @@ use rmq_protocol::headers::messages::pull::PullMessageHeader;
 use rmq_protocol::light::is_light_queue;
 use rmq_protocol::message::sys_flag;
 use rmq_protocol::names::{
-    ClientId, QueueId, QueueOffset, TopicName, pop_retry_topics, retry_topic, topic_of_pop_retries,
+    ClientId, QueueId, TopicName, pop_retry_topics, retry_topic, topic_of_pop_retries,
 };
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_remoting::connection::Connection;
-use rmq_store::Store;
 use rmq_util::clock::TimestampMs;
 use rmq_util::java_hash::string_hash;
 use rmq_util::tasks::{spawn, spawn_blocking};
@@ -351,16 +350,6 @@ impl Drop for WakeRelay<'_> {
     }
 }
 
-/// Where a group without an offset in queue `id` starts. Blocks.
-pub fn first_offset(store: &Store, topic: &str, id: QueueId, is_new: bool) -> QueueOffset {
-    let first = store.min_offset(topic, id);
-    if is_new && !store.is_young(topic, id) {
-        store.max_offset(topic, id).plus(-1).max(first)
-    } else {
-        first
-    }
-}
-
 /// A request for messages that has passed all checks.
 struct Request {
     broker: Arc<Broker>,
@@ -558,11 +547,11 @@ impl Request {
     fn subscribe(&self, progress: &Arc<Progress>) {
         let broker = &self.broker;
         let topic = &progress.topic;
-        // Queues that are added later start at their first message.
-        let is_new = !self.starts_at_first
-            && !begins_at_first(broker, &progress.group, topic)
-            && *topic != self.retries.topic
-            && broker.offsets.of_group(&progress.group, topic).is_empty();
+        let beginning = if self.starts_at_first || *topic == self.retries.topic {
+            Beginning::First
+        } else {
+            Beginning::of(broker, &progress.group, topic)
+        };
 
         let mut has_started = false;
         for id in self.queues(progress) {
@@ -573,11 +562,12 @@ impl Request {
             {
                 let committed = progress.committed(&broker.offsets, id);
                 let start =
-                    committed.unwrap_or_else(|| first_offset(&broker.store, topic, id, is_new));
+                    committed.unwrap_or_else(|| beginning.offset_in(&broker.store, topic, id));
                 has_started |= progress.add(&broker.offsets, id, Cursor::at(start));
             }
         }
         if has_started {
+            beginning.extend_to_other_topics(broker, &progress.group, topic);
             // Otherwise, the group could start at a later message after a crash.
             cursors::save(broker, Some(progress));
             broker.store.flush_log();

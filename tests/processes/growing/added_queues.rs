@@ -1,0 +1,52 @@
+//! A topic gets further queues, on its master or on another one, while it has consumers.
+
+use super::cluster::GrowingCluster;
+use super::member::Member;
+use crate::support::requests::{commit, committed, create_topic, field};
+use crate::support::waiting::until;
+
+fn queues_of(cluster: &GrowingCluster) -> [i64; 2] {
+    let topic = &cluster.topics("a")["T"];
+    ["readQueueNums", "writeQueueNums"].map(|key| topic[key].as_i64().unwrap())
+}
+
+#[test]
+fn producers_get_added_queues_when_a_broadcasting_member_reads_them() {
+    let cluster = GrowingCluster::start(&["a"], "");
+    cluster.expect(0, "topic create T --queues 1");
+    let mut member = Member::broadcasting("g", "member", "T");
+    member.rebalance(&cluster);
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("cluster.yaml");
+    std::fs::write(&file, "topics:\n  T: {queues: 3}\n").unwrap();
+
+    let apply = format!("apply -f {}", file.display());
+    for (line, queues) in [("topic update T --queues 2", 2), (&apply, 3)] {
+        let mut running = cluster.spawn(line);
+        let note = std::iter::from_fn(|| running.next_line()).find(|own| own.contains("Waiting"));
+        assert!(note.unwrap().contains("g (T on a)"));
+        assert_eq!(queues_of(&cluster), [queues, queues - 1]);
+        member.rebalance(&cluster);
+        assert_eq!(running.finish().code, 0);
+        assert_eq!(queues_of(&cluster), [queues, queues]);
+    }
+    cluster.expect(0, "topic update T --queues 4 --skip-wait g");
+    assert_eq!(queues_of(&cluster), [4, 4]);
+}
+
+#[test]
+fn a_master_learns_the_groups_of_a_new_topic_after_an_outage_and_a_restart() {
+    let mut cluster = GrowingCluster::start(&["a", "b"], "");
+    cluster.all_ok(&["topic create T --broker a", "group create offline"]);
+    cluster.ok("a", &commit("offline", ("T", 0), 0));
+    cluster.stop_name_server(0);
+    cluster.ok("b", &create_topic("T"));
+    cluster.stop("b");
+    cluster.start_name_server(0);
+    cluster.until_writable("a");
+    cluster.resume("b");
+
+    let mut query = committed("offline", ("T", 1));
+    query.fields.set("setZeroIfNotFound", "false");
+    until("the group has an offset", || field(&cluster.peer("b").ask(&query), "offset") == Some(0));
+}
