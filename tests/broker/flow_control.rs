@@ -89,6 +89,24 @@ async fn hang<'a>(broker: &TestBroker, gate: &'a Gate, first: &Request) -> (Asyn
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn by_default_a_short_stall_of_the_disk_refuses_no_send() {
+    let root = tempfile::tempdir().unwrap();
+    let gate = Arc::new(Gate::default());
+    let broker = TestBroker::start_with(&GatedDisk::behind(&gate), root.path(), "", None).await;
+    let mut raw = AsyncPeer::connect(&broker.address).await;
+    assert_eq!(raw.ask(&send("before"), 0).await.response_code(), ResponseCode::Success);
+    let (mut stuck, shut) = hang(&broker, &gate, &send("hangs")).await;
+    raw.send(&send("waits"), 1).await;
+    // Twice the limit of Apache.
+    tokio::time::sleep(Duration::from_millis(400)).await;
+    drop(shut);
+    for response in [stuck.frame().await, raw.frame().await] {
+        assert_eq!(response.response_code(), ResponseCode::Success, "{:?}", response.remark);
+    }
+    broker.broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_send_that_waits_too_long_is_given_up_and_not_stored() {
     let root = tempfile::tempdir().unwrap();
     let (broker, gate) = gated(&root, "").await;

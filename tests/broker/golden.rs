@@ -257,6 +257,8 @@ async fn the_configuration_has_the_same_keys_and_defaults() {
         ("cleanFileForciblyEnable", "onlyRead"),
         ("flushCommitLogLeastPages", "0"),
         ("flushDiskType", "SYNC_FLUSH"),
+        ("osPageCacheBusyTimeOutMills", "2500"),
+        ("waitTimeMillsInSendQueue", "2500"),
     ] {
         assert_eq!(ours.remove(key).as_deref(), Some(default), "{key}");
         assert!(theirs.remove(key).is_some(), "{key} is not theirs");

@@ -128,6 +128,8 @@ fn a_file_gives_the_same_configuration_as_in_apache() {
             "autoDeleteUnusedStats",
             "cleanFileForciblyEnable",
             "flushCommitLogLeastPages",
+            "osPageCacheBusyTimeOutMills",
+            "waitTimeMillsInSendQueue",
         ];
         let unknown = |w: &Warning| matches!(w, Warning::UnknownKey { key: k, .. } if k == key);
         if warnings.iter().any(unknown) || differing.contains(&key) {

@@ -26,11 +26,9 @@ fn store(world: &World, queue: (&str, i32), ids: impl IntoIterator<Item = i32>) 
     send_requests(world, [create_topic(queue.0)]);
     let mut peer = Peer::local(world.base_port());
     for sends in sends.chunks(100) {
-        assert!(
-            peer.ask_at_once(sends)
-                .iter()
-                .all(|response| response.response_code() == ResponseCode::Success)
-        );
+        for response in peer.ask_at_once(sends) {
+            assert_eq!(response.response_code(), ResponseCode::Success, "{:?}", response.remark);
+        }
     }
     until_stored(world, queue.0, count);
 }

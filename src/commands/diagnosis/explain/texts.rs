@@ -84,7 +84,7 @@ pub static TEXTS: &[Explanation] = &[
     Explanation {
         code: None,
         what: "[TIMEOUT_CLEAN_QUEUE]",
-        meaning: "The request waited too long in the broker (200 ms for sends) and was rejected.",
+        meaning: "The request waited too long in the broker (for sends, 2.5 s in rmq and 200 ms in Apache) and was rejected.",
         cause: "Requests arrive faster than the broker can process them.",
         fix: "Send more slowly, or to more brokers. You can also raise waitTimeMillsInSendQueue, or waitTimeMillsInPullQueue for pulls. Clients do not retry automatically, but the application can.",
     },

@@ -91,7 +91,7 @@ config_keys! {
     "rejectTransactionMessage" reject_transaction_message: bool = false, None, Live, "Refuse transactional messages.";
     "startAcceptSendRequestTimeStamp" start_accept_send_request_time_stamp: i64 = 0, Milliseconds, Live, "Refuse sends before this time.";
     "brokerFastFailureEnable" broker_fast_failure_enable: bool = true, None, Live, "Answer requests that waited too long that the broker is busy.";
-    "waitTimeMillsInSendQueue" wait_time_mills_in_send_queue: i64 = 200, Milliseconds, Live, "Longest wait of a send for the append thread, and of one whose topic is to be made.";
+    "waitTimeMillsInSendQueue" wait_time_mills_in_send_queue: i64 = 2500, Milliseconds, Live, "Longest wait of a send for the append thread, and of one whose topic is to be made (Apache: 200).";
     "waitTimeMillsInPullQueue" wait_time_mills_in_pull_queue: i64 = 5000, Milliseconds, Live, "Longest wait of a pull for a thread that may read files.";
     "waitTimeMillsInHeartbeatQueue" wait_time_mills_in_heartbeat_queue: i64 = 31000, Milliseconds, Live, "Longest wait of a heartbeat for a thread.";
     "waitTimeMillsInTransactionQueue" wait_time_mills_in_transaction_queue: i64 = 3000, Milliseconds, Live, "Longest wait of the end of a transaction, for a thread and for the append thread.";
@@ -239,7 +239,7 @@ config_keys! {
     "transientStorePoolEnable" transient_store_pool_enable: bool = false, None, Never, "Write through a pool of buffers (Apache only).";
     "transientStorePoolSize" transient_store_pool_size: i32 = 5, Count, Never, "Buffers of that pool (Apache only).";
     "fastFailIfNoBufferInStorePool" fast_fail_if_no_buffer_in_store_pool: bool = false, None, Never, "Refuse when that pool is empty (Apache only).";
-    "osPageCacheBusyTimeOutMills" os_page_cache_busy_time_out_mills: i64 = 1000, Milliseconds, Live, "An append that takes longer means: busy; sends are refused.";
+    "osPageCacheBusyTimeOutMills" os_page_cache_busy_time_out_mills: i64 = 2500, Milliseconds, Live, "An append that takes longer means: busy; sends are refused (Apache: 1000).";
     "debugLockEnable" debug_lock_enable: bool = false, None, Never, "Log long appends.";
     "duplicationEnable" duplication_enable: bool = false, None, Never, "Allow duplicates in the log (Apache only).";
     "isEnableBatchPush" enable_batch_push: bool = false, None, Never, "Replicate in batches (DLedger).";
