@@ -51,7 +51,9 @@ class Application:
             self.execute(command, arguments)
             report("@done", number)
         except Exception as error:  # noqa: BLE001 (the SDK has no common class for its errors)
-            report("@error", number, type(error).__name__, *str(error).split())
+            # After a failed start, an error in the SDK's clean-up hides the cause.
+            cause = f"after {error.__context__!r}" if error.__context__ else ""
+            report("@error", number, type(error).__name__, *f"{error} {cause}".split())
 
     def execute(self, command, arguments):
         match command:
