@@ -10,7 +10,10 @@ use crate::support::requests::{commit, pull, request, send};
 use crate::support::waiting::until;
 use crate::world::{World, assert_ends};
 use rmq_protocol::frame::{Request, Response};
+use rmq_protocol::headers::messages::pull::{PullMessageHeader, PullMessageResponseHeader};
+use rmq_protocol::names::QueueOffset;
 use rmq_protocol::request::codes::RequestCode;
+use rmq_protocol::request::responses::ResponseCode;
 use rmq_util::clock::TimestampMs;
 
 #[test]
@@ -161,6 +164,34 @@ fn new_letters_at_the_offsets_of_lost_handled_letters_are_pending() {
     world.ok("dlq discard billing --where .queueOffset==5 --yes");
     produce_numbered(&world, LETTERS.0, 6..8);
     assert_eq!(pending_offsets(&world), [0, 3, 4, 6, 7]);
+}
+
+#[test]
+fn a_letter_that_cannot_be_read_hides_no_newer_letters_before_it() {
+    let world = World::with_cluster();
+    world.ok("group create billing");
+    create_letters(&world, 1);
+    let newest = TimestampMs::now();
+    record_as_handled(&world, &format!("{newest} 1-4"));
+    until("the clock advances", || TimestampMs::now() > newest);
+    produce_numbered(&world, LETTERS.0, 1..4);
+
+    let apache = Disguise::start(&world, "5.5.0", |request| {
+        let header: PullMessageHeader<'_> = request.header().ok()?;
+        let end = QueueOffset(4);
+        let skipped = PullMessageResponseHeader {
+            next_begin_offset: end,
+            max_offset: end,
+            ..Default::default()
+        };
+        let response = Response {
+            code: ResponseCode::PullRetryImmediately,
+            ..Response::with_header(&skipped)
+        };
+        (header.queue_offset == QueueOffset(3)).then_some(response)
+    });
+    let pending = values_at(&world, &apache.line("dlq list billing"), "/queueOffset");
+    assert!([1, 2].iter().all(|offset| pending.contains(&json!(offset))), "{pending:?}");
 }
 
 #[test]

@@ -28,7 +28,7 @@ enum What {
     ExpiredLog,
     /// Consume queue files whose messages have expired
     ExpiredQueues,
-    /// Consume queues of deleted topics
+    /// Consume queues of unknown topics; those of a deleted topic stay for 30 days
     UnusedTopics,
 }
 
