@@ -10,7 +10,7 @@ use rmq_util::clock::TimestampMs;
 use crate::common::clusters::two_masters_with_orders;
 use crate::common::disguise::Disguise;
 use crate::common::messages::{
-    bodies, produce_numbered, replace_store, send_requests, until_stored,
+    bodies, produce_numbered, replace_store, send_requests, stored, until_stored,
 };
 use crate::common::output::{column, json, jsonl_rows, total};
 use crate::common::processes::run_with_input;
@@ -158,6 +158,21 @@ fn refuses_chain_across(deletion: fn(&World)) {
     assert!(!target.ok("topic list").contains("Orders"));
     source.ok(&restore_line("2.rmq --topic Orders", &target));
     until_stored(&target, "Orders", 5);
+}
+
+#[test]
+fn earlier_messages_are_restored_into_a_topic_that_continues_a_deleted_one() {
+    let world = World::with_cluster();
+    world.ok("topic create Orders --queues 1");
+    produce_numbered(&world, "Orders", 0..3);
+    world.ok("backup create 1.rmq");
+    produce_numbered(&world, "Orders", 3..5);
+    world.ok("backup create 2.rmq --since 1.rmq");
+    world.ok("topic delete Orders --yes");
+
+    world.ok("backup restore 2.rmq --topic Orders --append");
+    world.ok("backup restore 1.rmq 2.rmq --append");
+    assert_eq!(stored(&world, "Orders"), 5);
 }
 
 #[test]

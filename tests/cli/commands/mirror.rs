@@ -303,6 +303,22 @@ fn another_source_is_not_taken_for_the_first() {
 }
 
 #[test]
+fn topics_that_continue_deleted_ones_are_mirrored_like_new_ones() {
+    let (source, target) = (World::with_cluster(), World::with_cluster());
+    for (world, old) in [(&source, 3), (&target, 7)] {
+        world.ok("topic create Orders --queues 1");
+        produce_numbered(world, "Orders", 0..old);
+        world.ok("topic delete Orders --yes");
+    }
+    source.ok("topic create Orders --queues 1");
+    for numbers in [0..5, 5..8] {
+        produce_numbered(&source, "Orders", numbers);
+        assert_ends(&finish(&source, &target, ""), 0, "");
+        assert_eq!(messages_by_queue(&target, "Orders"), messages_by_queue(&source, "Orders"));
+    }
+}
+
+#[test]
 fn a_cluster_that_cannot_be_used_is_named() {
     let world = World::with_cluster();
     let ends = |source: &World, code, text: &str| {

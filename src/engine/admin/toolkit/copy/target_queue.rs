@@ -29,8 +29,8 @@ impl Landmark {
     }
 
     /// The last expired message of a queue that begins at `min`. It matches no record.
-    pub(crate) fn before(min: i64) -> Option<Self> {
-        (min > 0).then(|| Self { offset: min - 1, content: 0 })
+    pub(crate) fn before(min: i64) -> Self {
+        Self { offset: min - 1, content: 0 }
     }
 
     /// Returns the end of `queue`, if it has this message or the message has expired.
@@ -111,7 +111,7 @@ impl TargetQueue {
 
         self.alignment.lock().expire(min.0);
         self.read_until(max.0).await?;
-        if tail.is_none() && min.0 > 0 {
+        if tail.is_none() && self.cluster.count_before(&self.queue, min).await? > 0 {
             self.floor = self.alignment.lock().to_target.first().unwrap_or(self.floor);
         }
         Ok(())

@@ -207,15 +207,18 @@ impl Follower {
         // The messages before the oldest one of the target have expired there. They are copied
         // again only if a group still needs them.
         let oldest = alignment.lock().target.start;
+        let expired = target.count_before(&self.to, QueueOffset(oldest)).await?;
         if let Some(same) =
-            alignment.lock().to_source.get(oldest).filter(|same| same - min.0 <= oldest)
+            alignment.lock().to_source.get(oldest).filter(|same| same - min.0 <= expired)
         {
             target_queue.floor =
                 target_queue.floor.max(same.min(self.slowest.load(Ordering::Relaxed)));
         }
 
         let next = min.max(QueueOffset(target_queue.floor));
-        let last = last.or(Landmark::before(min.0));
+        if last.is_none() && source.count_before(&self.from, min).await? > 0 {
+            last = Some(Landmark::before(min.0));
+        }
         Ok(FollowerState {
             writer,
             position: Position { next, max, stored: None, alignment },

@@ -22,6 +22,11 @@ impl ClusterHandle {
         self.offset_field(queue, ORIGIN).await
     }
 
+    /// The number of messages that the topic of `queue` has had before the first offset `min`.
+    pub(crate) async fn count_before(&self, queue: &MessageQueue, min: QueueOffset) -> Result<i64> {
+        Ok(if min.0 > 0 { min.since(self.origin(queue).await?).max(0) } else { 0 })
+    }
+
     async fn offset_field(&self, queue: &MessageQueue, name: &'static str) -> Result<QueueOffset> {
         let code = RequestCode::GetMinOffset;
         let broker = &queue.broker_name;
