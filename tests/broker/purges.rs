@@ -12,9 +12,7 @@ use serde_json::{Value, json};
 use crate::broker::losses::{FIRST, SECOND, SMALL, Shop, expect};
 use crate::broker::replication::slave_of;
 use crate::broker::support::{TestBroker, TestClient, consumer};
-use crate::support::requests::{
-    commit, create_topic, field, pull, pulled, purge, request, send, set_policy,
-};
+use crate::support::requests::{commit, field, pull, pulled, purge, request, send, set_policy};
 use crate::support::waiting::Wait;
 use crate::support::waiting::in_task::until;
 

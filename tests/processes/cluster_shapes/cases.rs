@@ -158,20 +158,25 @@ async fn a_copy_of_a_start_that_arrives_after_a_restart_skips_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_subscription_that_a_master_has_missed_for_good_only_delays_its_messages() {
+async fn after_a_restart_the_newer_list_of_subscriptions_counts_on_all_masters() {
     let mut cluster = ShapedCluster::start(Shape::TwoMasters, Entrance::Broker);
-    let port = cluster.nodes[0].port;
-    send(port, for_each_name("1")).await;
+    let ports = [0, 1].map(|node| cluster.nodes[node].port);
+    synchronize(ports[0], subscription(Action::Add, &["x", "y"], None)).await;
+    send(ports[0], for_each_name("1")).await;
     cluster.kill(1);
-    synchronize(port, subscription(Action::Add, &NAMES, None)).await;
+    synchronize(ports[0], subscription(Action::Add, &NAMES, None)).await;
+    synchronize(ports[0], subscription(Action::Remove, &["x", "y"], None)).await;
     cluster.kill(0);
     cluster.run(0);
     cluster.run(1);
     cluster.until_whole();
-    // SDKs send all their names every 30 s.
-    synchronize(port, subscription(Action::Replace, &NAMES, None)).await;
-    let taken = take(port, NAMES.len()).await;
+
+    for port in [ports[1], ports[0]] {
+        tokio::spawn(Part::LiteConsumer.stay_online(port));
+    }
+    let taken = take(ports[1], NAMES.len()).await;
     assert!(taken.iter().any(|message| message.ends_with("@broker-b")), "{taken:?}");
+    assert_eq!([0, 1].map(|node| subscriptions(&cluster, node)), [6, 6]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

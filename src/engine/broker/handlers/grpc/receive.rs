@@ -12,6 +12,7 @@ use super::forward;
 use super::forward::{RoutedCall, Target};
 use super::gather::{ReceiveKind, WAIT_ONLY, gather};
 use super::lite::member::{bound_group, client};
+use super::lite::subscribe::welcome_back;
 use super::message::{timestamp, translate};
 use super::routes::names::topic_and_group;
 use super::status::{ok, refused, status};
@@ -249,6 +250,7 @@ async fn receive_here(
 
     // When the client cancels its call, this future is dropped.
     let received = if is_lite(call, group) {
+        welcome_back(call, request, topic, group);
         Box::pin(receive_lite(call, subscription, options)).await
     } else {
         receive_shared(call, subscription, options).await

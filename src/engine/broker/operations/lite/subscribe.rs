@@ -44,6 +44,8 @@ pub enum SubscriptionChange {
     Remove,
     /// The given names replace all subscriptions of the client.
     Replace,
+    /// Like `Replace`, with the names that another master had saved at this time. A later change here wins.
+    Inherit(TimestampMs),
     Leave,
 }
 
@@ -86,6 +88,7 @@ impl Subscriber<'_> {
             (SubscriptionChange::Add(start), _) => self.add(&reading, names, start)?,
             (SubscriptionChange::Remove, _) => self.remove(&reading, &names)?,
             (SubscriptionChange::Replace, _) => self.replace(names)?,
+            (SubscriptionChange::Inherit(changed_at), _) => self.inherit(names, changed_at)?,
         }
 
         // The next leader must know the change, but consumers must be able to drain a full disk.
@@ -224,6 +227,19 @@ impl Subscriber<'_> {
                 }
             }
         });
+        Ok(())
+    }
+
+    fn inherit(&self, names: NameSet, changed_at: TimestampMs) -> Result<(), Response> {
+        let is_newer = |members: &mut Group, client_id: &ClientId| {
+            members.member(client_id).is_none_or(|member| member.changed_at < changed_at)
+        };
+        if self.with_members(is_newer) {
+            self.replace(names)?;
+            self.with_members(|members, client_id| {
+                members.member(client_id).map(|member| member.changed_at = changed_at)
+            });
+        }
         Ok(())
     }
 

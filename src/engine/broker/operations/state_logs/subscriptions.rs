@@ -16,6 +16,7 @@ use crate::state::lite::members::{Members, NameSet, SubscriptionChange};
 use crate::state::state_logs::SubscriptionLogState;
 use rmq_protocol::light::LightName;
 use rmq_protocol::names::{ClientId, GroupName, PhysicalOffset, QueueOffset};
+use rmq_util::clock::TimestampMs;
 
 const QUEUE: StateLogQueue = StateLogQueue::Subscriptions;
 /// Size in bytes at which a state record ends.
@@ -23,7 +24,7 @@ const MAX_RECORD_LEN: u64 = 256 << 10;
 /// Number of needed state records from which all subscriptions are written again.
 const MAX_RECORDS: i64 = 10_000;
 /// Approximate bytes of an entry without its texts.
-const OVERHEAD: usize = 56;
+const OVERHEAD: usize = 76;
 
 #[derive(Serialize, Deserialize)]
 struct StateRecord {
@@ -38,6 +39,9 @@ struct Entry {
     client: ClientId,
     name: Box<str>,
     subscribed: bool,
+    /// When the names of the client had last changed.
+    #[serde(default)]
+    at: TimestampMs,
 }
 
 pub(super) struct Subscriptions;
@@ -129,18 +133,19 @@ fn take_entries(members: &mut Members, is_whole: bool) -> Vec<Entry> {
     let mut entries = Vec::new();
     for (group, members) in members.groups() {
         let unsaved = std::mem::take(&mut members.unsaved);
-        let mut add = |client, name, subscribed| {
-            entries.push(Entry { group: group.clone(), client, name, subscribed })
+        let mut add = |client, name, subscribed, at| {
+            entries.push(Entry { group: group.clone(), client, name, subscribed, at })
         };
         if !is_whole {
             for SubscriptionChange { client, name, is_subscribed } in unsaved {
-                add(client, name, is_subscribed);
+                let at = members.member(&client).map(|member| member.changed_at);
+                add(client, name, is_subscribed, at.unwrap_or_default());
             }
             continue;
         }
         for member in members.members() {
             for name in member.names.values() {
-                add(member.client.id.clone(), name.clone(), true);
+                add(member.client.id.clone(), name.clone(), true, member.changed_at);
             }
         }
     }
@@ -188,22 +193,23 @@ fn split(entries: Vec<Entry>, max_len: usize) -> Vec<Vec<Entry>> {
 }
 
 fn restore(broker: &Broker, changes: Vec<Entry>) {
-    let mut saved = BTreeMap::<(GroupName, ClientId), NameSet>::new();
-    for Entry { group, client, name, subscribed } in changes {
+    let mut saved = BTreeMap::<(GroupName, ClientId), (NameSet, TimestampMs)>::new();
+    for Entry { group, client, name, subscribed, at } in changes {
         let Some(settings) = broker.groups.get(&group) else { continue };
         let Some(parent) = settings.lite_parent() else { continue };
         let digest = LightName::lite(parent, &name).digest;
-        let names = saved.entry((group, client)).or_default();
+        let (names, changed_at) = saved.entry((group, client)).or_default();
+        *changed_at = at;
         if subscribed {
             names.insert(digest, name);
         } else {
             names.remove(&digest);
         }
     }
-    saved.retain(|_, names| !names.is_empty());
+    saved.retain(|_, (names, _)| !names.is_empty());
     let mut members = broker.lite.members.lock();
-    for ((group, client), names) in saved {
-        members.of(&group).restore(&client, names, broker.store.now());
+    for ((group, client), (names, changed_at)) in saved {
+        members.of(&group).restore(&client, names, changed_at, broker.store.now());
     }
 }
 

@@ -41,9 +41,19 @@ pub struct SubscriptionChange {
     pub is_subscribed: bool,
 }
 
+/// The names of a member as a new master has loaded them.
+pub struct SavedList {
+    pub names: Vec<String>,
+    pub changed_at: TimestampMs,
+}
+
 pub struct Member {
     pub client: Client,
     pub names: NameSet,
+    /// When the names have last changed. Where masters differ after a restart, the newer list counts.
+    pub changed_at: TimestampMs,
+    /// Whether the names are those of the state records, and other masters have yet to be offered them.
+    is_inherited: bool,
     pub last_access: TimestampMs,
     pub last_consume: TimestampMs,
     /// Wakes a request that waits.
@@ -63,6 +73,19 @@ pub struct Member {
 impl Member {
     pub fn has_confirmed(&self, digest: Digest) -> bool {
         !self.unconfirmed.contains(&digest)
+    }
+
+    /// Returns the saved names once, unless they have changed since.
+    pub fn take_inherited(&mut self) -> Option<SavedList> {
+        std::mem::take(&mut self.is_inherited).then(|| SavedList {
+            names: self.names.values().map(ToString::to_string).collect(),
+            changed_at: self.changed_at,
+        })
+    }
+
+    fn record_change(&mut self) {
+        self.changed_at = self.changed_at.max(self.last_access);
+        self.is_inherited = false;
     }
 
     fn has_left(&self) -> bool {
@@ -135,6 +158,8 @@ impl Group {
         let member = self.members.entry(client.id.clone()).or_insert_with(|| Member {
             client: client.clone(),
             names: NameSet::new(),
+            changed_at: TimestampMs(0),
+            is_inherited: false,
             last_access: now,
             last_consume: TimestampMs(0),
             news: Arc::default(),
@@ -157,7 +182,13 @@ impl Group {
     }
 
     /// Adds a member of the previous master.
-    pub fn restore(&mut self, id: &ClientId, names: NameSet, now: TimestampMs) {
+    pub fn restore(
+        &mut self,
+        id: &ClientId,
+        names: NameSet,
+        changed_at: TimestampMs,
+        now: TimestampMs,
+    ) {
         let nowhere = SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0));
         let connection = Connection::in_process(nowhere, nowhere, Box::new(drop));
         // The client learns of an eviction when it next sends all its names.
@@ -167,6 +198,8 @@ impl Group {
         member.offered = names.keys().copied().collect();
         member.unconfirmed = member.offered.clone();
         member.names = names;
+        member.changed_at = changed_at;
+        member.is_inherited = true;
         for digest in member.offered.clone() {
             self.subscribers.entry(digest).or_default().push(id.clone());
         }
@@ -191,6 +224,7 @@ impl Group {
                 is_subscribed: true,
             });
             self.subscribers.entry(digest).or_default().push(client.clone());
+            member.record_change();
             member.offered.insert(digest);
             member.news.notify_one();
         }
@@ -210,6 +244,7 @@ impl Group {
         }
 
         let Some(name) = member.names.remove(&digest) else { return false };
+        member.record_change();
         self.unsaved.push(SubscriptionChange {
             client: client.clone(),
             name,

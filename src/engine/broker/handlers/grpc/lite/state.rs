@@ -1,16 +1,18 @@
 //! The state that a master keeps about the subscription calls of one client: the start positions that it has
 //! applied, and the other brokers that have missed a change.
 //!
-//! Nothing is persisted. A missed change only delays messages until the client sends all its lite topics again.
-//! A persisted change could be outdated after a restart, and would then take a lite topic from its current owner.
+//! Nothing is persisted, because a saved change could be outdated after a restart. A new master offers the other
+//! ones its whole saved list instead, and they take it unless theirs has changed later.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::Arc;
 
 use hyper::header::HeaderValue;
 use parking_lot::Mutex;
 
 use crate::operations::lite::subscribe::{Start, SubscriptionChange};
+use crate::state::lite::members::SavedList;
 use rmq_protocol::names::BrokerName;
 use rmq_util::addresses::Ends;
 use rmq_util::clock::TimestampMs;
@@ -53,11 +55,21 @@ pub struct Missed {
 /// For each other broker, the changes that it has missed; `None` if it is up to date.
 type OtherBrokers = BTreeMap<BrokerName, Option<Missed>>;
 
+/// The list with which this master has started, and the brokers that have got it.
+struct Inherited {
+    list: Arc<SavedList>,
+    sent_to: BTreeSet<BrokerName>,
+}
+
 #[derive(Default)]
 pub struct LiteSession {
     moves: Mutex<VecDeque<AppliedMove>>,
     /// By consumer group.
     others: Mutex<HashMap<String, OtherBrokers>>,
+    /// By consumer group.
+    inherited: Mutex<HashMap<String, Inherited>>,
+    /// The consumer groups for which a task keeps the other brokers current.
+    watched: Mutex<BTreeSet<String>>,
     /// Held while missed changes are sent, so that an older difference cannot overtake a newer one.
     pub catching_up: tokio::sync::Mutex<()>,
 }
@@ -137,15 +149,34 @@ impl LiteSession {
         Ok(())
     }
 
-    /// Returns whether this is the first change in `group` that this master forwards. The `others` then have the
-    /// earlier changes from another master. A broker that appears later has missed them.
-    pub fn begin_forwarding(&self, group: &str, others: &BTreeSet<BrokerName>) -> bool {
-        let mut groups = self.others.lock();
-        if groups.contains_key(group) {
-            return false;
+    /// Call it before this master forwards a change in `group`. At the first one, the `others` have the earlier
+    /// changes from another master. A broker that appears later has missed them.
+    pub fn begin_forwarding(&self, group: &str, others: &BTreeSet<BrokerName>) {
+        let current = || others.iter().map(|name| (name.clone(), None)).collect();
+        self.others.lock().entry(group.to_owned()).or_insert_with(current);
+    }
+
+    /// Returns whether the caller has to start the task that keeps the other brokers current.
+    pub fn begin_watching(&self, group: &str) -> bool {
+        self.watched.lock().insert(group.to_owned())
+    }
+
+    pub fn inherit(&self, group: &str, list: SavedList) {
+        let inherited = Inherited { list: Arc::new(list), sent_to: BTreeSet::new() };
+        self.inherited.lock().insert(group.to_owned(), inherited);
+    }
+
+    /// The inherited list, unless `broker` has got it.
+    pub fn unsent_list(&self, group: &str, broker: &BrokerName) -> Option<Arc<SavedList>> {
+        let all = self.inherited.lock();
+        let unsent = all.get(group).filter(|inherited| !inherited.sent_to.contains(broker));
+        unsent.map(|inherited| inherited.list.clone())
+    }
+
+    pub fn record_sent_list(&self, group: &str, broker: &BrokerName) {
+        if let Some(inherited) = self.inherited.lock().get_mut(group) {
+            inherited.sent_to.insert(broker.clone());
         }
-        groups.insert(group.to_owned(), others.iter().map(|name| (name.clone(), None)).collect());
-        true
     }
 
     /// The deliveries of a change to the brokers that are up to date. For the other brokers, the change is recorded
@@ -168,7 +199,8 @@ impl LiteSession {
     }
 
     pub fn missed(&self, group: &str, broker: &BrokerName) -> Option<Missed> {
-        self.with_broker(group, broker, |missed| missed.clone())
+        let forwards = self.others.lock().contains_key(group);
+        forwards.then(|| self.with_broker(group, broker, |missed| missed.clone()))?
     }
 
     /// Records that `broker` has received the changes in `sent`. It stays behind if it has missed a change since.
@@ -211,7 +243,8 @@ mod tests {
     fn a_broker_stays_behind_if_it_misses_a_change_while_it_catches_up() {
         let session = LiteSession::default();
         let other = BrokerName::from("b");
-        assert!(session.begin_forwarding("g", &[other.clone()].into()));
+        assert!(session.missed("g", &other).is_none());
+        session.begin_forwarding("g", &[other.clone()].into());
         session.deliveries("g", &Names::new()).remove(0).confirm();
         assert!(session.missed("g", &other).is_none());
 

@@ -2,12 +2,15 @@
 //! have messages on each.
 //!
 //! The first master that gets a call applies the change, and forwards it. A broker that is down or new gets
-//! the difference from that master when it is in the route and reachable.
+//! the difference from that master when it is in the route and reachable. A master that has restarted knows no
+//! differences, and offers the others the list that it had saved.
 
 use std::collections::BTreeSet;
 use std::future::ready;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+
+use hyper::header::HeaderValue;
 
 use super::member::{bound_group, client};
 use super::state::{MoveCall, Names};
@@ -18,18 +21,22 @@ use crate::handlers::grpc::routes::names::topic_and_group;
 use crate::handlers::grpc::status::{is_temporary, ok, refused, status};
 use crate::operations::blocking::blocking;
 use crate::operations::lite::subscribe::{Start, Subscriber, SubscriptionChange};
+use crate::state::lite::members::Member;
 use rmq_protocol::bodies::route::TopicRouteData;
 use rmq_protocol::bodies::topic_config::PERM_READ;
 use rmq_protocol::grpc::calls::{
-    OffsetChoice, OffsetPolicy, StatusResponse, SubscriptionAction, SyncLiteSubscriptionRequest,
+    OffsetChoice, OffsetPolicy, ReceiveMessageRequest, StatusResponse, SubscriptionAction,
+    SyncLiteSubscriptionRequest,
 };
-use rmq_protocol::grpc::shared::{Code, Status};
+use rmq_protocol::grpc::shared::{Code, Resource, Status};
 use rmq_protocol::light::check_lite_name;
 use rmq_protocol::names::{BrokerName, QueueOffset, TopicName};
 use rmq_util::clock::TimestampMs;
 use rmq_util::tasks::{join_all, spawn};
 
 const CALL: &str = "SyncLiteSubscription";
+/// Header of a saved list: the time of its last change, in milliseconds.
+const CHANGED_AT: &str = "x-rmq-changed-at";
 /// How long a call waits for another broker before that broker counts as behind.
 const TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a call waits for brokers that were behind before it. They may still be frozen.
@@ -54,8 +61,12 @@ pub async fn synchronize(
         if call.origin.is_placed {
             return change_here(&call, &parent, &group, &request).await;
         }
-        let consumer =
-            LiteConsumer { call: call.placed(), parent: parent.clone(), group: group.clone() };
+        let consumer = LiteConsumer {
+            call: call.placed(),
+            template: template_of(request.topic.as_ref(), request.group.as_ref()),
+            parent: parent.clone(),
+            group: group.clone(),
+        };
         consumer.change_everywhere(&request).await
     };
     forward::serve_unary(
@@ -66,10 +77,39 @@ pub async fn synchronize(
     .await
 }
 
+/// Call it when a lite consumer asks for messages. If it has just returned to a new master, the other masters are
+/// offered its saved names.
+pub fn welcome_back(call: &Call, request: &ReceiveMessageRequest, parent: &str, group: &str) {
+    if take_inherited(call, group) {
+        let topic = request.message_queue.as_ref().and_then(|queue| queue.topic.as_ref());
+        let template = template_of(topic, request.group.as_ref());
+        let (parent, group) = (parent.to_owned(), group.to_owned());
+        LiteConsumer { call: call.placed(), template, parent, group }.watch_others();
+    }
+}
+
+fn template_of(topic: Option<&Resource>, group: Option<&Resource>) -> SyncLiteSubscriptionRequest {
+    SyncLiteSubscriptionRequest {
+        topic: topic.cloned(),
+        group: group.cloned(),
+        ..Default::default()
+    }
+}
+
+/// Moves the saved names of the client into its session. Returns whether it had any.
+fn take_inherited(call: &Call, group: &str) -> bool {
+    let mut all = call.broker.lite.members.lock();
+    let member = all.get(group).and_then(|group| group.member(&call.session.client));
+    let list = member.and_then(Member::take_inherited);
+    list.map(|list| call.session.lite.inherit(group, list)).is_some()
+}
+
 /// A client whose changes this master forwards.
 #[derive(Clone)]
 struct LiteConsumer {
     call: Call,
+    /// Topic and group as the client calls them.
+    template: SyncLiteSubscriptionRequest,
     parent: String,
     group: String,
 }
@@ -82,13 +122,20 @@ impl LiteConsumer {
         &self,
         request: &SyncLiteSubscriptionRequest,
     ) -> Result<StatusResponse, Status> {
-        let Self { call, parent, group } = self;
+        let Self { call, parent, group, .. } = self;
         let unknown = |_| {
             status(Code::ProxyTimeout, format!("no name server has sent the route of {parent}"))
         };
         let route = call.broker.announcer().certain_route(parent).await.map_err(unknown)?;
         let route = &route.unwrap_or_default();
         let others = self.other_brokers(route);
+
+        // The saved list must arrive before this change, which would make it look outdated.
+        if take_inherited(call, group) {
+            let present = others.iter().filter(|other| has_master(route, other));
+            let sending = join_all(present.map(|other| self.send_inherited(other)));
+            let _ = tokio::time::timeout(CATCH_UP_TIMEOUT, sending).await;
+        }
 
         // A start position cannot be applied later, so the brokers that store these lite topics must respond now.
         let mut moved = BTreeSet::new();
@@ -105,18 +152,14 @@ impl LiteConsumer {
         let dropped = match change_of(request) {
             Ok(SubscriptionChange::Remove) => request.names.iter().cloned().collect(),
             Ok(SubscriptionChange::Replace | SubscriptionChange::Leave) => self.names(),
-            Ok(SubscriptionChange::Add(_)) | Err(_) => Names::new(),
+            Ok(SubscriptionChange::Add(_) | SubscriptionChange::Inherit(_)) | Err(_) => {
+                Names::new()
+            }
         };
         let response = change_here(call, parent, group, request).await?;
 
-        let template = SyncLiteSubscriptionRequest {
-            topic: request.topic.clone(),
-            group: request.group.clone(),
-            ..Default::default()
-        };
-        if call.session.lite.begin_forwarding(group, &others) {
-            spawn(self.clone().keep_others_current(template.clone()));
-        }
+        call.session.lite.begin_forwarding(group, &others);
+        self.watch_others();
 
         let timed = &call.clone().within(TIMEOUT);
         let moved = &moved;
@@ -137,17 +180,12 @@ impl LiteConsumer {
         }
 
         // Only this master knows what another broker has missed, and this master can fail right after its response.
-        let _ =
-            tokio::time::timeout(CATCH_UP_TIMEOUT, self.catch_up_masters(others, &template)).await;
+        let _ = tokio::time::timeout(CATCH_UP_TIMEOUT, self.catch_up_masters(others)).await;
         Ok(response)
     }
 
     /// Brings those of `brokers` up to date that have a master now. It does not wait for the others.
-    async fn catch_up_masters(
-        &self,
-        mut brokers: BTreeSet<BrokerName>,
-        template: &SyncLiteSubscriptionRequest,
-    ) {
+    async fn catch_up_masters(&self, mut brokers: BTreeSet<BrokerName>) {
         let Call { broker, session, .. } = &self.call;
         brokers.retain(|other| session.lite.missed(&self.group, other).is_some());
         if brokers.is_empty() {
@@ -158,7 +196,7 @@ impl LiteConsumer {
             brokers.retain(|other| has_master(&route, other));
         }
         if !brokers.is_empty() {
-            self.catch_up_all(&brokers, template).await;
+            self.catch_up_all(&brokers).await;
         }
     }
 
@@ -195,14 +233,20 @@ impl LiteConsumer {
         }
     }
 
+    fn watch_others(&self) {
+        if self.call.session.lite.begin_watching(&self.group) {
+            spawn(self.clone().keep_others_current());
+        }
+    }
+
     /// Runs until the client has left, or the broker stops.
-    async fn keep_others_current(self, template: SyncLiteSubscriptionRequest) {
+    async fn keep_others_current(self) {
         let Call { broker, session, .. } = &self.call;
         let repeating = async {
             loop {
                 tokio::time::sleep(CATCH_UP_PERIOD).await;
                 if let Ok(Some(route)) = broker.announcer().known_route(&self.parent, None).await {
-                    self.catch_up_all(&self.other_brokers(&route), &template).await;
+                    self.catch_up_all(&self.other_brokers(&route)).await;
                 }
             }
         };
@@ -214,18 +258,38 @@ impl LiteConsumer {
         }
     }
 
-    async fn catch_up_all(
-        &self,
-        others: &BTreeSet<BrokerName>,
-        template: &SyncLiteSubscriptionRequest,
-    ) {
+    async fn catch_up_all(&self, others: &BTreeSet<BrokerName>) {
         let _catch_up_guard = self.call.session.lite.catching_up.lock().await;
-        join_all(others.iter().map(|other| self.catch_up(other, template))).await;
+        join_all(others.iter().map(|other| self.catch_up(other))).await;
+    }
+
+    /// Returns whether `broker` has been offered the inherited list, if there is one.
+    async fn send_inherited(&self, broker: &BrokerName) -> bool {
+        let lite = &self.call.session.lite;
+        let Some(list) = lite.unsent_list(&self.group, broker) else { return true };
+        let mut call = Call { deadline: Some(Instant::now() + TIMEOUT), ..self.call.clone() };
+        call.headers.insert(CHANGED_AT, HeaderValue::from(list.changed_at.0));
+        let request = SyncLiteSubscriptionRequest {
+            action: SubscriptionAction::CompleteAdd.into(),
+            names: list.names.clone(),
+            ..self.template.clone()
+        };
+        let is_delayed = self
+            .forward_to(&call, broker, &request)
+            .await
+            .is_err_and(|refusal| is_temporary(&refusal));
+        if !is_delayed {
+            lite.record_sent_list(&self.group, broker);
+        }
+        !is_delayed
     }
 
     /// Sends `broker` the changes that it has missed. That broker keeps the lite topics that only another master
     /// has sent to it.
-    async fn catch_up(&self, broker: &BrokerName, template: &SyncLiteSubscriptionRequest) {
+    async fn catch_up(&self, broker: &BrokerName) {
+        if !self.send_inherited(broker).await {
+            return;
+        }
         let Some(missed) = self.call.session.lite.missed(&self.group, broker) else { return };
         let names = self.names();
         // Only a master has the subscriptions.
@@ -242,7 +306,7 @@ impl LiteConsumer {
             let request = SyncLiteSubscriptionRequest {
                 action: action.into(),
                 names: Vec::from_iter(names),
-                ..template.clone()
+                ..self.template.clone()
             };
             if let Err(refusal) = self.forward_to(&call, broker, &request).await {
                 tracing::debug!(%broker, refusal.message, "a broker still lacks subscriptions");
@@ -271,7 +335,11 @@ async fn change_here(
         return Err(status(Code::TopicNotFound, format!("the topic {parent} does not exist")));
     }
 
-    let change = change_of(request)?;
+    let changed_at = call.headers.get(CHANGED_AT).and_then(|time| time.to_str().ok()?.parse().ok());
+    let change = match (change_of(request)?, changed_at) {
+        (SubscriptionChange::Replace, Some(time)) => SubscriptionChange::Inherit(TimestampMs(time)),
+        (change, _) => change,
+    };
     let config = Arc::clone(&call.broker.config());
     if request.names.len() as u64 > config.max_lite_subscription_count {
         return Err(status(
