@@ -35,12 +35,13 @@ async fn with_messages(clock: &Arc<Clock>) -> Machine {
     machine
 }
 
-/// Deletes the log files that exist now, and lets `days` pass.
+/// Deletes the log files that exist now and the files of their queues, and lets `days` pass.
 async fn let_expire(machine: &mut Machine, clock: &Clock, days: i64) {
     let filler = (0..5).map(|number| send(("Filler", 0), number, "x".repeat(3500)));
     all_succeed(machine, [create_topic("Filler")].into_iter().chain(filler)).await;
     machine.running.dispatched();
     clean(machine).await;
+    all_succeed(machine, [Request::of(RequestCode::CleanExpiredConsumeQueue)]).await;
     machine.stop(Stop::Clean).await;
     clock.shift(days * DAY_MS);
     machine.start_again().await.unwrap();

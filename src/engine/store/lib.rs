@@ -689,8 +689,7 @@ impl Store {
     }
 
     /// Deletes the files of queues whose records have all been removed from the log, and returns
-    /// the number of such queues. As long as the store is open, new messages continue their
-    /// offsets.
+    /// the number of such queues. New messages continue their offsets.
     pub fn remove_expired_queues(&self) -> Result<usize, StoreError> {
         self.cleaning.remove_expired_queues()
     }

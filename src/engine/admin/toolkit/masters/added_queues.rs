@@ -56,8 +56,8 @@ impl Admin {
         if added.is_empty() || wait.skips_all() {
             return Ok(Vec::new());
         }
-        let masters =
-            Vec::from_iter(BTreeSet::from_iter(added.iter().map(|own| own.master.clone())));
+        let masters: BTreeSet<_> = added.iter().map(|queues| queues.master.clone()).collect();
+        let masters = Vec::from_iter(masters);
         let online = Subscribers::read(self, &masters, &|group| !wait.skips(group)).await?;
         let mut added = Vec::from_iter(added);
         added.retain(|queues| online.of(&queues.old.topic_name).is_some());

@@ -21,15 +21,21 @@ use rmq_util::tasks::spawn_and_wait;
 
 /// Timeout of the requests about one topic to other brokers. The operator waits for this time.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
+/// The same timeout when they are asked again, and nobody waits.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(5);
 /// Number of topics about which other brokers are asked at the same time.
 const QUERIES_AT_ONCE: usize = 64;
 
 /// Gives the groups of each topic an offset in its new queues.
 /// `added` has the ids of the new queues of each topic. Call it before they are in routes. Blocks.
-pub fn begin(broker: &Arc<Broker>, mut added: Vec<(TopicName, Range<i32>)>) {
+pub fn begin(broker: &Arc<Broker>, added: Vec<(TopicName, Range<i32>)>) {
+    begin_within(broker, added, QUERY_TIMEOUT);
+}
+
+fn begin_within(broker: &Arc<Broker>, mut added: Vec<(TopicName, Range<i32>)>, limit: Duration) {
     added.retain(|(topic, ids)| !ids.is_empty() && !is_group_topic(topic));
     let new_topics = added.iter().filter(|(_, ids)| ids.start == 0).map(|(topic, _)| topic.clone());
-    let mut elsewhere = ask_other_brokers(broker.clone(), new_topics.collect());
+    let mut elsewhere = ask_other_brokers(broker.clone(), new_topics.collect(), limit);
 
     let mut is_changed = false;
     let mut asked = Vec::new();
@@ -72,7 +78,7 @@ pub fn complete(broker: &Arc<Broker>, topics: Vec<TopicName>) {
         let ids = 0..queues_of(&topic);
         (topic, ids)
     });
-    begin(broker, added.collect());
+    begin_within(broker, added.collect(), RETRY_TIMEOUT);
 }
 
 /// Gives `readers` an offset in each queue in which they have none. Blocks.
@@ -121,6 +127,7 @@ struct OtherReaders {
 fn ask_other_brokers(
     broker: Arc<Broker>,
     topics: Vec<TopicName>,
+    limit: Duration,
 ) -> HashMap<TopicName, OtherReaders> {
     if topics.is_empty() {
         return HashMap::new();
@@ -130,7 +137,7 @@ fn ask_other_brokers(
         async move {
             let mut groups = Vec::new();
             let asking = add_groups_of_others(&broker, &topic, &mut groups);
-            let result = timeout(QUERY_TIMEOUT, asking).await;
+            let result = timeout(limit, asking).await;
             (topic, OtherReaders { groups, is_complete: result == Ok(true) }, result.is_err())
         }
     };

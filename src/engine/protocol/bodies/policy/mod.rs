@@ -34,7 +34,7 @@ pub const PURGED: &str = "the message is purged";
 
 /// Field in the response to GET_MIN_OFFSET (31): the offset before which the queue is purged, if any.
 pub const PURGED_TO: &str = "rmqPurgedTo";
-/// Field in the same response: the offset before which the queue belonged to a deleted topic, if any.
+/// Field in the response to GET_MIN_OFFSET (31): the offset before which the queue belonged to a deleted topic, if any.
 pub const ORIGIN: &str = "rmqOrigin";
 
 /// Consumers report their progress every 5 s. With a shorter retention, they would seem to lose every message.
