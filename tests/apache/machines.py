@@ -5,7 +5,7 @@ import uuid
 
 import nodes
 
-HERE = "192.0.2.1"
+HERE = "198.18.0.1"
 
 
 def run(*command, text=None):
@@ -20,7 +20,7 @@ def prepare():
 
 class Machine:
     def __init__(self, number):
-        self.host, self.cable = f"192.0.2.{number}", f"cable{number}"
+        self.host, self.cable = f"198.18.0.{number}", f"cable{number}"
         self.image, self.boot = nodes.WORK / f"disk{number}", nodes.WORK / f"boot{number}"
         pid = subprocess.Popen(["unshare", "--net", "sleep", "infinity"]).pid
         nodes.until(10, lambda: os.readlink(f"/proc/{pid}/ns/net") != os.readlink("/proc/self/ns/net"))

@@ -8,7 +8,7 @@ import time
 import nodes
 from remoting import Connection, fastjson, topic_fields
 
-HERE, THERE = "192.0.2.1", "192.0.2.2"
+HERE, THERE = "198.18.0.1", "198.18.0.2"
 # Seconds in which a proxy, and then a client, fetch a route again.
 ROUTES_SPREAD = 90
 
