@@ -217,6 +217,21 @@ fn a_recovery_keeps_the_messages_that_no_raft_log_has() {
 }
 
 #[test]
+fn acknowledged_messages_outlast_their_entries_also_before_they_are_in_queues() {
+    simulate(0, 3, async |mut group| {
+        leave_member_2_behind(&mut group, None).await;
+        for id in [0, 1] {
+            let machine = group.machines.get_mut(&id).unwrap();
+            machine.disk.lose(Path::new(ENTRIES));
+            machine.committed = 0;
+        }
+        group.start(0..3).await.unwrap();
+        group.settle().await.unwrap();
+        group.check().unwrap();
+    });
+}
+
+#[test]
 fn messages_that_are_on_one_disk_after_a_power_cut_outlast_their_entries() {
     simulate(0, 3, async |mut group| {
         group.flush = FlushMode::Async;

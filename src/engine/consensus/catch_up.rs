@@ -22,7 +22,7 @@ use openraft::ServerState;
 use openraft::raft::VoteRequest;
 use tokio::time::Instant;
 
-use super::copying::copy_to;
+use super::copying::{copy_to, is_prefix};
 use super::doubt::{Doubt, Progress};
 use super::member::{Member, STORE_IS_COPY};
 use super::network::STORE_TIMEOUT;
@@ -321,7 +321,7 @@ async fn lead_if_most_complete<P: Peer>(
     Ok(())
 }
 
-/// Copies the committed messages that they lack to the copies with the most entries, any of which can win
+/// Copies the messages that they lack to the copies with the most entries, any of which can win
 /// the election. If one has other messages at these offsets and wins, this member sets its own aside.
 async fn give_orphans<P: Peer>(
     member: &Member,
@@ -334,9 +334,18 @@ async fn give_orphans<P: Peer>(
     let most_entries = copies.clone().map(|other| other.last).fold(now.last, Option::max);
     let timeout = member.timing.scaled(STORE_TIMEOUT);
 
+    // A kill can come before acknowledged messages count as committed in the store. Without their entries,
+    // this member cannot tell them from others, so it gives all, unless another copy contradicts them.
+    let mut gives_all = storage.raft_log.lock().loss().is_some();
+    for other in copies.clone() {
+        if gives_all && let Some((_, peer)) = peers.get_mut(&other.member) {
+            gives_all = is_prefix(timeout, peer, storage).await?;
+        }
+    }
+    let end = if gives_all { storage.log.end() } else { storage.committed_end() };
+
     // Without any entry, the member with the most messages founds the group.
     for candidate in copies.filter(|other| other.last.is_some() && other.last == most_entries) {
-        let end = storage.committed_end();
         let Some((_, peer)) = peers.get_mut(&candidate.member) else { continue };
         if candidate.log_end >= end {
             continue;

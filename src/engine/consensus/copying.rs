@@ -1,7 +1,7 @@
 //! Copies the parts of the commit log that have no entries.
 //!
 //! A leader copies the messages from before it founded its group. Before an election, a member copies the
-//! committed messages whose entries it has lost to the member that will lead (`catch_up.rs`).
+//! messages whose entries it has lost to the member that will lead (`catch_up.rs`).
 //!
 //! A member that has a part of them already, for example because it was a slave of this broker, only
 //! gets the rest. If a member has other messages than the sender, the copy fails and the member keeps
@@ -33,6 +33,10 @@ impl Storage {
             at = at.plus(end.since(at) / 2 + 1);
         }
         OlderMessages { end, last }
+    }
+
+    fn has_bytes_of(&self, piece: &Piece) -> bool {
+        self.log.read(piece.start, piece.len).is_some_and(|ours| piece.describes(&ours))
     }
 
     /// Appends a piece that the member with `vote` copies to this member.
@@ -82,6 +86,23 @@ impl Storage {
     }
 }
 
+/// Whether the log of `peer` is a prefix of this member's log.
+pub(super) async fn is_prefix(
+    timeout: Duration,
+    peer: &mut impl Peer,
+    storage: &Storage,
+) -> io::Result<bool> {
+    let theirs = older_messages_of(peer, timeout).await?;
+    Ok(theirs.last.is_none_or(|last| storage.has_bytes_of(&last)))
+}
+
+async fn older_messages_of(peer: &mut impl Peer, timeout: Duration) -> io::Result<OlderMessages> {
+    match peer.call(Request::Older, timeout).await? {
+        Response::Older(theirs) => Ok(theirs),
+        _ => Err(io::ErrorKind::InvalidData.into()),
+    }
+}
+
 /// Copies the messages before `end` that `peer` lacks. `timeout` applies to each piece.
 ///
 /// # Errors
@@ -99,15 +120,12 @@ pub(super) async fn copy_to(
         return Ok(());
     }
 
-    let Response::Older(theirs) = peer.call(Request::Older, timeout).await? else {
-        return Err(io::ErrorKind::InvalidData.into());
-    };
+    let theirs = older_messages_of(peer, timeout).await?;
     let mut at = match &theirs.last {
         None => log.start(),
         Some(last) => {
             // The log of the member must be a prefix of the messages that are copied.
-            let ours = log.read(last.start, last.len);
-            if theirs.end > end || ours.is_none_or(|ours| !last.describes(&ours)) {
+            if theirs.end > end || !storage.has_bytes_of(last) {
                 return Err(refusal(
                     "the member has other messages than this group: move its store to a safe place, and give it an empty one",
                 ));

@@ -47,10 +47,12 @@ def new_members(cluster, **keys):
     return members
 
 
-def set_up(trial):
+def set_up(trial, **settings):
     """Returns the members by their names, with the clients online."""
     trial.cluster.start_name_server()
     members = new_members(trial.cluster)
+    for broker in members.values():
+        broker.configure(**settings)
     trial.cluster.start_all(members.values())
     trial.start_clients()
     return members
@@ -272,7 +274,7 @@ def group_accounts(trial):
 
 def group_power_loss(trial):
     cluster = trial.cluster
-    members = set_up(trial)
+    members = set_up(trial, flushDiskType="ASYNC_FLUSH")
     leader, *followers = cluster.master_first(members.values())
     kill(*members.values())
     for broker in members.values():
@@ -294,10 +296,9 @@ def group_damaged_journals(trial):
     cluster = trial.cluster
     members = set_up(trial)
     leader, follower, lagging = cluster.master_first(members.values())
-    trial.begin_risk()
     cluster.wait_until_healthy(3)
     lagging.stop()
-    trial.read_ahead()
+    trial.send_to_each_queue("without-entries", 10)
     kill(leader, follower)
     for broker in leader, follower:
         for file in broker.store.glob("group/entries-*"):
@@ -305,8 +306,7 @@ def group_damaged_journals(trial):
     for broker in members.values():
         broker.start()
     cluster.require_no_master()
-    with trial.shorter_log():
-        cluster.rmq(f"cluster recover {NAME} --yes")
+    cluster.rmq(f"cluster recover {NAME} --yes")
     cluster.wait_until_healthy(3)
     trial.judge("The journals of several members are damaged")
 
@@ -331,5 +331,5 @@ def group_lost_majority(trial):
 
 
 SCENARIOS = [group_try_it, group_stable_address_and_restart, group_add_and_remove, group_move_members, group_replace_machine,
-             group_from_master_and_slave, group_to_master_to_pair, group_accounts, group_power_loss]
-SHORTENING = [group_damaged_journals, group_lost_majority]
+             group_from_master_and_slave, group_to_master_to_pair, group_accounts, group_power_loss, group_damaged_journals]
+SHORTENING = [group_lost_majority]
