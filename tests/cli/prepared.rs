@@ -131,7 +131,7 @@ fn a_failover_group_is_changed() {
 #[test]
 fn a_failover_group_is_recovered() {
     let world = World::without_cluster();
-    world.ok("up --topology dledger");
+    world.ok("up --topology dledger --set flushDiskType=ASYNC_FLUSH");
     world.ok("cluster health --wait 90s --brokers 3");
     cut_power(&world);
     world.ok("start broker-n1");

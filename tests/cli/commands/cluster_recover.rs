@@ -8,7 +8,7 @@ use crate::world::World;
 #[test]
 fn an_operator_gives_up_a_member_that_does_not_return_after_a_power_cut() {
     let world = World::without_cluster();
-    world.ok("up --topology dledger");
+    world.ok("up --topology dledger --set flushDiskType=ASYNC_FLUSH");
     world.ok("produce Orders paid --count 8");
     until_recover_says(&world, "has a master and needs no recovery");
     cut_power(&world);
