@@ -128,7 +128,11 @@ final class Administration {
         });
         check("a deleted topic can be made again, empty", () -> {
             String again = env.topic("doomed", 2);
-            equal(0L, env.admin.maxOffset(env.queue(again, 0)) + env.admin.maxOffset(env.queue(again, 1)), "messages");
+            for (int id = 0; id < 2; id++) {
+                // rmq continues the offsets. Apache reports -1 as the first offset of a queue that does not exist.
+                long first = Math.max(0, env.admin.minOffset(env.queue(again, id)));
+                equal(first, env.admin.maxOffset(env.queue(again, id)), "end of the queue");
+            }
         });
     }
 
