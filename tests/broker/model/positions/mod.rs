@@ -136,7 +136,7 @@ impl History {
             Step::Expire => self.expire().await,
             Step::Restart(stop) => {
                 match &mut self.members {
-                    Some(members) => drop(members.restart(&mut self.master, stop).await),
+                    Some(members) => _ = members.restart(&mut self.master, stop).await,
                     None => self.master.restart(stop).await,
                 }
                 self.reconnect().await;
