@@ -130,7 +130,7 @@ fn groups_forget_their_offsets_when_told() {
     offsets.commit("g", "t", QueueId(0), QueueOffset(2));
     assert_eq!(offsets.get("g", "t", QueueId(0)), Some(QueueOffset(2)));
     assert_eq!(offsets.topics_of("g").len(), 2);
-    offsets.remove_group("g");
+    offsets.forget_group("g");
     assert!(offsets.topics_of("g").is_empty());
     assert_eq!(offsets.groups_of("t"), ["other".into()]);
     assert_eq!(offsets.get("g", "t", QueueId(0)), None);

@@ -321,8 +321,8 @@ async fn lead_if_most_complete<P: Peer>(
     Ok(())
 }
 
-/// Copies the messages that they lack to the copies with the most entries, any of which can win
-/// the election. If one has other messages at these offsets and wins, this member sets its own aside.
+/// Gives this member's newest messages to each copy that can win the election: those with the most entries.
+/// If one has other messages at these offsets and wins, this member sets its own aside.
 async fn give_orphans<P: Peer>(
     member: &Member,
     now: &Progress,

@@ -86,7 +86,8 @@ impl Storage {
     }
 }
 
-/// Whether the log of `peer` is a prefix of this member's log.
+/// Whether this member has the last piece of the log of `peer`, at the same offset. Records name their offsets
+/// and times, so the earlier ones are taken to be equal too.
 pub(super) async fn is_prefix(
     timeout: Duration,
     peer: &mut impl Peer,

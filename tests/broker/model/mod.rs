@@ -139,6 +139,11 @@ fn no_position_skips_a_message() {
 }
 
 #[test]
+fn no_position_skips_a_message_with_a_slave() {
+    check(positions::steps::with_slave, &[1]);
+}
+
+#[test]
 fn no_position_skips_a_message_in_a_failover_group() {
     check(positions::steps::for_group, &[1, 2]);
 }

@@ -3,8 +3,9 @@
 use std::fs;
 
 use rmq_namesrv::Running;
+use rmq_protocol::request::codes::RequestCode;
 
-use super::{Files, Node, commit, files_in, restore, send, topic};
+use super::{Files, Node, commit, files_in, request, restore, send, topic};
 use crate::broker::replication::{SLAVE, start_namesrv};
 use crate::support::waiting::in_task::until;
 
@@ -45,6 +46,57 @@ async fn progress_on_the_slave_survives_unless_the_master_has_moved_the_group_ba
         assert_eq!(groups.map(|group| node.offset(group)), [9, 9, 2, 5].map(Some));
         node.stop().await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_slave_that_is_promoted_before_its_next_copy_has_the_moves_and_deletions() {
+    let (mut master, names) = master().await;
+    master.confirm(commit("Deleted", 0)).await;
+    master.fill().await;
+    let mut slave = slave_of(&master, &names).await;
+    slave.stop().await;
+    let copied = files_in(&slave.path("config"));
+
+    master.reset().await;
+    let deletion = "groupName=Deleted removeOffset=true";
+    master.confirm(request(RequestCode::DeleteSubscriptionGroup, deletion)).await;
+    slave.start().await;
+    let end = |node: &Node| node.broker().store().max_physical_offset();
+    until("the slave has the log", || end(&slave) == end(&master)).await;
+    slave.stop().await;
+    master.stop().await;
+
+    restore(&slave.path("config"), &copied);
+    slave.settings = slave.settings.replace(SLAVE, "");
+    slave.start().await;
+    assert_eq!([slave.offset("G"), slave.offset("Deleted")], [Some(1), None]);
+    // The member has not followed the reset.
+    slave.member().await.call(commit("G", 8)).await;
+    assert_eq!(slave.offset("G"), Some(1));
+    slave.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_older_table_gets_the_later_moves_unless_an_operator_has_restored_it() {
+    let (mut master, names) = master().await;
+    master.fill().await;
+    slave_of(&master, &names).await.stop().await;
+    master.stop().await;
+    let folder = master.path("config");
+    let old = files_in(&folder);
+    master.start().await;
+    master.confirm(commit("G", 2)).await;
+
+    for (has_seal, expected) in [(true, 2), (false, 4)] {
+        master.stop().await;
+        restore(&folder, &old);
+        if !has_seal {
+            fs::remove_file(folder.join("consumerOffset.json.sealed")).unwrap();
+        }
+        master.start().await;
+        assert_eq!(master.offset("G"), Some(expected));
+    }
+    master.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -9,13 +9,15 @@ use std::time::Instant;
 
 use crate::Broker;
 use crate::operations::progress::first_reads::first_reads;
+use crate::operations::progress::kinds::GroupProgress;
 use crate::operations::progress::waiting_offsets;
 use crate::operations::timers::recall::add_recall_marker;
 use crate::operations::{lifecycle, presence};
 use crate::state::appends::NotPut;
 use crate::state::appends::hidden_messages::INDEXING;
+use crate::state::catalog::fences::fence::Move;
+use crate::state::catalog::moves::Moved;
 use crate::state::catalog::reading_modes::ReadingMode;
-use crate::state::pop::cursor::Cursor;
 use crate::state::timers::records::entry_of_record;
 use rmq_protocol::bodies::growing::{QueueEnd, Reader, StoredAt, UnreadQueue};
 use rmq_protocol::bodies::snapshots::MemberProfile;
@@ -66,14 +68,8 @@ fn reads_retries(broker: &Broker, group: &GroupName) -> Option<bool> {
 
 fn unread_queue(broker: &Broker, group: &str, topic: &str, id: QueueId) -> UnreadQueue {
     let waiting = waiting_offsets(&broker.offsets, &broker.store, (group, topic, id));
-    let of_cursor = |cursor: &Cursor| {
-        let open = cursor.open().keys().filter(|offset| waiting.contains(offset));
-        let next = cursor.next().max(waiting.start);
-        UnreadQueue { id, open: open.copied().collect(), next, end: waiting.end }
-    };
-    let cursors = broker.pops.get(topic, group);
-    let known = cursors.and_then(|cursors| cursors.inspect(&broker.offsets, id, of_cursor));
-    known.unwrap_or(UnreadQueue { id, open: Vec::new(), next: waiting.start, end: waiting.end })
+    let (open, next) = GroupProgress::of(broker, group, topic).unread(id, &waiting);
+    UnreadQueue { id, open, next, end: waiting.end }
 }
 
 /// Moves `group` past the messages of `topic` before `ends`.
@@ -91,14 +87,8 @@ pub fn unread(
         }
 
         // A member that pulls would continue at its own offset, and commit that offset.
-        broker.offsets.guards.guard_hand_over(place, end);
-        // The cursor is moved too. Otherwise it would take the new offset for the commit of a
-        // member that pulls, and its acknowledgements would no longer count.
-        if let Some(cursors) = broker.pops.get(topic, group) {
-            cursors.update(&broker.offsets, id, |cursor| cursor.follow(end.max(cursor.floor())));
-        }
-        broker.offsets.advance(group, topic, id, end);
-        broker.paces.moved(place);
+        broker.offsets.fences.change(place, |fence| fence.moved(Move::hand_over(end)));
+        GroupProgress::of(broker, group, topic).pass(id, end);
     }
     lifecycle::confirm_moves(broker, group, std::slice::from_ref(topic))
 }
@@ -110,7 +100,8 @@ pub fn cancel(broker: &Broker) -> Result<(), Response> {
         return Ok(());
     }
     let mut topics_by_group = BTreeMap::<GroupName, BTreeSet<TopicName>>::new();
-    for (group, topic, _) in broker.offsets.guards.end_hand_overs() {
+    for (group, topic, _) in broker.offsets.fences.end_moves(&|_, moved| moved.is_hand_over) {
+        broker.offsets.moves.make([Moved::InTopic(topic.clone(), group.clone())], || ());
         topics_by_group.entry(group).or_default().insert(topic);
     }
     for (group, topics) in topics_by_group {

@@ -7,15 +7,14 @@ use std::ops::Range;
 
 use crate::Broker;
 use crate::filter::message_filter::MessageFilter;
-use crate::operations::lite::standing::Standing;
 use crate::operations::policies::keeping::{kept_topics, readers_of, waits_for_operator};
 use crate::operations::progress::activity::first_unread;
+use crate::operations::progress::kinds::GroupProgress;
 use crate::operations::progress::{is_of_users, oldest_unfinished};
 use crate::operations::state_logs;
 use crate::state::appends::hidden_messages::is_withdrawn;
 use crate::state::catalog::losses::GroupQueue;
 use crate::state::lite::Reading;
-use crate::state::pop::cursor::Cursor;
 use rmq_protocol::bodies::policy::retention_of;
 use rmq_protocol::bodies::snapshots::{Loss, LossCause};
 use rmq_protocol::message::record::Record;
@@ -99,19 +98,10 @@ impl<'b> LossCounter<'b> {
             return;
         }
 
-        let cursor = self.inspect(place, Cursor::clone);
-        // Only a lite group has a standing. Of deleted messages, this call counts those that the
-        // group has not scanned; its names count the others when they skip them.
-        let standing = Standing::before_loss(broker, place, cause, offsets.end);
-        let offsets = match standing {
-            Some(standing) => standing.covered(offsets, cause),
-            None => offsets,
-        };
-        let unfinished = |part: Range<QueueOffset>| match (&cursor, standing) {
-            (_, Some(standing)) => standing.lost_in(part, cause),
-            (Some(cursor), None) => cursor.unfinished_in(part),
-            (None, None) => part.end.since(part.start),
-        };
+        let finished =
+            GroupProgress::of(broker, group, topic).before_loss(queue, cause, offsets.end);
+        let offsets = finished.covered(offsets, cause);
+        let unfinished = |part| finished.lost_in(part, cause);
 
         // Nobody has to acknowledge a loss that an operator has caused, or one in a topic that the
         // group has left.
@@ -159,11 +149,6 @@ impl<'b> LossCounter<'b> {
         if handled_to.is_none_or(|handled_to| handled_to <= offset) {
             self.count_damaged(place, offset);
         }
-    }
-
-    fn inspect<T>(self, place: GroupQueue<'_>, read: fn(&Cursor) -> T) -> Option<T> {
-        let (group, topic, queue) = place;
-        self.0.pops.get(topic, group)?.inspect(&self.0.offsets, queue, read)
     }
 
     fn is_master(self) -> bool {
@@ -320,14 +305,12 @@ impl<'b> LossCounter<'b> {
     /// previous master.
     pub fn check_against_log(self) {
         let Broker { offsets, store, .. } = self.0;
-        self.for_each_queue(|place @ (_, topic, queue)| {
+        self.for_each_queue(|place @ (group, topic, queue)| {
             let min = store.min_offset(topic, queue);
             // A crash can also undo a move.
             let causes = [LossCause::Expired, LossCause::Skipped, LossCause::Purged];
             // An open message holds the committed offset back while the cursor passes lost ones.
-            let from = self
-                .inspect(place, Cursor::unfinished_from)
-                .unwrap_or_else(|| oldest_unfinished(offsets, store, place));
+            let from = GroupProgress::of(self.0, group, topic).unfinished_from(queue);
             offsets.losses.take_back(place, &causes, from.max(min));
 
             if self
@@ -388,7 +371,6 @@ impl<'b> LossCounter<'b> {
             self.count(place, LossCause::Skipped, min..to);
         }
         paces.moved(place);
-        self.0.lite.record_move(topic, group);
     }
 
     /// Counts the unread messages of `topics` as deleted. Call it before their offsets are deleted.

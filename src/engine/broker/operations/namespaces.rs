@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use crate::Broker;
 use crate::operations::lifecycle::move_group;
 use crate::operations::progress::lag::Lag;
-use crate::state::catalog::move_guards::Stage;
+use crate::state::catalog::fences::fence::Stage;
 use crate::state::catalog::offsets::key_of;
 use rmq_protocol::frame::Response;
 use rmq_protocol::names::{QueueId, RETRY_TOPIC_PREFIX, retry_topic};
@@ -62,8 +62,7 @@ pub fn enter(
         for queue in (0..queues).map(QueueId) {
             let place = (&*full_group, &*full_topic, queue);
             let first = broker.store.min_offset(&full_topic, queue);
-            broker.offsets.guards.guard_reset(place, first, Stage::NotNotified);
-            move_group(broker, place, first);
+            move_group(broker, place, first, Some(Stage::NotNotified));
         }
     }
     Ok(())

@@ -122,10 +122,14 @@ pub(super) async fn ask_for_readers(broker: Arc<Broker>) {
     }
 }
 
-/// Lets a master apply the retention of topics, and every broker follow the purges in its log.
+/// Lets a master apply the retention of topics, and every broker follow the purges and moves in its log.
 pub(super) async fn purge_regularly(broker: Arc<Broker>) {
     for second in 1..=u64::MAX {
         tokio::time::sleep(SECOND).await;
+        if broker.config().is_slave() && state_logs::moves::has_new(&broker) {
+            let broker = broker.clone();
+            drop(spawn_blocking(move || state_logs::moves::follow(&broker)).await);
+        }
         let expires = second.is_multiple_of(PROGRESS_PERIOD_S) && *broker.pops.is_ready.borrow();
         if expires || broker.store.has_new_purges() {
             let broker = broker.clone();

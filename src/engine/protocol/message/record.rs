@@ -193,6 +193,7 @@ impl<'a> Record<'a> {
             sys_flag |= sys_flag::STORE_HOST_V6;
         }
 
+        let start = out.len();
         out.reserve(self.encoded_len());
         out.extend_from_slice(&total.to_be_bytes());
         let magic = if self.is_v2() { MESSAGE_MAGIC_V2 } else { MESSAGE_MAGIC };
@@ -218,6 +219,7 @@ impl<'a> Record<'a> {
         out.extend_from_slice(self.topic.as_bytes());
         out.extend_from_slice(&properties_len.to_be_bytes());
         out.extend_from_slice(self.properties.as_bytes());
+        debug_assert_eq!(out.len() - start, self.encoded_len(), "invariant 2: one layout");
         Ok(())
     }
 

@@ -213,6 +213,10 @@ impl Flusher {
             return Unflushed::default();
         }
         for waiting in flushed {
+            debug_assert!(
+                waiting.results.iter().all(|result| result.physical_offset < self.log.flushed()),
+                "invariant 3: an answer follows the flush of its record"
+            );
             // With several senders, the next flush must not wait for the sockets.
             if is_lone { waiting.stored() } else { waiting.done(AppendStatus::Stored) }
         }

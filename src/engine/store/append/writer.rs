@@ -162,6 +162,7 @@ impl LogWriter {
 
         let written = self
             .reserve(segment, end)
+            .inspect(|()| debug_assert!(end <= self.reserved_to, "invariant 7: space is reserved"))
             .and_then(|()| segment.file.write_at(parts, segment.position(from)))
             .and_then(|()| self.write_zeros_ahead(segment, end));
         *self.log.failed_append.lock() = written.is_err().then(Instant::now);

@@ -323,6 +323,11 @@ impl Dispatcher {
         let is_extended = self.queues.files.ext.is_on();
         let pending = self.pending(item.queue, item.queue_offset);
         pending.is_announced = replaying.is_announced;
+        debug_assert_eq!(
+            pending.first.plus((pending.units.len() / UNIT_LEN) as i64),
+            item.queue_offset,
+            "invariant 1: a unit has the place that its record names"
+        );
         if is_extended {
             let tags_code = item.tags_code;
             let store_timestamp = item.stored;

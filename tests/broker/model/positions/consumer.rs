@@ -82,6 +82,10 @@ impl Consumer {
         self.link.is_some()
     }
 
+    pub fn has_positions(&self) -> bool {
+        !self.positions.is_empty()
+    }
+
     pub fn reads_from(&self, running: &TestBroker) -> bool {
         self.link.as_ref().is_some_and(|link| link.broker.as_ptr() == Arc::as_ptr(&running.broker))
     }

@@ -1,11 +1,13 @@
-//! Histories in which consumers keep their own positions, commit late, read from followers, and stop and
-//! return, while an operator deletes and creates their topic and groups.
+//! Histories in which consumers keep their own positions, commit late, read from followers or a slave, and
+//! stop and return, while an operator deletes and creates their topic and groups, resets them, and restores
+//! the store.
 //!
 //! The rule: a group gets each message that was acknowledged after the group's creation, and a consumer that
 //! pulls gets those of a queue in order. Only the operator and cleaning excuse a message. `history/` checks
 //! that these are in the ledger.
 
 pub mod consumer;
+mod copies;
 pub mod steps;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,6 +21,7 @@ use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
 
 use self::consumer::{Consumer, KINDS, Kind};
+use self::copies::Snapshot;
 use self::steps::Step;
 use super::Finding;
 use super::machine::{Clock, Machine};
@@ -32,7 +35,7 @@ const TOPIC: &str = "T";
 /// A consumer that needs more rounds to reach the ends of the queues is stuck.
 const MAX_ROUNDS: usize = 200;
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Message {
     queue: i32,
     offset: QueueOffset,
@@ -48,6 +51,10 @@ struct History {
     clock: Arc<Clock>,
     master: Machine,
     members: Option<Members>,
+    slave: Option<Machine>,
+    /// The port for the next slave is first.
+    ports: [u16; 2],
+    snapshot: Option<Snapshot>,
     queues: i32,
     consumers: BTreeMap<Kind, Consumer>,
     /// By their numbers.
@@ -65,8 +72,17 @@ pub async fn play(steps: &[Step], ports: Ports) -> Result<(), Finding> {
         (Machine::start(&clock, ports[0], role).await, None)
     };
     let consumers = KINDS.map(|kind| (kind, Consumer::new(kind))).into();
-    let mut history =
-        History { clock, master, members, queues: 2, consumers, messages: Vec::new() };
+    let mut history = History {
+        clock,
+        master,
+        members,
+        slave: None,
+        ports: [ports[1], ports[0]],
+        snapshot: None,
+        queues: 2,
+        consumers,
+        messages: Vec::new(),
+    };
     let result = history.play(steps).await;
     history.end().await;
     result
@@ -98,7 +114,11 @@ impl History {
     }
 
     fn machines(&self) -> impl Iterator<Item = &Machine> {
-        self.members.iter().flat_map(Members::followers).chain([&self.master])
+        self.copies().chain([&self.master])
+    }
+
+    fn copies(&self) -> impl Iterator<Item = &Machine> {
+        self.members.iter().flat_map(Members::followers).chain(&self.slave)
     }
 
     fn consumer(&mut self, kind: Kind) -> &mut Consumer {
@@ -108,6 +128,7 @@ impl History {
     async fn act(&mut self, step: Step) -> Result<(), Finding> {
         match step {
             Step::FoundGroup => {}
+            Step::AddSlave => self.add_slave().await,
             Step::Send { queue, count } => {
                 for _ in 0..count {
                     self.send(i32::from(queue) % self.queues).await?;
@@ -141,11 +162,12 @@ impl History {
                 }
                 self.reconnect().await;
             }
-            Step::Transfer(to) => {
-                if let Some(members) = &mut self.members {
-                    members.transfer(&mut self.master, to).await;
-                }
-            }
+            Step::Transfer(to) => match &mut self.members {
+                Some(members) => _ = members.transfer(&mut self.master, to).await,
+                None => self.promote().await?,
+            },
+            Step::BackUp => self.back_up(),
+            Step::Restore(count) => self.restore(count).await?,
         }
         Ok(())
     }
@@ -193,6 +215,7 @@ impl History {
         if let Some(members) = &self.members {
             members.clean_follower(&self.master, 0).await;
         } else {
+            self.await_slave().await;
             self.master.set_full(true).await;
             self.master.set_full(false).await;
         }
@@ -237,10 +260,11 @@ impl History {
     }
 
     async fn stray(&mut self, kind: Kind, which: u8) {
-        let Some(followers) = self.members.as_ref().map(Members::followers) else { return };
+        let copies = self.members.iter().flat_map(Members::followers).chain(&self.slave);
+        let Some(copy) = copies.cycle().nth(which.into()) else { return };
         let consumer = self.consumers.get_mut(&kind).unwrap();
         if consumer.is_running() {
-            consumer.connect(&followers[usize::from(which) % followers.len()].running).await;
+            consumer.connect(&copy.running).await;
         }
     }
 

@@ -13,6 +13,8 @@ const STEPS: usize = 120;
 pub enum Step {
     /// The first step of a history in a failover group.
     FoundGroup,
+    /// The first step of a history with a slave.
+    AddSlave,
     Send {
         queue: u8,
         count: u8,
@@ -24,7 +26,7 @@ pub enum Step {
     Quit(Kind),
     /// The consumer leaves the broker from which it reads for the master.
     FindMaster(Kind),
-    /// The consumer reads from a follower.
+    /// The consumer reads from a follower or the slave.
     Stray(Kind, u8),
     RecreateTopic,
     AddQueue,
@@ -37,7 +39,12 @@ pub enum Step {
     /// Deletes all log files but the last.
     Expire,
     Restart(Stop),
+    /// A follower leads, or the slave is promoted.
     Transfer(u8),
+    /// Copies the store of a single broker.
+    BackUp,
+    /// Returns to that copy, and reuses the lost offsets for this many messages in each queue.
+    Restore(u8),
 }
 
 pub fn for_single(seed: u64) -> Vec<Step> {
@@ -49,9 +56,13 @@ pub fn for_group(seed: u64) -> Vec<Step> {
     [vec![Step::FoundGroup], for_single(!seed)].concat()
 }
 
+pub fn with_slave(seed: u64) -> Vec<Step> {
+    [vec![Step::AddSlave], for_single(seed.rotate_left(32))].concat()
+}
+
 fn step(random: &mut StdRng) -> Step {
     let kind = one_of(random, &KINDS);
-    match random.random_range(0..100) {
+    match random.random_range(0..105) {
         0..24 => Step::Send { queue: random.random(), count: random.random_range(1..7) },
         24..54 => Step::Read(kind),
         54..64 => Step::Commit(kind),
@@ -65,6 +76,8 @@ fn step(random: &mut StdRng) -> Step {
         90 => Step::Purge,
         91..94 => Step::Expire,
         94..98 => Step::Restart(one_of(random, &[Stop::Clean, Stop::Kill, Stop::PowerCut])),
-        _ => Step::Transfer(random.random()),
+        98..101 => Step::Transfer(random.random()),
+        101..103 => Step::BackUp,
+        _ => Step::Restore(random.random_range(0..12)),
     }
 }

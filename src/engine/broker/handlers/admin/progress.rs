@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::stats::{MAX_ROWS, consume_stats, is_from_rmq, light_stats, queues_of, too_many_rows};
 use crate::Broker;
-use crate::handlers::offsets::commit;
+use crate::handlers::offsets::check_room;
 use crate::handlers::peers::{queue_ends, report};
 use crate::handlers::pull::query::await_dispatch;
 use crate::operations::lifecycle;
@@ -154,13 +154,9 @@ pub fn clone_offsets(
             continue;
         }
         for (queue, offset) in broker.offsets.of_group(&header.src_group, topic) {
-            // Ends the guard of an earlier move to another offset, and records the messages that
-            // this move skips.
-            broker.offsets.guards.end_for_move((&header.dest_group, topic, queue), offset);
-            broker.loss_counter().before_move((&header.dest_group, topic, queue), offset);
-            commit(broker, &header.dest_group, topic, queue, offset)?;
-            // Consumers that acknowledge each message have their own progress, which must move too.
-            broker.pops.move_group(&broker.offsets, (&header.dest_group, topic, queue), offset);
+            let place = (&*header.dest_group, &**topic, queue);
+            check_room(broker, place)?;
+            lifecycle::move_group(broker, place, offset, None);
         }
     }
 

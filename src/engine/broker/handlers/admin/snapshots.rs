@@ -6,13 +6,13 @@ use std::time::Instant;
 
 use crate::Broker;
 use crate::handlers::pull::query::await_dispatch;
-use crate::operations::lite::standing::has_finished;
 use crate::operations::lite::stuck::held_lite_topics;
 use crate::operations::policies::keeping::waits_for_operator;
 use crate::operations::policies::limits::report;
+use crate::operations::progress::kinds::{GroupProgress, Kind};
 use crate::operations::progress::lag::{Lag, LightLag};
 use crate::operations::progress::observer::{Circumstances, Evidence, Observation, Observer};
-use crate::operations::progress::{consumed_topics, first_selected, oldest_unfinished};
+use crate::operations::progress::{consumed_topics, first_selected};
 use crate::state::catalog::reading_modes::ReadingMode;
 use crate::stats::Stats;
 use crate::stats::paces::{Front, Stage};
@@ -335,10 +335,12 @@ pub fn message(
 ) -> Result<Response, Response> {
     let MessageOfGroupHeader { group, topic, queue_id, offset } = request.header()?;
     let offsets = &broker.offsets;
-    let cursors = broker.pops.get(&topic, &group);
+    let progress = GroupProgress::of(broker, &group, &topic);
     let place = (&*group, &*topic, queue_id);
-    let retries =
-        cursors.as_ref().map(|cursors| cursors.repeats.of(queue_id, offset)).unwrap_or_default();
+    let retries = match &progress.kind {
+        Kind::Cursors(cursors) => cursors.repeats.of(queue_id, offset),
+        Kind::Offsets | Kind::Lite => Vec::new(),
+    };
 
     let (finished, loss) = match offsets.losses.at(place, offset) {
         // Every message in the range of this loss was lost.
@@ -349,18 +351,7 @@ pub fn message(
         Some(_) => (None, None),
         // The group began to read after this message.
         None if offsets.starts.get(place) > Some(offset) => (None, None),
-        None => {
-            let only = offset..QueueOffset(offset.0.saturating_add(1));
-            let of_cursor = cursors.and_then(|cursors| {
-                cursors.inspect(offsets, queue_id, |cursor| cursor.unfinished_in(only) == 0)
-            });
-            // The cursor of a group that acknowledges each message decides, then the state of a
-            // lite group, and otherwise the committed offset.
-            let is_finished = of_cursor
-                .or_else(|| has_finished(broker, place, offset))
-                .unwrap_or_else(|| offset < oldest_unfinished(offsets, &broker.store, place));
-            (Some(is_finished), None)
-        }
+        None => (Some(progress.has_finished(queue_id, offset)), None),
     };
 
     // The tag expression is reported only if all members consume in the same way.

@@ -9,6 +9,7 @@ use crate::Broker;
 use crate::config::keys::BrokerConfig;
 use crate::handlers::pull::query::await_dispatch;
 use crate::operations::light::read::OpenQueue;
+use crate::operations::progress::kinds::{GroupProgress, Kind};
 use crate::operations::progress::lag::{Lag, LightLag};
 use crate::operations::progress::retry_topic_without_offset;
 use crate::state::catalog::light_offsets::Reader;
@@ -204,15 +205,15 @@ pub fn consume_stats(
             return Err(too_many_rows());
         }
 
-        let cursors = broker.pops.get(topic, group);
+        let of_group = GroupProgress::of(broker, group, topic);
         for queue in queues_of(&broker.config(), topic, settings.read_queue_nums) {
             let lag = Lag::of(broker, (group, topic, queue.queue_id));
             let last_timestamp = last_store_time(&broker.store, &queue, lag.offsets.start);
             let mut progress = progress_with(&lag, last_timestamp);
             // A group that acknowledges each message shows its unacknowledged messages as the
             // distance between the two offsets.
-            if let Some(cursors) = &cursors {
-                let in_flight = cursors.in_flight_in(queue.queue_id);
+            if let Kind::Cursors(_) = of_group.kind {
+                let in_flight = of_group.received(queue.queue_id).map_or(0, |own| own.in_flight);
                 progress.pull_offset = Some(lag.offsets.start.plus(in_flight as i64));
             }
             stats.offset_table.insert(queue, progress);

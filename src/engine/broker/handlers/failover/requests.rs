@@ -58,7 +58,7 @@ pub fn change_members(broker: &Arc<Broker>, connection: &Arc<Connection>, reques
         // After a recovery, this member can lead without all messages, so the positions of
         // consumers can be ahead of its log.
         if is_recovery {
-            broker.offsets.positions.record_recovery();
+            broker.offsets.fences.record_recovery();
         }
 
         Ok(async move {

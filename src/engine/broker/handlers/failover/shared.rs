@@ -52,13 +52,9 @@ pub fn apply_entry(
     changes: &Changes,
     entry: &mut Entry,
 ) -> Result<(), NotApplied> {
-    let deleted = entry.settings().map_or(Ok(()), |settings| apply_deletions(broker, settings));
+    let deleted = entry.settings().map_or(Ok(()), |settings| apply_removals(broker, settings));
 
     let added = &mut entry.added;
-    lifecycle::forget_topics(
-        broker,
-        &Vec::from_iter(added.deleted_topics.iter().map(String::as_str)),
-    );
     broker.order_locks.adopt(mem::take(&mut added.locks), added.is_whole, Instant::now());
 
     let mut known = changes.consumers.lock();
@@ -74,10 +70,7 @@ pub fn apply_entry(
     deleted
 }
 
-fn apply_deletions(broker: &Broker, settings: &SettingsContent) -> Result<(), NotApplied> {
-    for group in &settings.without_offsets {
-        lifecycle::forget_group(broker, group);
-    }
+fn apply_removals(broker: &Broker, settings: &SettingsContent) -> Result<(), NotApplied> {
     let removals =
         Vec::from_iter(settings.deleted.iter().map(|(topic, end)| (topic.as_str(), *end)));
     Ok(lifecycle::removals::follow_leader(broker, &removals)?)

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use super::of_group;
 use crate::Broker;
 use crate::operations::progress::consumed_topics;
+use crate::operations::progress::kinds::GroupProgress;
 use crate::operations::progress::lag::{Lag, LightLag};
 use crate::state::online::consumers::Consumers;
 use crate::state::online::members::Member;
@@ -38,7 +39,7 @@ impl GroupLag {
     /// Sums the lag of `group` over the first `queues` queues of `topic`.
     fn of(broker: &Broker, topic: &str, group: &str, queues: i32) -> Self {
         let store = &broker.store;
-        let cursors = broker.pops.get(topic, group);
+        let progress = GroupProgress::of(broker, group, topic);
         let is_online = broker.consumers.is_online(group);
         let mut total = Self::default();
         let mut oldest_unconsumed = None;
@@ -48,18 +49,18 @@ impl GroupLag {
             let lag = Lag::of(broker, (group, topic, queue));
             let end = lag.offsets.end;
             let committed = lag.offsets.start.min(end);
-            let open = cursors.as_ref().and_then(|cursors| cursors.position_in(queue));
+            let open = progress.received(queue);
             let pull = broker.stats.by_topic.last_pull(group, topic, queue);
             let pulled = if is_online { pull.map(|pull| pull.next) } else { None };
             // The first offset that was not delivered yet: from the cursor of a group that
             // acknowledges each message, or from the last pull of a member.
             let next =
-                open.map(|(next, _)| next).max(pulled).unwrap_or(committed).clamp(committed, end);
+                open.map(|open| open.next).max(pulled).unwrap_or(committed).clamp(committed, end);
 
             total.lag += lag.messages;
             total.ready += end.0.saturating_sub(next.0);
             total.in_flight +=
-                open.map_or(next.0.saturating_sub(committed.0), |(_, count)| count as i64);
+                open.map_or(next.0.saturating_sub(committed.0), |open| open.in_flight as i64);
 
             if is_online && lag.messages > 0 {
                 for (oldest, offset) in

@@ -7,6 +7,7 @@ use crate::Broker;
 use crate::handlers::admin::check_master;
 use crate::operations::lifecycle;
 use crate::operations::lite::stuck;
+use crate::operations::progress::kinds::GroupProgress;
 use crate::operations::progress::{first_selected, waiting_offsets};
 use crate::operations::retry::move_to_dead_letters;
 use crate::operations::send::checks::group_not_exist;
@@ -76,14 +77,7 @@ pub fn unblock(
     // Stores the dead letter before the offset moves past the message.
     move_to_dead_letters(broker, &settings, &record).map_err(|error| failed(error.to_string()))?;
     broker.loss_counter().count(place, LossCause::Unblocked, next..offset.plus(1));
-    offsets.advance(&group, &topic, queue_id, offset.plus(1));
-    if let Some(progress) = broker.pops.get(&topic, &group) {
-        // The cursor follows the offset, and keeps what is acknowledged after it.
-        progress.update(offsets, queue_id, |_| ());
-        progress.wake();
-    }
-    // The move must not count as progress of the consumers.
-    broker.paces.moved(place);
+    GroupProgress::of(broker, &group, &topic).pass(queue_id, offset.plus(1));
 
     lifecycle::confirm_moves(broker, &group, std::slice::from_ref(&topic))?;
     let queue =

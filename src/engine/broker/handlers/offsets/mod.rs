@@ -9,9 +9,12 @@ use std::sync::Arc;
 use crate::Broker;
 use crate::operations::blocking::run_blocking;
 use crate::operations::lifecycle;
-use crate::operations::positions::{self, CommitVerdict};
+use crate::operations::positions;
+use crate::operations::progress::kinds::GroupProgress;
 use crate::operations::progress::{begins_at_first, start_of};
+use crate::state::catalog::fences::fence::CommitVerdict;
 use crate::state::catalog::light_offsets::Reader;
+use crate::state::catalog::losses::GroupQueue;
 use crate::state::online::consumers::Consumers;
 use rmq_protocol::bodies::snapshots::LossCause;
 use rmq_protocol::bodies::topic_config::TopicConfig;
@@ -21,20 +24,15 @@ use rmq_protocol::headers::offsets::{
 };
 use rmq_protocol::headers::rmq_only::{IS_PROGRESS, SAVE_ALL, SAVE_LATER};
 use rmq_protocol::light::is_light_queue;
-use rmq_protocol::names::{QueueId, QueueOffset};
+use rmq_protocol::names::QueueOffset;
 use rmq_protocol::request::ext::FieldList;
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_remoting::connection::Connection;
 
-/// Commits an offset that a client or an operator has sent. Refuses it if the table is full, has no
-/// offset for this group and queue yet, and the broker does not know the group or the queue.
-pub fn commit(
-    broker: &Broker,
-    group: &str,
-    topic: &str,
-    queue: QueueId,
-    offset: QueueOffset,
-) -> Result<(), Response> {
+/// Refuses a commit if the table is full, has no offset for this group and queue yet, and the broker does not
+/// know the group or the queue.
+pub fn check_room(broker: &Broker, place: GroupQueue<'_>) -> Result<(), Response> {
+    let (group, topic, queue) = place;
     let offsets = &broker.offsets;
     let is_known = || {
         let has_queue = |topic: Arc<TopicConfig>| {
@@ -50,16 +48,21 @@ pub fn commit(
         );
         return Err(Response::refuse(ResponseCode::SystemError, remark));
     }
+    Ok(())
+}
 
+/// Commits the progress of a consumer.
+fn commit(broker: &Broker, place: GroupQueue<'_>, offset: QueueOffset) {
+    let (group, topic, queue) = place;
+    let offsets = &broker.offsets;
     // A slave remembers the consumed range, and reports it to its master later. The range of a new
     // group begins at 0 if the broker lets new groups start there.
     if broker.config().is_slave() && broker.group.get().is_none() {
         let is_first = offsets.get(group, topic, queue).is_none() && broker.is_young(topic, queue);
-        offsets.commit_on_slave((group, topic, queue), is_first.then_some(QueueOffset(0)), offset);
+        offsets.commit_on_slave(place, is_first.then_some(QueueOffset(0)), offset);
     } else {
         offsets.commit(group, topic, queue, offset);
     }
-    Ok(())
 }
 
 /// QUERY_CONSUMER_OFFSET (14), by the rules of `broker.md` 5.7.
@@ -86,10 +89,8 @@ pub fn query(
     // A negative offset counts as none, as in Apache's ConsumerManageProcessor.
     let stored = broker.offsets.get(&consumer_group, &topic, queue_id);
     if let Some(offset) = stored.filter(|offset| offset.0 >= 0) {
-        broker
-            .offsets
-            .positions
-            .record_offset_sent((&consumer_group, &topic, queue_id), connection.id());
+        let place = (&*consumer_group, &*topic, queue_id);
+        broker.offsets.fences.change(place, |fence| fence.sent_offset(connection.id()));
         return Ok(offset_reply(offset));
     }
 
@@ -145,19 +146,17 @@ pub(crate) fn serve_update(broker: &Arc<Broker>, connection: &Arc<Connection>, r
         // The clients of light queues commit without being members.
         .filter(|header| !is_light_queue(&header.topic))
         .filter(|header| !is_member(&broker.consumers, &header.consumer_group, connection));
-    if let Some(header) = &moved {
-        // Keeps the progress that a slave reports later from undoing the move.
-        broker.offsets.record_move(&header.consumer_group, &header.topic);
-        if is_operator_commit(&broker.consumers, &header.consumer_group, connection, &request) {
-            broker.audit.begin(connection, &request, broker.acl.is_some());
-        }
+    if let Some(header) = &moved
+        && is_operator_commit(&broker.consumers, &header.consumer_group, connection, &request)
+    {
+        broker.audit.begin(connection, &request, broker.acl.is_some());
     }
 
     // An equal offset counts too if it may be unsaved: the request can be the retry of a move that failed.
     let goes_back = |header: &UpdateConsumerOffsetHeader| {
         let committed = broker.offsets.get(&header.consumer_group, &header.topic, header.queue_id);
-        let has_cursors = || broker.pops.get(&header.topic, &header.consumer_group).is_some();
-        let may_be_unsaved = || !broker.offsets.file.is_saved() || has_cursors();
+        let progress = GroupProgress::of(broker, &header.consumer_group, &header.topic);
+        let may_be_unsaved = || !broker.offsets.file.is_saved() || progress.is_in_log();
         committed > Some(header.commit_offset)
             || (committed == Some(header.commit_offset) && may_be_unsaved())
     };
@@ -190,56 +189,59 @@ pub fn update(
     connection: &Arc<Connection>,
     request: &Frame,
 ) -> Result<Response, Response> {
-    let UpdateConsumerOffsetHeader { consumer_group, topic, queue_id, commit_offset } =
-        request.header()?;
-
-    if is_light_queue(&topic) {
-        light::commit(broker, Reader { queue: &topic, group: &consumer_group }, commit_offset)?;
-        return Ok(Response::success().and_fields(FieldList::default()));
-    }
-
-    let place = (&*consumer_group, &*topic, queue_id);
-    // A commit that another broker forwards comes from no member, but it is one-way. Operators wait for a response.
-    if request.is_oneway() || is_member(&broker.consumers, &consumer_group, connection) {
-        match positions::check_commit(broker, connection, place, commit_offset) {
-            CommitVerdict::Accept => {}
-            CommitVerdict::Ignore => {
-                return Ok(Response::success().and_fields(FieldList::default()));
-            }
-            CommitVerdict::AdvanceTo(offset) => {
-                broker.offsets.advance(&consumer_group, &topic, queue_id, offset);
-                return Ok(Response::success().and_fields(FieldList::default()));
-            }
-        }
+    let header: UpdateConsumerOffsetHeader = request.header()?;
+    let committed = if is_light_queue(&header.topic) {
+        let reader = Reader { queue: &header.topic, group: &header.consumer_group };
+        Ok(light::commit(broker, reader, header.commit_offset)?)
     } else {
+        let place = (&*header.consumer_group, &*header.topic, header.queue_id);
+        check_room(broker, place)
+            .map(|()| apply_commit(broker, connection, request, place, header.commit_offset))
+    };
+    let reply = Response::from(committed.map(|()| Response::success()));
+    Ok(reply.and_fields(FieldList::default()))
+}
+
+fn apply_commit(
+    broker: &Broker,
+    connection: &Connection,
+    request: &Frame,
+    place: GroupQueue<'_>,
+    offset: QueueOffset,
+) {
+    let (group, topic, queue) = place;
+    let offsets = &broker.offsets;
+    let is_from_member = is_member(&broker.consumers, group, connection);
+    // A commit that another broker forwards comes from no member, but it is one-way. Tools wait for a response.
+    let is_from_tool = !is_from_member && !request.is_oneway();
+    if is_from_tool {
         // This move replaces an earlier one, whose guard would redirect the members.
-        broker.offsets.guards.end_for_move(place, commit_offset);
+        offsets.fences.change(place, |fence| fence.end_move(|earlier| earlier.target != offset));
+    } else {
+        match positions::check_commit(broker, connection, place, offset) {
+            CommitVerdict::Accept => {}
+            CommitVerdict::Ignore => return,
+            CommitVerdict::AdvanceTo(end) => return offsets.advance(group, topic, queue, end),
+        }
     }
 
-    if is_operator_commit(&broker.consumers, &consumer_group, connection, request) {
+    if is_operator_commit(&broker.consumers, group, connection, request) {
         // Records the messages that the move skips as lost.
-        broker.loss_counter().before_move(place, commit_offset);
-    } else if broker.offsets.get(&consumer_group, &topic, queue_id) > Some(commit_offset)
-        && broker
-            .offsets
-            .losses
-            .at(place, commit_offset)
-            .is_some_and(|loss| loss.cause == LossCause::Unblocked)
+        broker.loss_counter().before_move(place, offset);
+    } else if offsets.get(group, topic, queue) > Some(offset)
+        && offsets.losses.at(place, offset).is_some_and(|loss| loss.cause == LossCause::Unblocked)
     {
         // The member is still stuck on a message that has been dead-lettered.
-        return Ok(Response::success().and_fields(FieldList::default()));
+        return;
     }
-
-    let committed = commit(broker, &consumer_group, &topic, queue_id, commit_offset);
 
     // Members commit what they have consumed. Any other commit moves the group, which then receives the
     // acknowledged messages after that offset again.
-    if committed.is_ok()
-        && let Some(progress) = broker.pops.get(&topic, &consumer_group)
-        && !is_member(&broker.consumers, &consumer_group, connection)
-    {
-        progress.move_to(&broker.offsets, queue_id, commit_offset.max(QueueOffset(0)));
+    if is_from_member || (broker.config().is_slave() && broker.group.get().is_none()) {
+        commit(broker, place, offset);
+    } else if is_from_tool {
+        GroupProgress::of(broker, group, topic).move_to(queue, offset);
+    } else {
+        GroupProgress::of(broker, group, topic).follow_commit(queue, offset);
     }
-    let reply = Response::from(committed.map(|()| Response::success()));
-    Ok(reply.and_fields(FieldList::default()))
 }

@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 use crate::Broker;
 
 use crate::operations::lifecycle;
-use crate::state::catalog::move_guards::Stage;
+use crate::state::catalog::fences::fence::Stage;
 use crate::state::online::consumers::Consumers;
 use rmq_protocol::bodies::Body;
 use rmq_protocol::bodies::groups::heartbeat::ConsumeType;
@@ -112,10 +112,7 @@ fn move_group(
 
     for (queue, offset) in &body.offset_table.0 {
         let place = (&**group, &**topic, queue.queue_id);
-        if has_committing_members {
-            broker.offsets.guards.guard_reset(place, *offset, stage);
-        }
-        lifecycle::move_group(broker, place, *offset);
+        lifecycle::move_group(broker, place, *offset, has_committing_members.then_some(stage));
     }
     lifecycle::confirm_moves(broker, group, std::slice::from_ref(topic))
 }

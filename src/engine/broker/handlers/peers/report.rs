@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 use crate::Broker;
 use crate::acl::Offer;
 use crate::operations::caller::Caller;
-use crate::operations::positions::{self, CommitVerdict};
-use crate::operations::state_logs;
+use crate::operations::{positions, state_logs};
+use crate::state::catalog::fences::fence::CommitVerdict;
 use crate::state::catalog::slave_progress::{Consumed, FirstPull};
 use crate::state::tables::returned::Returned;
 use rmq_protocol::bodies::Body;
@@ -60,12 +60,13 @@ impl Report {
 
         // The master has lost its tables, so each offset is reported as progress from the start of
         // its queue.
+        let next_move = broker.offsets.moves.next();
         let consumed = broker.offsets.pairs().into_iter().flat_map(|(topic, group)| {
             broker.offsets.of_group(&group, &topic).into_iter().map(move |(queue, to)| Consumed {
                 place: (group.clone(), topic.clone(), queue),
                 from: Some(QueueOffset(0)),
                 to,
-                moves_seen: None,
+                next_move,
             })
         });
         let tables = broker.tables().offer();
@@ -111,7 +112,7 @@ pub fn handle(
             record_first_pulls(broker, connection, &report.first_pulls);
         }
         return Ok(Response::with_body(if is_from_rmq {
-            broker.offsets.to_copy_for_member()
+            broker.offsets.to_copy()
         } else {
             broker.offsets.to_response_body()
         }));
@@ -119,19 +120,19 @@ pub fn handle(
 
     if !broker.config().is_slave() && Caller::of(&broker.acl, connection, request).is_broker() {
         record_first_pulls(broker, connection, &report.first_pulls);
-        for consumed in report.consumed {
-            continue_after(broker, connection, consumed);
+        let parts =
+            report.consumed.into_iter().filter_map(|part| checked(broker, connection, part));
+        state_logs::moves::continue_after(broker, parts.collect());
+        if is_from_rmq {
+            state_logs::moves::save_for_slave(broker);
         }
         report.tables.map_or(Ok(()), |tables| restore(broker, tables))?;
     }
 
     // The offsets are saved before the slave gets them, so a crash cannot take them from the master. If the
     // master later has a lower offset, the consumer group was moved back.
-    let offsets = if is_from_rmq {
-        broker.offsets.to_copy_for_slave()
-    } else {
-        broker.offsets.to_response_body()
-    };
+    let offsets =
+        if is_from_rmq { broker.offsets.to_copy() } else { broker.offsets.to_response_body() };
     broker.offsets.save_behind(&broker.store);
     Ok(Response::with_body(offsets))
 }
@@ -145,18 +146,17 @@ fn record_first_pulls(broker: &Broker, slave: &Connection, pulls: &[FirstPull]) 
     }
 }
 
-/// Commits the progress that a group has made on a slave.
-fn continue_after(broker: &Broker, slave: &Connection, mut consumed: Consumed) {
-    let (group, topic, queue) = &consumed.place;
-    // The consumer can have committed an offset of messages that both brokers lack.
-    if let CommitVerdict::AdvanceTo(offset) =
-        positions::check_against_log(broker, slave, (group, topic, *queue), consumed.to)
-    {
-        consumed.to = offset;
-    }
-    if consumed.to <= broker.store.max_offset(topic, *queue) {
-        broker.offsets.continue_after(&consumed);
-    }
+/// What counts of the progress that a group has made on a slave.
+fn checked(broker: &Broker, slave: &Connection, part: Consumed) -> Option<Consumed> {
+    let (group, topic, queue) = &part.place;
+    let to =
+        match positions::check_progress_on_slave(broker, slave, (group, topic, *queue), part.to) {
+            CommitVerdict::Accept => part.to,
+            CommitVerdict::Ignore => return None,
+            // The consumer has committed an offset of messages that both brokers lack.
+            CommitVerdict::AdvanceTo(offset) => offset,
+        };
+    (to <= broker.store.max_offset(topic, *queue)).then_some(Consumed { to, ..part })
 }
 
 fn restore(broker: &Broker, returned: Returned) -> Result<(), Response> {

@@ -32,6 +32,7 @@ use crate::Broker;
 use crate::config::live::ChangeError;
 use crate::handlers::admin::config;
 use crate::operations::lifecycle::removals;
+use crate::operations::state_logs;
 use crate::state::catalog::slave_progress::FirstPull;
 use crate::state::tables::master_copy::{CopiedProgress, Copying, MasterCopy};
 use crate::state::tables::{Kind, NotApplied};
@@ -347,6 +348,7 @@ impl Round<'_> {
                 tables.adopt_progress(ready.progress, changes)?;
             }
             tables.adopt_progress(at_once, changes)?;
+            state_logs::moves::follow(broker);
             tables.save_copied_progress();
             Ok(())
         });

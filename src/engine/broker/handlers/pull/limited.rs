@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use super::{redirect, wake};
 use crate::Broker;
 use crate::filter::message_filter::MessageFilter;
-use crate::operations::positions::Redirect;
+use crate::state::catalog::fences::fence::Redirect;
 use crate::state::limiters::LONGEST_HOLD;
 use crate::state::waiting::busy::{OVERLOAD, busy};
 use crate::state::waiting::long_poll::HeldPull;

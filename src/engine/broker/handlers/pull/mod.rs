@@ -26,8 +26,9 @@ use crate::config::keys::BrokerConfig;
 use crate::filter::message_filter::MessageFilter;
 use crate::operations::blocking::run_blocking;
 use crate::operations::policies::limits::{account_of, for_pulling};
-use crate::operations::positions::{self, Redirect};
+use crate::operations::positions;
 use crate::operations::read_checks::{NotServed, ReadMode::Pull, check, create_group, read_limits};
+use crate::state::catalog::fences::fence::Redirect;
 use crate::state::waiting::busy::{OVERLOAD, busy};
 use crate::state::waiting::long_poll::{HeldPull, refuse, refuse_all};
 use crate::stats::counter::Count;
@@ -349,7 +350,7 @@ fn record_pull(
     tags: Option<&str>,
 ) {
     let PullMessageHeader { consumer_group, topic, queue_id, queue_offset, .. } = header;
-    positions::record_read(broker, (consumer_group, topic, *queue_id), *queue_offset..pull.next);
+    positions::record_read(broker, (consumer_group, topic, *queue_id), &(*queue_offset..pull.next));
     broker.stats.by_topic.update_reads(consumer_group, topic, *queue_id, |reads| {
         reads.record_pull(pull, queue_id.0 < settings.writable_queues());
         reads.record(*queue_offset..pull.next, tags);
@@ -359,8 +360,9 @@ fn record_pull(
 /// Commits the offset that a pull carries, if it has one.
 fn commit_from_pull(broker: &Broker, header: &PullMessageHeader<'_>) {
     let PullMessageHeader { consumer_group, topic, queue_id, commit_offset, .. } = header;
+    let place = (&**consumer_group, &**topic, *queue_id);
     if header.sys_flag & sys_flag::PULL_COMMIT_OFFSET != 0
-        && broker.offsets.guards.admit_commit((consumer_group, topic, *queue_id), *commit_offset)
+        && broker.offsets.fences.change(place, |fence| fence.commit_in_pull(*commit_offset))
     {
         broker.offsets.advance(consumer_group, topic, *queue_id, *commit_offset);
     }

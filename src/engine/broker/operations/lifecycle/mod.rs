@@ -13,8 +13,11 @@ use super::pop::apache_deliveries;
 use super::{light, lite, positions};
 use crate::Broker;
 use crate::operations::policies::purge;
+use crate::operations::progress::kinds::GroupProgress;
 use crate::operations::state_logs;
+use crate::state::catalog::fences::fence::{Move, Stage};
 use crate::state::catalog::losses::GroupQueue;
+use crate::state::catalog::moves::Moved;
 use rmq_protocol::frame::Response;
 use rmq_protocol::names::{GroupName, QueueOffset, TopicName};
 use rmq_protocol::request::responses::ResponseCode;
@@ -70,16 +73,26 @@ fn limit_offsets_to_log(broker: &Broker) {
     if lowered > 0 {
         tracing::warn!(lowered, "committed offsets were beyond the ends of their queues");
     }
-    if lowered > 0 || broker.offsets.positions.has_changed() {
+    if lowered > 0 || broker.offsets.fences.has_changed() {
         broker.offsets.save_behind(&broker.store);
     }
 }
 
-/// Makes a group receive every message of a queue from `offset` on. [`confirm_moves`] saves the move.
-pub fn move_group(broker: &Broker, place: GroupQueue<'_>, offset: QueueOffset) {
-    broker.offsets.guards.end_for_move(place, offset);
+/// Makes a group receive every message of a queue from `offset` on. With a `fence`, its running members cannot
+/// undo that. [`confirm_moves`] saves the move.
+pub fn move_group(
+    broker: &Broker,
+    place @ (group, topic, queue): GroupQueue<'_>,
+    offset: QueueOffset,
+    fence: Option<Stage>,
+) {
+    broker.offsets.fences.change(place, |own| match fence {
+        Some(stage) => own.moved(Move::reset(offset, stage)),
+        // The guard of an earlier move would redirect the members.
+        None => drop(own.end_move(|earlier| earlier.target != offset)),
+    });
     broker.loss_counter().before_move(place, offset);
-    broker.pops.move_group(&broker.offsets, place, offset);
+    GroupProgress::of(broker, group, topic).move_to(queue, offset);
 }
 
 /// Saves the move of `group` in `topics`. In a failover group, waits until a majority has it.
@@ -88,15 +101,11 @@ pub fn confirm_moves(
     group: &GroupName,
     topics: &[TopicName],
 ) -> Result<(), Response> {
-    if is_lite_group(broker, group) {
+    if broker.groups.get(group).is_some_and(|settings| settings.lite_parent().is_some()) {
         // Messages that the group has consumed from Apache may be due again.
         broker.offsets.light.retain(|reader| *reader.group != **group);
     }
     confirm_progress(broker, group, topics)
-}
-
-fn is_lite_group(broker: &Broker, group: &str) -> bool {
-    broker.groups.get(group).is_some_and(|settings| settings.lite_parent().is_some())
 }
 
 /// Like [`confirm_moves`], for a change that makes no finished message due again.
@@ -116,9 +125,8 @@ pub fn confirm_progress(
     }
 
     // After a restart, the saved cursors would move the group back.
-    let has_cursors = is_lite_group(broker, group)
-        || topics.iter().any(|topic| broker.pops.get(topic, group).is_some());
-    if has_cursors && !has_cursors_saved {
+    let is_in_log = topics.iter().any(|topic| GroupProgress::of(broker, group, topic).is_in_log());
+    if is_in_log && !has_cursors_saved {
         let remark =
             "the broker cannot save the progress of the group, so a restart may undo the move";
         return Err(Response::refuse(ResponseCode::ServiceNotAvailable, remark));
@@ -148,6 +156,7 @@ pub fn pause_for_next_leader(broker: &Broker) {
 /// Saves offsets and cursors after an operator has changed them. Returns whether the log has the cursors.
 fn save_moves(broker: &Broker) -> bool {
     broker.loss_counter().publish();
+    state_logs::moves::save(broker);
     let has_cursors = state_logs::cursors::save(broker, None);
     let has_backlogs = state_logs::backlogs::save(broker);
     broker.offsets.save_behind(&broker.store);
@@ -160,25 +169,20 @@ pub fn forget_topics(broker: &Broker, topics: &[&str]) {
         return;
     }
     let names: BTreeSet<&str> = topics.iter().copied().collect();
-    let is_deleted = |topic: &str| names.contains(topic);
-
-    for topic in topics {
-        broker.offsets.record_move("", topic);
-    }
     state_logs::forget_topics(broker, &names);
-    broker.offsets.starts.retain(|topic, _| !is_deleted(topic));
-    broker.offsets.retain_readers(&|_, topic| !is_deleted(topic));
-    broker.offsets.remove_topics(&is_deleted);
+    let offsets = &broker.offsets;
+    let deleted = topics.iter().map(|topic| Moved::DeletedTopic((*topic).into()));
+    offsets.moves.make(deleted, || offsets.forget_topics(&|topic| names.contains(topic)));
     save_moves(broker);
 }
 
 /// Forgets the progress of `group` in all topics.
 pub fn forget_group(broker: &Broker, group: &str) {
-    broker.offsets.record_move(group, "");
-    broker.offsets.positions.forget_group(group, broker.consumers.is_online(group));
     state_logs::forget_group(broker, group);
-    broker.offsets.retain_readers(&|reader, _| reader != group);
-    broker.offsets.remove_group(group);
-    broker.offsets.starts.retain(|_, reader| reader != group);
+    let offsets = &broker.offsets;
+    offsets.moves.make([Moved::DeletedGroup(group.into())], || offsets.forget_group(group));
+    if !broker.consumers.is_online(group) {
+        offsets.fences.end_checks(&|(name, _, _), _| name == group);
+    }
     save_moves(broker);
 }

@@ -21,7 +21,7 @@ use rmq_util::tasks::spawn_and_wait;
 
 /// Timeout of the requests about one topic to other brokers. The operator waits for this time.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
-/// The same timeout when they are asked again, and nobody waits.
+/// Timeout of these requests when the broker repeats them in the background.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(5);
 /// Number of topics about which other brokers are asked at the same time.
 const QUERIES_AT_ONCE: usize = 64;

@@ -34,7 +34,7 @@ pub(super) fn forget_positions(broker: &Broker, topics: &[&str]) {
     let names = BTreeSet::from_iter(topics.iter().copied());
     if !names.is_empty() {
         broker.offsets.losses.queues_removed(&names);
-        broker.offsets.positions.forget_topics(&|topic| names.contains(topic));
+        broker.offsets.fences.forget_queues(&|topic| names.contains(topic));
         broker.loss_counter().publish();
     }
 }
@@ -63,7 +63,7 @@ pub fn follow_leader(
         // Running members keep their positions, and would skip the messages of a new topic.
         for (group, queues) in groups.iter().zip(committed) {
             for (queue, offset) in queues {
-                offsets.positions.keep_checking((group, topic, queue), QueueOffset(0), offset);
+                offsets.fences.open_check((group, topic, queue), QueueOffset(0), offset);
             }
         }
         offsets.save_behind(&broker.store);

@@ -30,7 +30,8 @@ impl Standing {
         Self::with_doomed(broker, place, None)
     }
 
-    /// Like [`Standing::of`], for a caller that enters the messages before `end` into the ledger.
+    /// Like [`Standing::of`], for a caller that enters the messages before `end` into the ledger. Of deleted
+    /// messages, it counts those that the group has not scanned; the names count the others when they skip them.
     pub fn before_loss(
         broker: &Broker,
         place: GroupQueue<'_>,

@@ -1,5 +1,6 @@
 //! Finds out whether a consumer group has begun to read the queues of a topic that are still closed to producers.
 
+use super::kinds::GroupProgress;
 use crate::Broker;
 use rmq_protocol::bodies::growing::FirstReads;
 use rmq_protocol::names::QueueId;
@@ -16,15 +17,8 @@ pub fn first_reads(broker: &Broker, group: &str, topic: &str) -> FirstReads {
         members.retain(|member| pullers.contains(&member.connection.id()));
     }
     FirstReads {
-        covers_all_queues: are_all_pulled || shares_all_queues(broker, group, topic),
+        covers_all_queues: are_all_pulled
+            || GroupProgress::of(broker, group, topic).shares_all_queues(),
         members_in_all_queues: members.into_iter().map(|member| member.client_id).collect(),
     }
-}
-
-/// Whether the group has asked for messages in a way that covers all queues: by POP, or for lite topics.
-fn shares_all_queues(broker: &Broker, group: &str, topic: &str) -> bool {
-    if broker.groups.get(group).is_some_and(|settings| settings.is_bound_to(topic)) {
-        return broker.consumers.is_online(group);
-    }
-    broker.pops.get(topic, group).is_some()
 }

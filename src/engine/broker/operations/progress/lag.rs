@@ -5,11 +5,11 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use super::kinds::GroupProgress;
 use super::waiting_offsets;
 use crate::Broker;
 use crate::operations::light::read::{OpenQueue, await_index, settings};
 use crate::operations::lite::find::store_time;
-use crate::operations::lite::standing::Standing;
 use crate::state::catalog::light_offsets::Reader;
 use crate::state::catalog::losses::GroupQueue;
 use rmq_protocol::light::{is_light_queue, lite_parent};
@@ -36,21 +36,9 @@ impl Lag {
     /// The lag in a part of the [`waiting_offsets`]. For a lite group, it is an upper bound unless
     /// the part has all of them. Locks the cursors or the backlog of the group.
     pub fn within(broker: &Broker, place: GroupQueue<'_>, offsets: Range<QueueOffset>) -> Self {
-        if offsets.is_empty() {
-            return Self::all(offsets);
-        }
-        if let Some(lite) = Standing::of(broker, place) {
-            return Self { messages: lite.unfinished_in(offsets.clone()), offsets };
-        }
-
         let (group, topic, queue) = place;
-        let of_cursor = broker.pops.get(topic, group).and_then(|cursors| {
-            cursors.inspect(&broker.offsets, queue, |cursor| cursor.unfinished_in(offsets.clone()))
-        });
-        match of_cursor {
-            Some(messages) => Self { offsets, messages },
-            None => Self::all(offsets),
-        }
+        let progress = GroupProgress::of(broker, group, topic);
+        Self { messages: progress.unfinished_in(queue, offsets.clone()), offsets }
     }
 
     /// The lag of a group that pulls, and has finished none of the messages at `offsets`.

@@ -3,6 +3,7 @@
 pub mod activity;
 pub mod beginning;
 pub mod first_reads;
+pub mod kinds;
 pub mod lag;
 pub mod observer;
 
@@ -21,9 +22,10 @@ use crate::state::online::consumers::Interest;
 use rmq_protocol::bodies::groups::heartbeat::ConsumeFromWhere;
 use rmq_protocol::bodies::policy::kept_by_name;
 use rmq_protocol::message::record::Record;
-use rmq_protocol::name_rules::{BUILT_IN_GROUPS, is_system_group};
 use rmq_protocol::names::{GroupName, QueueId, QueueOffset, TopicName, retry_topic};
 use rmq_store::Store;
+
+pub use crate::state::catalog::groups::is_built_in;
 
 /// The offset from which on a group has not finished a queue. It can be below the first one of the queue.
 pub fn oldest_unfinished(offsets: &Offsets, store: &Store, place: GroupQueue<'_>) -> QueueOffset {
@@ -49,11 +51,6 @@ pub fn waiting_offsets(
 /// deleted group can leave offsets behind.
 pub fn is_of_users(groups: &Groups, group: &str) -> bool {
     !is_built_in(group) && groups.get(group).is_some()
-}
-
-/// Whether `group` belongs to the broker or its tools.
-pub fn is_built_in(group: &str) -> bool {
-    is_system_group(group) || BUILT_IN_GROUPS.contains(&group)
 }
 
 /// Whether an operator has named `topic` in the mark of `group`.

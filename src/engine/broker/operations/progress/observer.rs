@@ -4,13 +4,12 @@
 //! member is asked, because a request can stall an application.
 
 use std::ops::Range;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use super::kinds::{GroupProgress, Kind};
+use super::lag::Lag;
 use super::waiting_offsets;
 use crate::Broker;
-use crate::operations::lite::standing::Standing;
-use crate::state::pop::Progress;
 use crate::state::pop::cursor::Cursor;
 use crate::stats::paces::{Front, QueueMark, Stage};
 use rmq_protocol::bodies::groups::heartbeat::ConsumeType;
@@ -103,7 +102,7 @@ pub struct Observer<'b> {
     queues: i32,
     /// Whether members are online that may consume the topic.
     is_served: bool,
-    cursors: Option<Arc<Progress>>,
+    kind: Kind,
 }
 
 impl<'b> Observer<'b> {
@@ -125,16 +124,8 @@ impl<'b> Observer<'b> {
                 .consumers
                 .subscription(group, topic)
                 .is_some_and(|subscribed| !subscribed.broadcasting);
-        let cursors = broker.pops.get(topic, group);
-        Some(Self {
-            broker,
-            group,
-            topic,
-            now,
-            queues: settings.read_queue_nums,
-            is_served,
-            cursors,
-        })
+        let kind = GroupProgress::of(broker, group, topic).kind;
+        Some(Self { broker, group, topic, now, queues: settings.read_queue_nums, is_served, kind })
     }
 
     pub fn queue_ids(&self) -> impl Iterator<Item = QueueId> + use<> {
@@ -146,7 +137,8 @@ impl<'b> Observer<'b> {
     /// for a lite group.
     pub fn observe(&self, id: QueueId) -> Observation {
         let Broker { offsets, store, .. } = self.broker;
-        let waiting = waiting_offsets(offsets, store, (self.group, self.topic, id));
+        let place = (&**self.group, &**self.topic, id);
+        let waiting = waiting_offsets(offsets, store, place);
         let mark = QueueMark {
             first: store.min_offset(self.topic, id),
             finished: waiting.start,
@@ -163,25 +155,25 @@ impl<'b> Observer<'b> {
             in_order: false,
         };
 
-        if let Some(lite) = Standing::of(self.broker, (self.group, self.topic, id)) {
-            // A name that nobody has subscribed to holds up no other one.
-            let unfinished = lite.unfinished_in(observation.waiting.clone());
-            observation.mark.finished = observation.waiting.end.plus(-unfinished);
-            observation.mark.backlog = None;
-            return observation;
-        }
-
-        // The cursor counts unless a member has pulled beyond it.
-        let is_of_cursor = self.cursors.as_ref().and_then(|cursors| {
-            cursors.inspect(offsets, id, |cursor| {
+        let is_of_cursor = match &self.kind {
+            Kind::Offsets => None,
+            // The cursor counts unless a member has pulled beyond it.
+            Kind::Cursors(cursors) => cursors.inspect(offsets, id, |cursor| {
                 let is_overtaken =
                     puller.as_ref().is_some_and(|puller| puller.next > cursor.next());
                 if !is_overtaken {
                     self.add_cursor(cursor, &mut observation);
                 }
                 !is_overtaken
-            })
-        });
+            }),
+            Kind::Lite => {
+                // A name that nobody has subscribed to holds up no other one.
+                let lag = Lag::within(self.broker, place, observation.waiting.clone());
+                observation.mark.finished = lag.offsets.end.plus(-lag.messages);
+                observation.mark.backlog = None;
+                return observation;
+            }
+        };
         if is_of_cursor != Some(true) && self.is_served && !observation.waiting.is_empty() {
             self.add_pulls(id, puller, &mut observation);
         }

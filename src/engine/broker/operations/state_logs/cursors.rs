@@ -11,6 +11,7 @@ use std::time::Duration;
 use super::records::{MissingRecord, StateLogQueue};
 use super::{StateLog, losses};
 use crate::Broker;
+use crate::operations::progress::kinds::GroupProgress;
 use crate::state::appends::{Appender, NotPut};
 use crate::state::pop::Progress;
 use crate::state::pop::state_log::{CursorKey, Replay, Replayed, StateRecord, Update, Written};
@@ -92,11 +93,7 @@ impl StateLog for Cursors {
                     // The retry topic of another group can have the same name.
                     if broker.offsets.get(&group, &retries, QueueId(0)).is_some() {
                         let end = broker.store.max_offset(&retries, QueueId(0));
-                        broker.pops.move_group(
-                            &broker.offsets,
-                            (&group, &retries, QueueId(0)),
-                            end,
-                        );
+                        GroupProgress::of(broker, &group, &retries).move_to(QueueId(0), end);
                     }
                 }
             }

@@ -14,6 +14,7 @@ pub mod cursors;
 mod filters;
 pub mod losses;
 pub mod marks;
+pub mod moves;
 mod records;
 pub mod subscriptions;
 
@@ -32,9 +33,11 @@ use rmq_util::tasks::spawn_blocking;
 const PERIOD: Duration = Duration::from_secs(1);
 
 /// The losses are first: they count by the progress that the others forget, and a copy must get them
-/// before the progress that passes them. Filters and marks refer to the offsets that the progress sets.
-const STATE_LOGS: [&dyn StateLog; 6] = [
+/// before the progress that passes them. Cursors and backlogs are newer than the moves of their groups. Filters
+/// and marks refer to the offsets that the progress sets.
+const STATE_LOGS: [&dyn StateLog; 7] = [
     &losses::Losses,
+    &moves::Moves,
     &cursors::Cursors,
     &backlogs::Backlogs,
     &filters::Filters,

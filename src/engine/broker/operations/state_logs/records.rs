@@ -19,6 +19,7 @@ pub enum StateLogQueue {
     Marks = 3,
     Backlogs = 4,
     Subscriptions = 5,
+    Moves = 6,
 }
 
 pub struct StoredRecord<T> {

@@ -17,10 +17,6 @@ impl<T> Default for GroupQueueMap<T> {
 }
 
 impl<T> GroupQueueMap<T> {
-    pub fn is_empty(&self) -> bool {
-        self.topics.is_empty()
-    }
-
     pub fn get_mut(&mut self, place: GroupQueue<'_>) -> Option<&mut T> {
         let (group, topic, queue) = place;
         self.topics.get_mut(topic)?.get_mut(group)?.get_mut(&queue)
@@ -34,17 +30,8 @@ impl<T> GroupQueueMap<T> {
 
     pub fn insert(&mut self, place: GroupQueue<'_>, value: T) {
         let (group, topic, queue) = place;
-        self.queues_or_new(group, topic).insert(queue, value);
-    }
-
-    /// Unlike [`GroupQueueMap::get_mut`], this copies the names.
-    pub fn get_or_insert(&mut self, place: GroupQueue<'_>, value: T) -> &mut T {
-        let (group, topic, queue) = place;
-        self.queues_or_new(group, topic).entry(queue).or_insert(value)
-    }
-
-    fn queues_or_new(&mut self, group: &str, topic: &str) -> &mut BTreeMap<QueueId, T> {
-        self.topics.entry(topic.into()).or_default().entry(group.into()).or_default()
+        let groups = self.topics.entry(topic.into()).or_default();
+        groups.entry(group.into()).or_default().insert(queue, value);
     }
 
     pub fn remove(&mut self, place: GroupQueue<'_>) -> Option<T> {

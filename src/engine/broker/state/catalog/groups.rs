@@ -17,8 +17,13 @@ use rmq_protocol::bodies::groups::subscription_group::{
     SubscriptionGroupConfig, SubscriptionGroupTable,
 };
 use rmq_protocol::bodies::topic_config::MAX_QUEUES;
-use rmq_protocol::name_rules::{BUILT_IN_GROUPS, SYSTEM_GROUP_PREFIX};
+use rmq_protocol::name_rules::{BUILT_IN_GROUPS, SYSTEM_GROUP_PREFIX, is_system_group};
 use rmq_protocol::names::{GroupName, check_len};
+
+/// Whether `group` belongs to the broker or its tools.
+pub fn is_built_in(group: &str) -> bool {
+    is_system_group(group) || BUILT_IN_GROUPS.contains(&group)
+}
 
 /// The consumer groups and their settings.
 pub struct Groups {

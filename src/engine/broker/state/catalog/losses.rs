@@ -90,6 +90,12 @@ impl Losses {
                 added += messages;
             }
         }
+        debug_assert!(
+            uncounted(queues.get(&key).map_or(&[], Vec::as_slice), new)
+                .into_iter()
+                .all(|rest| count(rest) <= 0),
+            "invariant 14: the ledger has all lost messages"
+        );
         if added > 0 {
             self.mark_changed(unrecorded, key);
         }

@@ -2,20 +2,19 @@
 //!
 //! The table is persisted in `config/topics.json` (`versioned_table.rs`).
 
+pub mod fences;
 pub(crate) mod first_messages;
 mod found_files;
 mod group_queue_map;
 pub mod groups;
 mod joining;
 pub mod light_offsets;
-pub mod light_positions;
 pub mod losses;
-pub mod move_guards;
-mod move_history;
+pub mod move_record;
+pub mod moves;
 pub mod new_topics;
 pub mod offset_table;
 pub mod offsets;
-pub mod positions;
 pub mod readers;
 pub mod reading_modes;
 mod recent_changes;

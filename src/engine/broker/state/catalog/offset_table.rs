@@ -5,11 +5,9 @@ use std::mem;
 
 use serde::{Deserialize, Serialize};
 
+use super::fences::saved::{MoveList, SavedGuards, UncheckedGroup};
 use super::light_offsets::{LightPart, LightTable};
 use super::losses::LossList;
-use super::move_guards::{MoveList, SavedGuards};
-use super::move_history::MoveHistory;
-use super::positions::UncheckedGroup;
 use super::readers::SavedReader;
 use super::reading_modes::SeenMode;
 use super::slave_progress::{Consumed, MasterVersions, QueueKey};
@@ -40,12 +38,14 @@ pub(crate) struct MarkedTable {
     releases: Vec<QueueKey>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub unchecked_groups: Vec<UncheckedGroup>,
-    /// Only in the file of a master.
+    /// See `Moves::next`. Only in the file, and in the response to a slave.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) move_history: Option<MoveHistory>,
-    /// The count of that history, in the response to a slave and in the file of a slave.
+    pub next_move: Option<QueueOffset>,
+    /// This key and the next are in files of version 0.1.4. They are known, so that the next save drops them.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub master_moves: Option<u64>,
+    move_history: Option<serde_json::Value>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    master_moves: Option<u64>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub reading_modes: Vec<SeenMode>,
     /// A copy for another broker of rmq has this key even if the list is empty.

@@ -13,13 +13,12 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use parking_lot::{Mutex, RwLock};
 
+use super::fences::Fences;
+use super::fences::saved::SavedGuards;
 use super::group_queue_map::GroupQueueMap;
 use super::light_offsets::{LightOffsets, LightPart};
-use super::light_positions::LightPositions;
-use super::move_guards::{MoveGuards, SavedGuards};
-use super::move_history::MoveHistory;
+use super::moves::Moves;
 use super::offset_table::MarkedTable;
-use super::positions::Positions;
 use super::readers::{Readers, SavedReader};
 use super::reading_modes::{ReadingModes, SeenMode};
 use super::shortening::Shortening;
@@ -49,9 +48,8 @@ type Table = HashMap<TopicName, HashMap<GroupName, Queues>>;
 /// The committed offsets of all consumer groups.
 pub struct Offsets {
     pub(crate) file: TableFile,
-    pub(crate) guards: MoveGuards,
-    pub(crate) positions: Positions,
-    pub(crate) light_positions: LightPositions,
+    pub(crate) fences: Fences,
+    pub(crate) moves: Moves,
     pub(crate) shortening: Shortening,
     pub(crate) modes: ReadingModes,
     pub(crate) readers: Readers,
@@ -62,8 +60,6 @@ pub struct Offsets {
     on_slave: Mutex<SlaveProgress>,
     /// On a slave: where groups have begun to pull since its last report.
     first_pulls: Mutex<GroupQueueMap<QueueOffset>>,
-    /// Locked before `table`.
-    moves: Mutex<MoveHistory>,
     unknown_keys: UnknownKeys,
     table: RwLock<Table>,
     /// Approximate size of the saved table in bytes.
@@ -85,15 +81,14 @@ impl Offsets {
         // Clears the flag that `adopt` has set, here and below: loaded data needs no save.
         light.take_changed();
         let guards = saved.take_guards();
-        let MarkedTable {
-            offset_table, agrees_with_cursors, master_versions, master_moves, ..
-        } = saved;
+        let MarkedTable { offset_table, agrees_with_cursors, master_versions, .. } = saved;
+        // An operator who restores the file deletes its seal. Later moves must not replace the content.
+        let next_move = saved.next_move.filter(|_| file.had_seal());
 
         let offsets = Self {
             file,
-            guards: MoveGuards::default(),
-            positions: Positions::default(),
-            light_positions: LightPositions::default(),
+            fences: Fences::default(),
+            moves: Moves::default(),
             shortening: Shortening::default(),
             modes: ReadingModes::default(),
             readers: Readers::default(),
@@ -102,7 +97,6 @@ impl Offsets {
             light,
             on_slave: Mutex::default(),
             first_pulls: Mutex::default(),
-            moves: Mutex::new(MoveHistory::from_saved(saved.move_history)),
             unknown_keys,
             table: RwLock::default(),
             len: AtomicUsize::new(0),
@@ -112,10 +106,10 @@ impl Offsets {
         };
 
         let dropped = offsets.adopt(ConsumerOffsetTable { offset_table });
-        offsets.guards.adopt(guards, &|_| true);
-        offsets.guards.take_changed();
-        offsets.positions.adopt(saved.unchecked_groups, &|_| true);
-        offsets.positions.take_changed();
+        offsets.fences.adopt_guards(guards, &|_| true);
+        offsets.fences.adopt_checks(&saved.unchecked_groups, &|_| true);
+        offsets.fences.take_changed();
+        offsets.set_next_move(next_move);
         offsets.modes.extend(saved.reading_modes);
         offsets.readers.replace(saved.readers.unwrap_or_default());
         let version = saved.losses_version.unwrap_or(0);
@@ -125,12 +119,8 @@ impl Offsets {
         if is_slave {
             let parts = saved.consumed_on_slave.into_iter();
             let consumed = parts.map(|part| (part.place.clone(), part)).collect();
-            *offsets.on_slave.lock() = SlaveProgress {
-                consumed,
-                master_versions,
-                master_moves,
-                ..SlaveProgress::default()
-            };
+            *offsets.on_slave.lock() =
+                SlaveProgress { consumed, master_versions, ..SlaveProgress::default() };
         }
 
         // The next save removes dropped entries from the file, and the state of a former slave.
@@ -173,7 +163,7 @@ impl Offsets {
         let is_covered = |(group, topic, _): GroupQueue<'_>| {
             other.offset_table.contains_key(&key_of(topic, group))
         };
-        self.guards.adopt(guards, &is_covered);
+        self.fences.adopt_guards(guards, &is_covered);
         self.adopt(other);
         for ((group, topic, queue), part) in &on_slave.consumed {
             if part.continues(self.get(group, topic, *queue)) {
@@ -193,8 +183,8 @@ impl Offsets {
         let (group, topic, queue) = place;
         let mut on_slave = self.on_slave.lock();
         let from = self.get(group, topic, queue).or(first);
-        let moves_seen = on_slave.master_moves;
-        let new = Consumed { place: queue_key((group, topic, queue)), from, to, moves_seen };
+        let next_move = self.moves.next();
+        let new = Consumed { place: queue_key((group, topic, queue)), from, to, next_move };
         on_slave.consumed.entry(new.place.clone()).or_insert(new).to = to;
         self.commit(group, topic, queue, to);
     }
@@ -212,6 +202,11 @@ impl Offsets {
                 self.changed.store(true, Ordering::Release);
             }
         }
+    }
+
+    /// On a slave: forgets the parts that `is_outdated` accepts.
+    pub(crate) fn forget_consumed(&self, is_outdated: &dyn Fn(&Consumed) -> bool) {
+        self.on_slave.lock().consumed.retain(|_, part| !is_outdated(part));
     }
 
     /// On a slave: remembers for the master where a group has begun to pull.
@@ -250,17 +245,10 @@ impl Offsets {
         std::mem::replace(&mut self.on_slave.lock().master_keys, keys)
     }
 
-    /// Call it before an operator moves `group` in `topic`, so that no progress on a slave undoes the move. An
-    /// empty name stands for all.
-    pub(crate) fn record_move(&self, group: &str, topic: &str) {
-        let is_changed = self.moves.lock().record(group, topic);
-        self.changed.fetch_or(is_changed, Ordering::AcqRel);
-    }
-
-    /// See [`SlaveProgress::master_moves`].
-    pub(crate) fn set_master_moves(&self, count: Option<u64>) {
-        let before = std::mem::replace(&mut self.on_slave.lock().master_moves, count);
-        self.changed.fetch_or(before != count, Ordering::AcqRel);
+    pub(crate) fn set_next_move(&self, next: Option<QueueOffset>) {
+        if std::mem::replace(&mut *self.moves.next.lock(), next) != next {
+            self.touch();
+        }
     }
 
     /// Replaces the ledger by that of the master.
@@ -279,12 +267,27 @@ impl Offsets {
         self.changed.fetch_or(is_changed, Ordering::AcqRel);
     }
 
-    /// Keeps only the guards, readers and modes whose group and topic `is_kept` accepts.
-    pub(crate) fn retain_readers(&self, is_kept: &dyn Fn(&str, &str) -> bool) {
-        self.guards.retain(&|(group, topic, _), _| is_kept(group, topic));
-        self.readers.retain(is_kept);
-        let has_removed = self.modes.retain(|seen| is_kept(&seen.group, &seen.topic));
+    /// Forgets the progress of `group` in all topics. Members that stay online continue where they are.
+    pub fn forget_group(&self, group: &str) {
+        self.fences.end_checks(&|(name, _, _), is_open| name == group && is_open);
+        self.light.retain(|reader| reader.group != group);
+        self.forget(&|_, name| name == group);
+    }
+
+    /// Forgets the progress of all groups in deleted topics and light queues.
+    pub(crate) fn forget_topics(&self, is_deleted: &dyn Fn(&str) -> bool) {
+        self.light.retain(|reader| !is_deleted(reader.queue));
+        self.forget(&|topic, _| is_deleted(topic));
+    }
+
+    /// `is_deleted` gets a topic and a group.
+    fn forget(&self, is_deleted: &dyn Fn(&str, &str) -> bool) {
+        self.fences.end_moves(&|(group, topic, _), _| is_deleted(topic, group));
+        self.starts.retain(|topic, group| !is_deleted(topic, group));
+        self.readers.retain(&|group, topic| !is_deleted(topic, group));
+        let has_removed = self.modes.retain(|seen| !is_deleted(&seen.topic, &seen.group));
         self.changed.fetch_or(has_removed, Ordering::AcqRel);
+        self.retain(&|topic, group| !is_deleted(topic, group));
     }
 
     /// Lets the next save write the table, whose losses or readers have changed.
@@ -295,13 +298,12 @@ impl Offsets {
     /// On a master: commits the end of a `part` that was consumed on a slave, if that skips no message.
     pub(crate) fn continue_after(&self, part: &Consumed) {
         let (group, topic, queue) = &part.place;
-        let moves = self.moves.lock();
-        let is_moved = self.guards.is_pending((group, topic, *queue))
-            || moves.has_moved_since(group, topic, part.moves_seen);
-        let committed = self.get(group, topic, *queue);
-        if !is_moved && part.continues(committed) && (committed.is_some() || !self.is_full()) {
-            self.advance(group, topic, *queue, part.to);
-        }
+        self.moves.unless_moved(group, topic, || {
+            let committed = self.get(group, topic, *queue);
+            if part.continues(committed) && (committed.is_some() || !self.is_full()) {
+                self.advance(group, topic, *queue, part.to);
+            }
+        });
     }
 
     /// Whether the table is full, so that it only accepts new offsets of known groups and queues.
@@ -390,25 +392,22 @@ impl Offsets {
             }
         }
         self.changed.fetch_or(lowered > 0, Ordering::AcqRel);
-        self.guards
-            .retain(&|(group, topic, queue), target| self.get(group, topic, queue) == Some(target));
+        self.fences.end_moves(&|(group, topic, id), moved| {
+            self.get(group, topic, id) != Some(moved.target)
+        });
         lowered
     }
 
     /// Moves all groups to the start of a queue whose offsets begin at 0 again.
     pub(crate) fn restart_queue(&self, topic: &str, queue: QueueId) {
-        self.on_slave.lock().consumed.retain(|(_, name, id), _| (&**name, *id) != (topic, queue));
+        self.forget_consumed(&|Consumed { place: (_, name, id), .. }| {
+            (&**name, *id) == (topic, queue)
+        });
         for group in self.groups_of(topic) {
             if self.get(&group, topic, queue).is_some() {
                 self.commit(&group, topic, queue, QueueOffset(0));
             }
         }
-    }
-
-    /// Removes the offsets of all groups in deleted topics and light queues.
-    pub(crate) fn remove_topics(&self, is_deleted: &dyn Fn(&str) -> bool) {
-        self.light.retain(|reader| !is_deleted(reader.queue));
-        self.retain(&|topic, _| !is_deleted(topic));
     }
 
     /// Keeps only the offsets whose topic and group `is_kept` accepts.
@@ -467,12 +466,6 @@ impl Offsets {
         groups.map(|(topic, group)| (topic.clone(), group.clone())).collect()
     }
 
-    /// Removes all offsets of `group`.
-    pub fn remove_group(&self, group: &str) {
-        self.light.retain(|reader| reader.group != group);
-        self.retain(&|_, name| name != group);
-    }
-
     /// The response to GET_ALL_CONSUMER_OFFSET (43), with which slaves copy the table.
     ///
     /// Slaves request it every 10 s and keep offsets that it does not contain. If the table is too
@@ -482,28 +475,20 @@ impl Offsets {
         self.marked(self.light.part()).into_response()
     }
 
-    /// Like [`Offsets::to_response_body`], with the state that a member of a failover group needs to take
-    /// over.
-    pub(crate) fn to_copy_for_member(&self) -> Vec<u8> {
-        self.copy().into_response()
-    }
-
-    /// Like [`Offsets::to_copy_for_member`], for a slave of rmq, which reports its progress.
-    pub(crate) fn to_copy_for_slave(&self) -> Vec<u8> {
-        let mut moves = self.moves.lock();
-        self.changed.fetch_or(moves.record_slave(), Ordering::AcqRel);
-        let count = moves.count();
-        drop(moves);
-
-        let mut table = self.copy();
-        table.master_moves = Some(count);
+    /// Like [`Offsets::to_response_body`], with the state that another broker of rmq needs to take over.
+    pub(crate) fn to_copy(&self) -> Vec<u8> {
+        let mut table = self.for_rmq(&|| self.light.part());
+        table.readers.get_or_insert_default();
         table.into_response()
     }
 
-    fn copy(&self) -> MarkedTable {
-        let mut table = self.marked(self.light.part());
-        table.unchecked_groups = self.positions.to_saved();
-        table.readers = Some(self.readers.to_list());
+    fn for_rmq(&self, light: &dyn Fn() -> LightPart) -> MarkedTable {
+        // Read before the offsets, so that the table has every move that this number counts.
+        let next_move = self.moves.next();
+        let mut table = self.marked(light());
+        table.next_move = next_move;
+        table.unchecked_groups = self.fences.unchecked_groups();
+        table.readers = Some(self.readers.to_list()).filter(|readers| !readers.is_empty());
         table
     }
 
@@ -535,7 +520,7 @@ impl Offsets {
         let mut table = MarkedTable::default();
         table.agrees_with_cursors = self.agrees_with_cursors();
         table.offset_table = self.to_table().offset_table;
-        table.set_guards(self.guards.to_saved(&|_| true));
+        table.set_guards(self.fences.guards(&|_| true));
         table.reading_modes = self.modes.to_list();
 
         let VersionedLosses { version, losses } = self.losses.to_versioned();
@@ -552,21 +537,14 @@ impl Offsets {
         // `|` evaluates all operands, so that every flag is cleared.
         let is_changed = self.changed.swap(false, Ordering::AcqRel)
             | self.light.take_changed()
-            | self.guards.take_changed()
-            | self.positions.take_changed();
+            | self.fences.take_changed();
         if !is_changed && self.file.is_saved() {
             return;
         }
 
-        // Read before the offsets, so that the table has every move that this number counts.
-        let master_moves = self.on_slave.lock().master_moves;
-        let mut table = self.marked(self.light.whole());
+        let mut table = self.for_rmq(&|| self.light.whole());
         table.consumed_on_slave = self.consumed_on_slave();
         table.master_versions = self.master_versions();
-        table.master_moves = master_moves;
-        table.move_history = self.moves.lock().to_saved();
-        table.unchecked_groups = self.positions.to_saved();
-        table.readers = Some(self.readers.to_list()).filter(|readers| !readers.is_empty());
 
         let text = self.unknown_keys.added_to(table.encode_as(Form::Pretty));
         if !prepare() || self.file.save(&text).is_err() {

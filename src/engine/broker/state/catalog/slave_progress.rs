@@ -22,10 +22,10 @@ pub struct Consumed {
     /// The offset that the group had before; `None` if the client has chosen where to begin.
     pub from: Option<QueueOffset>,
     pub to: QueueOffset,
-    /// The number of moves on the master that the slave knew of when this part began. `None` if the
-    /// master has reported no number, or the saved file has none.
-    #[serde(default, rename = "movesSeen", skip_serializing_if = "Option::is_none")]
-    pub moves_seen: Option<u64>,
+    /// The first record of a move that the slave lacked when this part began (`move_record.rs`). `None` if its
+    /// master had named none.
+    #[serde(default, rename = "nextMove", skip_serializing_if = "Option::is_none")]
+    pub next_move: Option<QueueOffset>,
 }
 
 /// The offset from which a consumer group reads a queue on a slave.
@@ -51,8 +51,6 @@ pub struct SlaveProgress {
     pub consumed: BTreeMap<QueueKey, Consumed>,
     /// `None` until tables were copied.
     pub master_versions: Option<MasterVersions>,
-    /// The number of moves that the last copy of the offsets included (`move_history.rs`).
-    pub master_moves: Option<u64>,
     /// The keys in the table of offsets that was last copied. They are not saved.
     pub master_keys: BTreeSet<String>,
 }

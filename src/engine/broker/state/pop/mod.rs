@@ -44,6 +44,10 @@ impl Tracked {
         let before = std::mem::replace(&mut self.committed, committed);
         if committed != before {
             self.cursor.follow(committed);
+            debug_assert!(
+                self.cursor.floor() >= committed,
+                "invariant 12: no earlier message is open"
+            );
         }
         committed > before
     }
@@ -149,14 +153,14 @@ impl Progress {
         offsets.commit(&self.group, &self.topic, id, offset);
         if let Some(tracked) = cursors.get_mut(&id) {
             tracked.cursor.reset(offset);
+            debug_assert_eq!(
+                tracked.cursor.floor(),
+                offset,
+                "invariant 12: one offset for all kinds"
+            );
             tracked.committed = offset;
         }
         self.news.notify_waiters();
-    }
-
-    /// Number of messages of a queue that were delivered and not acknowledged.
-    pub fn in_flight_in(&self, id: QueueId) -> usize {
-        self.cursors.lock().get(&id).map_or(0, |tracked| tracked.cursor.in_flight())
     }
 
     /// The first offset of a queue that was never delivered, and the number of its unacknowledged messages.
@@ -287,16 +291,6 @@ impl Pops {
         *self.filters_lost_at.lock() = Some(self.now());
         for progress in self.all() {
             progress.member_filters.expect_any(&progress.topic);
-        }
-    }
-
-    /// Makes `group` receive every message of a queue from `offset` on, and no earlier one.
-    pub fn move_group(&self, offsets: &Offsets, place: (&str, &str, QueueId), offset: QueueOffset) {
-        let (group, topic, queue) = place;
-        offsets.record_move(group, topic);
-        match self.get(topic, group) {
-            Some(progress) => progress.move_to(offsets, queue, offset),
-            None => offsets.commit(group, topic, queue, offset),
         }
     }
 

@@ -4,12 +4,14 @@
 //! then [`Added`] as JSON. A member ignores the keys that its version does not know.
 
 use std::collections::BTreeSet;
+use std::mem;
 
 use serde::{Deserialize, Serialize};
 
 use super::NotApplied;
+use crate::state::catalog::fences::saved::SavedGuards;
 use crate::state::catalog::losses::LossList;
-use crate::state::catalog::move_guards::SavedGuards;
+use crate::state::catalog::move_record::MoveRecord;
 use crate::state::catalog::topic_ages::AgeTable;
 use crate::state::failover::changes::{Changed, ChangedProgress, Changes};
 use crate::state::online::order_locks::Owners;
@@ -104,8 +106,8 @@ pub struct Added {
     /// `None` for a consumer group that is offline.
     pub consumers: Vec<(GroupName, Option<ConsumerConnection>)>,
     /// Topics whose offsets were deleted. The log has the deletion of their messages.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub deleted_topics: Vec<String>,
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub deleted_topics: BTreeSet<String>,
     /// The offsets that an operator has set.
     pub offsets: ConsumerOffsetTable,
     /// The guards of the moves in `offsets`.
@@ -150,6 +152,16 @@ impl Entry {
         match &mut self.content {
             Content::Progress(progress) => Some(progress),
             Content::Settings(_) => None,
+        }
+    }
+
+    pub(super) fn take_moves(&mut self) -> MoveRecord {
+        let groups = self.settings().map(|settings| mem::take(&mut settings.without_offsets));
+        MoveRecord {
+            deleted_groups: groups.unwrap_or_default(),
+            deleted_topics: mem::take(&mut self.added.deleted_topics),
+            offsets: mem::take(&mut self.added.offsets),
+            guards: mem::take(&mut self.added.guards),
         }
     }
 

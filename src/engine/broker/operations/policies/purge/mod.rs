@@ -282,6 +282,10 @@ fn effect(broker: &Broker, purge: &Purge, waiting: &HiddenCounts, due: &DueRetri
 fn encode_records(broker: &Broker, purges: &[Purge]) -> Vec<Vec<u8>> {
     let mut entries = Vec::new();
     for purge in purges {
+        debug_assert!(
+            purge.waiting_before <= broker.store.max_physical_offset(),
+            "invariant 10: a purge is not ahead of the log"
+        );
         let without_queues = Purge { starts: Vec::new(), topic: purge.topic.clone(), ..*purge };
         for starts in purge.starts.chunks(ENTRY_QUEUES) {
             entries.push(Purge { starts: starts.to_vec(), ..without_queues.clone() });

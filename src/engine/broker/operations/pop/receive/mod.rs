@@ -173,7 +173,7 @@ async fn admitted(
     }
 
     // Cursors follow a reset of offsets by themselves, so its guards need not wait for a pull.
-    broker.offsets.guards.record_cursors(subscription.group, subscription.topic);
+    broker.offsets.fences.record_cursors(subscription.group, subscription.topic);
     let in_order = options.in_order.unwrap_or(group.consume_message_orderly);
     if in_order && !group.consume_message_orderly {
         let topic = TopicName::from(subscription.topic);

@@ -1,14 +1,15 @@
 //! The committed offsets, the guards of moves and the ledger of losses as a row of the registry.
 //!
-//! Commits of consumers reach other brokers only as copies of the whole table. In a failover group, the
-//! moves of operators and the ledger are also in entries.
+//! Commits of consumers reach other brokers only as copies of the whole table. The moves of operators and the
+//! ledger are also state records or, in a failover group, parts of entries.
 
 use std::mem;
 
 use bytes::Bytes;
 
 use crate::state::catalog::losses::VersionedLosses;
-use crate::state::catalog::move_guards::SavedGuards;
+use crate::state::catalog::move_record::MoveRecord;
+use crate::state::catalog::moves::Moved;
 use crate::state::catalog::offset_table::MarkedTable;
 use crate::state::catalog::offsets::{Offsets, key_of};
 use crate::state::catalog::table_file::TableFile;
@@ -66,19 +67,13 @@ impl Table for Offsets {
 
     fn write_entry(&self, selection: &Selection, entry: &mut Entry) {
         if let Some(progress) = entry.progress() {
-            progress.offsets = self.to_copy_for_member();
+            progress.offsets = self.to_copy();
         }
 
-        let moved = &selection.progress.offsets;
-        for (topic, group) in moved {
-            let queues = self.of_group(group, topic);
-            if !queues.is_empty() {
-                entry.added.offsets.offset_table.insert(key_of(topic, group), queues);
-            }
-        }
-        entry.added.guards = self
-            .guards
-            .to_saved(&|(group, topic, _)| moved.contains(&(topic.into(), group.into())));
+        let moved = selection.progress.offsets.iter().cloned();
+        let moved = Vec::from_iter(moved.map(|(topic, group)| Moved::InTopic(topic, group)));
+        MoveRecord { offsets: entry.added.offsets, guards: entry.added.guards, .. } =
+            self.record_of(&moved);
 
         if selection.is_whole() || selection.progress.losses {
             entry.added.losses = Some(self.losses.to_list());
@@ -91,19 +86,20 @@ impl Table for Offsets {
             self.light.adopt(table.take_light());
             self.record_modes(mem::take(&mut table.reading_modes));
             self.adopt_readers(table.readers.take());
-            adopt_positions(self, &mut table);
+            adopt_checks(self, &table);
             let guards = table.take_guards();
             let offsets = ConsumerOffsetTable { offset_table: table.offset_table };
-            adopt_from_entry(self, follower.changes, offsets, guards);
+            let whole = MoveRecord { offsets, guards, ..MoveRecord::default() };
+            apply_from_entry(self, follower.changes, whole);
         }
 
-        let moved = mem::take(&mut entry.added.offsets);
+        let moves = entry.take_moves();
         let new_losses = entry.added.losses.take_if(|losses| *losses != self.losses.to_list());
-        if moved.offset_table.is_empty() && new_losses.is_none() {
+        if moves.is_empty() && new_losses.is_none() {
             return Ok(());
         }
 
-        adopt_from_entry(self, follower.changes, moved, mem::take(&mut entry.added.guards));
+        apply_from_entry(self, follower.changes, moves);
         if let Some(losses) = new_losses {
             self.adopt_losses(losses, None);
         }
@@ -112,26 +108,21 @@ impl Table for Offsets {
     }
 }
 
-/// Adopts the offsets of an entry, so that no older copy of the leader's table replaces them.
-fn adopt_from_entry(
-    offsets: &Offsets,
-    changes: &Changes,
-    table: ConsumerOffsetTable,
-    guards: SavedGuards,
-) {
+/// Applies the moves of an entry, so that no older copy of the leader's table replaces them.
+fn apply_from_entry(offsets: &Offsets, changes: &Changes, moves: MoveRecord) {
     let mut adopted = changes.adopted_moves.lock();
     *adopted += 1;
-    offsets.adopt_from_master(table, guards);
+    offsets.apply_moves(moves);
 }
 
 /// Adopts the open checks of consumers' positions from a whole `table` of the master.
-fn adopt_positions(offsets: &Offsets, table: &mut MarkedTable) {
-    let unchecked = mem::take(&mut table.unchecked_groups);
-    let listed = &table.offset_table;
+fn adopt_checks(offsets: &Offsets, table: &MarkedTable) {
+    let is_listed =
+        |group: &str, topic: &str| table.offset_table.contains_key(&key_of(topic, group));
     offsets
-        .positions
-        .adopt(unchecked, &|(group, topic, _)| listed.contains_key(&key_of(topic, group)));
-    offsets.positions.record_master();
+        .fences
+        .adopt_checks(&table.unchecked_groups, &|(group, topic, _)| is_listed(group, topic));
+    offsets.fences.record_master();
 }
 
 fn decode_copy(responses: &[Bytes]) -> Result<MasterCopy, BodyError> {
@@ -145,11 +136,11 @@ fn decode_copy(responses: &[Bytes]) -> Result<MasterCopy, BodyError> {
         adopt_copy(tables, table);
         Ok(())
     });
-    let adopt_checks = |tables: Tables<'_>| {
+    let adopt_progress = |tables: Tables<'_>| {
         tables.offsets.adopt(checks);
         Ok(())
     };
-    Ok(MasterCopy { behind_log: Some(Box::new(adopt_checks)), ..copy })
+    Ok(MasterCopy { behind_log: Some(Box::new(adopt_progress)), ..copy })
 }
 
 /// Adopts the offsets of the master, and drops those of topics and groups that it has deleted. Keeps
@@ -162,14 +153,16 @@ fn adopt_copy(tables: Tables<'_>, mut table: MarkedTable) {
         .retain(|seen| topics.get(&seen.topic).is_some() && groups.get(&seen.group).is_some());
     offsets.record_modes(mem::take(&mut table.reading_modes));
     offsets.adopt_readers(table.readers.take());
-    adopt_positions(offsets, &mut table);
+    adopt_checks(offsets, &table);
 
     let guards = table.take_guards();
     let MarkedTable {
-        offset_table, agrees_with_cursors, losses, losses_version, master_moves, ..
+        offset_table, agrees_with_cursors, losses, losses_version, next_move, ..
     } = table;
     offsets.adopt_losses(losses, losses_version);
 
+    // The copy can be older than moves that are applied already. `next_move` has them applied again.
+    let _writing = offsets.moves.writing.lock();
     let listed_before = offsets.replace_master_keys(offset_table.keys().cloned().collect());
     offsets.retain(&|topic, group| {
         let key = key_of(topic, group);
@@ -178,7 +171,7 @@ fn adopt_copy(tables: Tables<'_>, mut table: MarkedTable) {
     });
 
     offsets.adopt_from_master(ConsumerOffsetTable { offset_table }, guards);
-    offsets.set_master_moves(master_moves);
+    offsets.set_next_move(next_move);
     // The copy also replaces a table whose file was lost.
     offsets.file.mark_complete();
     offsets.set_agrees_with_cursors(agrees_with_cursors);
