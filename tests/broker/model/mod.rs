@@ -149,6 +149,27 @@ fn no_position_skips_a_message_in_a_failover_group() {
 }
 
 #[test]
+fn a_commit_before_the_first_heartbeat_hides_no_restore_and_undoes_no_reset() {
+    use positions::consumer::Kind::LitePull;
+    use positions::steps::Step::{BackUp, Commit, Read, Reset, Restart, Restore, Send};
+    let send = Send { queue: 0, count: 3 };
+    let reset = Reset { kind: LitePull, to_end: false };
+    for steps in [
+        &[BackUp, send, Read(LitePull), Restore(3)][..],
+        &[
+            send,
+            Read(LitePull),
+            Commit(LitePull),
+            reset,
+            Restart(steps::Stop::Clean),
+            Commit(LitePull),
+        ],
+    ] {
+        assert_eq!(run(steps, free_ports(), PATIENCE), Ok(()));
+    }
+}
+
+#[test]
 fn a_purged_lite_message_is_in_the_ledger_after_a_power_cut() {
     use lite::steps::Step::{Purge, Receive, Restart, Send};
     let steps = [Send("d"), Receive { member: 0, max: 1 }, Purge, Restart(steps::Stop::PowerCut)];

@@ -34,6 +34,17 @@ impl History {
         }
     }
 
+    /// The slave stops first, so that it copies nothing that the crash takes from the master.
+    pub async fn restart_master(&mut self, stop: Stop) {
+        if let Some(slave) = &mut self.slave {
+            slave.stop(Stop::Kill).await;
+        }
+        self.master.restart(stop).await;
+        if let Some(slave) = &mut self.slave {
+            slave.start_again().await.unwrap();
+        }
+    }
+
     /// The slave has the whole log, but tables that are up to 10 s old.
     pub async fn promote(&mut self) -> Result<(), Finding> {
         self.await_slave().await;

@@ -158,7 +158,7 @@ impl History {
             Step::Restart(stop) => {
                 match &mut self.members {
                     Some(members) => _ = members.restart(&mut self.master, stop).await,
-                    None => self.master.restart(stop).await,
+                    None => self.restart_master(stop).await,
                 }
                 self.reconnect().await;
             }

@@ -51,18 +51,13 @@ pub fn check_room(broker: &Broker, place: GroupQueue<'_>) -> Result<(), Response
     Ok(())
 }
 
-/// Commits the progress of a consumer.
-fn commit(broker: &Broker, place: GroupQueue<'_>, offset: QueueOffset) {
+/// A slave remembers the consumed range, and reports it to its master later. The range of a new group begins
+/// at 0 if the broker lets new groups start there.
+fn commit_on_slave(broker: &Broker, place: GroupQueue<'_>, offset: QueueOffset) {
     let (group, topic, queue) = place;
     let offsets = &broker.offsets;
-    // A slave remembers the consumed range, and reports it to its master later. The range of a new
-    // group begins at 0 if the broker lets new groups start there.
-    if broker.config().is_slave() && broker.group.get().is_none() {
-        let is_first = offsets.get(group, topic, queue).is_none() && broker.is_young(topic, queue);
-        offsets.commit_on_slave(place, is_first.then_some(QueueOffset(0)), offset);
-    } else {
-        offsets.commit(group, topic, queue, offset);
-    }
+    let is_first = offsets.get(group, topic, queue).is_none() && broker.is_young(topic, queue);
+    offsets.commit_on_slave(place, is_first.then_some(QueueOffset(0)), offset);
 }
 
 /// QUERY_CONSUMER_OFFSET (14), by the rules of `broker.md` 5.7.
@@ -123,7 +118,8 @@ fn is_member(consumers: &Consumers, group: &str, connection: &Connection) -> boo
     consumers.members(group).iter().any(|member| member.connection.id() == connection.id())
 }
 
-/// Whether an operator has sent this commit, and not a consumer.
+/// Whether an operator has sent this commit, and not a consumer. A commit that another broker forwards comes from
+/// no member, but it is one-way.
 fn is_operator_commit(
     consumers: &Consumers,
     group: &str,
@@ -211,37 +207,33 @@ fn apply_commit(
 ) {
     let (group, topic, queue) = place;
     let offsets = &broker.offsets;
-    let is_from_member = is_member(&broker.consumers, group, connection);
-    // A commit that another broker forwards comes from no member, but it is one-way. Tools wait for a response.
-    let is_from_tool = !is_from_member && !request.is_oneway();
-    if is_from_tool {
-        // This move replaces an earlier one, whose guard would redirect the members.
-        offsets.fences.change(place, |fence| fence.end_move(|earlier| earlier.target != offset));
-    } else {
-        match positions::check_commit(broker, connection, place, offset) {
-            CommitVerdict::Accept => {}
-            CommitVerdict::Ignore => return,
-            CommitVerdict::AdvanceTo(end) => return offsets.advance(group, topic, queue, end),
+    let is_slave = broker.config().is_slave() && broker.group.get().is_none();
+    if is_operator_commit(&broker.consumers, group, connection, request) {
+        if is_slave {
+            return commit_on_slave(broker, place, offset);
         }
+        return lifecycle::move_group(broker, place, offset, None);
     }
 
-    if is_operator_commit(&broker.consumers, group, connection, request) {
-        // Records the messages that the move skips as lost.
-        broker.loss_counter().before_move(place, offset);
-    } else if offsets.get(group, topic, queue) > Some(offset)
+    // A consumer can commit before its first heartbeat on a connection, so it need not be a member.
+    match positions::check_commit(broker, connection, place, offset) {
+        CommitVerdict::Accept => {}
+        CommitVerdict::Ignore => return,
+        CommitVerdict::AdvanceTo(end) => return offsets.advance(group, topic, queue, end),
+    }
+    if offsets.get(group, topic, queue) > Some(offset)
         && offsets.losses.at(place, offset).is_some_and(|loss| loss.cause == LossCause::Unblocked)
     {
         // The member is still stuck on a message that has been dead-lettered.
         return;
     }
 
-    // Members commit what they have consumed. Any other commit moves the group, which then receives the
-    // acknowledged messages after that offset again.
-    if is_from_member || (broker.config().is_slave() && broker.group.get().is_none()) {
-        commit(broker, place, offset);
-    } else if is_from_tool {
-        GroupProgress::of(broker, group, topic).move_to(queue, offset);
+    if is_slave {
+        commit_on_slave(broker, place, offset);
+    } else if is_member(&broker.consumers, group, connection) {
+        offsets.commit(group, topic, queue, offset);
     } else {
+        // The group then receives the acknowledged messages after that offset again.
         GroupProgress::of(broker, group, topic).follow_commit(queue, offset);
     }
 }
