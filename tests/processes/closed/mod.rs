@@ -227,7 +227,8 @@ fn without_access_control_a_stranger_gets_only_routes() {
 
     let doctor = servers.output(servers.namesrv, "doctor -o json");
     let findings = String::from_utf8(doctor.stdout).unwrap();
-    assert_eq!(findings.matches(&format!("trustedNetworks={STRANGER}")).count(), 5, "{findings}");
+    // The name server and three brokers. The leader of the pair is no longer registered as a follower.
+    assert_eq!(findings.matches(&format!("trustedNetworks={STRANGER}")).count(), 4, "{findings}");
 
     let neighbour = Caller { address: NEIGHBOUR, account: None };
     for port in [servers.master, servers.standalone] {

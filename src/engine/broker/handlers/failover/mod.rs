@@ -138,7 +138,8 @@ impl Membership {
     ) -> Result<Self, StartError> {
         let thread = GroupThread::start().map_err(failed)?;
         let stop = watch::Sender::new(false);
-        let follower_id = join_plan.group.follower_id();
+        let follower_id =
+            *broker.registration.follower_id.get_or_init(|| join_plan.group.follower_id());
         let joining = Joining {
             broker: broker.clone(),
             join_plan,

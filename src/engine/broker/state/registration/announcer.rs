@@ -197,7 +197,7 @@ impl Announcer<'_> {
 
         self.registration.with_server(server, |known| known.complete = Some(registered));
         if unchanged_on.is_none()
-            && let Some(request) = unregister_follower(&config)
+            && let Some(request) = unregister_follower(self.registration, &config)
         {
             connection.call(&self.registration.signed(request), timeout).await?;
         }

@@ -111,6 +111,8 @@ pub struct Registration {
     pub(crate) others: Others,
     /// Only in controller mode.
     pub(crate) pair: OnceLock<Arc<Pair>>,
+    /// In a failover group or a pair: the broker id that this member has while it follows.
+    pub(crate) follower_id: OnceLock<i64>,
 }
 
 impl Registration {
@@ -140,6 +142,7 @@ impl Registration {
             routes: Routes::default(),
             others,
             pair: OnceLock::new(),
+            follower_id: OnceLock::new(),
         })
     }
 
@@ -386,9 +389,9 @@ fn group_address(config: &BrokerConfig) -> Option<String> {
 }
 
 /// The request with which the leader removes the own address that it has registered as a follower.
-fn unregister_follower(config: &BrokerConfig) -> Option<Request> {
+fn unregister_follower(registration: &Registration, config: &BrokerConfig) -> Option<Request> {
     group_address(config)?;
-    let broker_id = config.group_member().ok()??.follower_id();
+    let broker_id = *registration.follower_id.get()?;
     let header = BrokerIdentityHeader {
         broker_addr: config.broker_address(),
         broker_id,
