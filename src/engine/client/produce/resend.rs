@@ -6,7 +6,9 @@ use rmq_protocol::message::received::ReceivedMessage;
 use rmq_protocol::names::{GroupName, TopicName, retry_topic};
 
 /// Properties that belong to one stored message and must not be copied to another.
-const NOT_COPIED: [&str; 18] = [
+const NOT_COPIED: [&str; 19] = [
+    // Brokers store retries and dead letters with `WAIT=false`. A copy must wait for the disk and for slaves.
+    property::WAIT,
     property::COPY_ORIGIN,
     property::DELAY,
     property::RETRY_TOPIC,
@@ -60,8 +62,49 @@ impl Message {
         let mut retry = Self::retry_of(received, group);
         retry.topic = received.consumed_topic(group).into();
         retry
-            .with_wait(true)
             .with_system(property::RETRY_TOPIC, "")
             .with_system(property::PRODUCER_GROUP, &format!("{RESENT_TO}{group}"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rmq_protocol::message::record::Record;
+    use rmq_protocol::names::{PhysicalOffset, QueueId, QueueOffset};
+    use rmq_util::clock::TimestampMs;
+
+    use super::{Message, ReceivedMessage, property};
+
+    #[test]
+    fn the_copy_of_a_dead_letter_waits_until_it_is_safe() {
+        let host = ([127, 0, 0, 1], 10911).into();
+        let letter = ReceivedMessage::without_body(&Record {
+            body_crc: 0,
+            queue_id: QueueId(0),
+            flag: 0,
+            queue_offset: QueueOffset(0),
+            physical_offset: PhysicalOffset(0),
+            sys_flag: 0,
+            born_timestamp: TimestampMs(0),
+            born_host: host,
+            store_timestamp: TimestampMs(0),
+            store_host: host,
+            reconsume_times: 17,
+            prepared_transaction_offset: PhysicalOffset(0),
+            body: b"",
+            topic: "%DLQ%g",
+            properties: "RETRY_TOPIC\u{1}T\u{2}WAIT\u{1}false\u{2}color\u{1}red\u{2}",
+        });
+        let group = "g".into();
+        for copy in [
+            Message::copy_of(&letter, "T".into()),
+            Message::retry_of(&letter, &group),
+            Message::lite_retry_of(&letter, &group),
+        ] {
+            assert_eq!(
+                (copy.property(property::WAIT), copy.property("color")),
+                (None, Some("red"))
+            );
+        }
     }
 }

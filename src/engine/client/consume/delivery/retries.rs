@@ -122,6 +122,7 @@ impl Retries {
             .with_system(property::RECONSUME_TIME, &attempts.to_string())
             .with_system(property::MAX_RECONSUME_TIMES, &self.max_attempts.to_string())
             .with_system(property::TRANSACTION_PREPARED, "")
+            .with_system(property::WAIT, "")
             .with_delay_level(FIRST_DELAY_LEVEL.saturating_add(message.reconsume_times));
         self.producer.send(&retry).await.map(drop)
     }
