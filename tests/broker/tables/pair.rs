@@ -2,7 +2,9 @@
 
 use std::fs;
 
+use rmq_broker::state::catalog::settings::Settings;
 use rmq_namesrv::Running;
+use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
 use rmq_protocol::request::codes::RequestCode;
 
 use super::{Files, Node, commit, files_in, request, restore, send, topic};
@@ -97,6 +99,19 @@ async fn an_older_table_gets_the_later_moves_unless_an_operator_has_restored_it(
         assert_eq!(master.offset("G"), Some(expected));
     }
     master.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_table_of_the_master_is_adopted_although_the_slave_has_reached_its_version() {
+    let mut node = Node::started("").await;
+    node.fill().await;
+    let groups = node.broker().groups();
+    let mut of_master = SubscriptionGroupConfig::to_file(&groups.snapshot());
+    assert!(!groups.adopt(of_master.clone()));
+    of_master.subscription_group_table.retain(|name, _| **name != *"G");
+    assert!(groups.adopt(of_master));
+    assert!(groups.get("G").is_none());
+    node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

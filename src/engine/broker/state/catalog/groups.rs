@@ -107,8 +107,7 @@ impl Groups {
         modes
     }
 
-    /// Replaces the table with that of the master. Returns false if it already had the same
-    /// version.
+    /// Replaces the table with that of the master. If both are equal, does nothing and returns false.
     pub fn adopt(&self, table: SubscriptionGroupTable) -> bool {
         self.table.adopt(SubscriptionGroupConfig::from_file(table))
     }

@@ -224,8 +224,7 @@ impl Topics {
         self.registration.wake();
     }
 
-    /// Replaces the table with that of the master. If both have the same version, does nothing and
-    /// returns false.
+    /// Replaces the table with that of the master. If both are equal, does nothing and returns false.
     pub fn adopt(&self, table: TopicConfigTable) -> bool {
         let adopted = self.table.adopt(TopicConfig::from_file(table));
         if adopted {

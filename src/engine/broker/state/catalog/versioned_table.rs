@@ -374,16 +374,19 @@ impl<V: Settings> VersionedTable<V> {
         }
     }
 
-    /// Replaces the table with that of another broker, including its version. If both have the same
-    /// version, does nothing and returns false.
+    /// Replaces the table with that of another broker, including its version. If both are equal, does
+    /// nothing and returns false.
     pub fn adopt(&self, table: Listed<V>) -> bool {
         let (version, entries) = table;
+        let after = Snapshot { version, entries: shared(entries).collect() };
         let mut recent = self.recent.lock();
-        if self.version() == version && !self.file.is_lost() {
+        // The version alone is no proof: a slave that creates an entry in the same millisecond as its master
+        // can arrive at the same version.
+        let is_equal = self.version() == version && self.state.read().entries == after.entries;
+        if is_equal && !self.file.is_lost() {
             return false;
         }
         self.file.mark_complete();
-        let after = Snapshot { version, entries: shared(entries).collect() };
         drop(self.save(&mut recent, &after));
         *self.state.write() = after;
         true
