@@ -101,6 +101,25 @@ fn a_group_with_round_trips_of_300_ms_is_founded_keeps_its_leader_and_replaces_i
 }
 
 #[test]
+fn a_planned_change_of_the_leader_that_a_stall_delays_reports_its_outcome() {
+    for delay in [50, 110, 160, 210, 260] {
+        simulate(0, 3, async |mut group| {
+            group.net.lock().latency = MILLISECOND * 50;
+            let leader = start(&mut group).await;
+            let member = group.nodes[&leader].member.clone();
+            let next = [(leader + 1) % 3];
+            let stall = async {
+                sleep(MILLISECOND * delay).await;
+                group.net.lock().stall(0..3, MILLISECOND * 2000);
+            };
+            let (result, ()) = tokio::join!(member.hand_over(Some(&next)), stall);
+            let leads = start(&mut group).await == next[0];
+            assert_eq!(result.is_ok(), leads, "a stall after {delay} ms: {result:?}");
+        });
+    }
+}
+
+#[test]
 fn a_member_knows_which_links_are_too_slow() {
     simulate(0, 3, async |mut group| {
         let leader = start(&mut group).await;

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use openraft::async_runtime::{Instant, WatchReceiver};
 use openraft::{BasicNode, ChangeMembers};
+use tokio::time::timeout;
 
 use super::doubt::Doubt;
 use super::local::Scope;
@@ -19,7 +20,8 @@ use super::types::{EntryContent, MemberId};
 
 /// Maximum number of entries that a follower may lack to become the leader in a planned change.
 const MAX_LAG: u64 = 1000;
-/// Longest time that another member may take to become the leader.
+/// Longest time for which requests are held back in each of the two steps of a planned change: the commit
+/// of the leader's state, and the election of the next leader.
 const HAND_OVER: Duration = Duration::from_secs(2);
 /// Pause between checks whether the written messages are proposed.
 const PROPOSAL_CHECK: Duration = Duration::from_millis(1);
@@ -122,27 +124,40 @@ impl Member {
 
         // The next leader must be able to continue when this member stops.
         self.wait_for_witness_in_controller().await;
-        self.record_transfer(self.progress().term);
+        let term = self.progress().term;
+        self.record_transfer(term);
+        let committed = timeout(self.timing.scaled(HAND_OVER), self.commit_progress()).await;
+        committed.map_err(|_| not_now("the followers are too slow; the leader stays"))??;
 
-        let handing_over = async {
-            let settings =
-                EntryContent::Settings(self.storage.settings.encode(Scope::Progress).await);
-            // New sends are held back now. Messages that are already written are committed before the
-            // settings.
-            let written = self.storage.log.end();
-            while self.storage.raft_log.lock().log_end() < written {
-                tokio::time::sleep(PROPOSAL_CHECK).await;
-            }
-            self.raft.client_write(settings).await.map_err(not_now)?;
-            self.resign(next).await?;
-            let leads = self.raft.wait(None);
-            let leads = leads.metrics(|now| now.current_leader == Some(next), "hand over").await;
-            leads.map_err(io::Error::other)
-        };
-        match tokio::time::timeout(self.timing.scaled(HAND_OVER), handing_over).await {
-            Ok(result) => result.map(|_| next),
-            Err(_) => Err(not_now(format!("n{next} has not taken over in time"))),
+        self.record_transfer(term);
+        self.resign(next).await?;
+        match self.successor(term).await {
+            Some(leader) if leader == next => Ok(next),
+            Some(leader) => Err(not_now(format!("n{next} has not taken over; n{leader} leads"))),
+            None => Err(not_now(format!("n{next} has not taken over in time"))),
         }
+    }
+
+    /// Commits the written messages, and then the progress of consumers. New sends must be held back.
+    async fn commit_progress(&self) -> io::Result<()> {
+        let settings = EntryContent::Settings(self.storage.settings.encode(Scope::Progress).await);
+        let written = self.storage.log.end();
+        while self.storage.raft_log.lock().log_end() < written {
+            tokio::time::sleep(PROPOSAL_CHECK).await;
+        }
+        self.raft.client_write(settings).await.map(drop).map_err(not_now)
+    }
+
+    /// Waits for the leader after `term`. A resignation cannot be taken back, so this lasts as long as the
+    /// election does on slow disks, or as the one that follows if it fails.
+    async fn successor(&self, term: u64) -> Option<MemberId> {
+        let limit = self.timing.scaled(HAND_OVER) + self.timing.failover() * 2;
+        let wait = self.raft.wait(Some(limit));
+        let elected = wait.metrics(
+            |now| now.current_term > term && now.current_leader.is_some(),
+            "the next leader",
+        );
+        elected.await.ok()?.current_leader
     }
 
     /// Asks `next` to lead. This member then proposes nothing more in its term, and sends no heartbeats.
@@ -240,7 +255,7 @@ impl Member {
                 tokio::time::sleep(POLL).await;
             }
         };
-        if tokio::time::timeout(self.timing.response(), responded).await.is_err() {
+        if timeout(self.timing.response(), responded).await.is_err() {
             tracing::warn!(member = id, "the new member has not responded yet");
         }
     }

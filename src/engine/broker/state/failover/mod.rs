@@ -149,6 +149,9 @@ impl GroupPlace {
     }
 }
 
+/// Longest wait for the next leader. The other members may be stopping too.
+const LEAVING_TIME: Duration = Duration::from_secs(2);
+
 /// See [`GroupPlace::hand_over`].
 async fn leave(place: GroupPlace) -> bool {
     let member = &place.member;
@@ -159,7 +162,9 @@ async fn leave(place: GroupPlace) -> bool {
 
     // This member stops anyway, so any follower is better than none.
     let (fit, _) = place.fit_followers(|_| true).await;
-    let result = member.hand_over((!fit.is_empty()).then_some(&fit)).await;
+    let handed_over = member.hand_over((!fit.is_empty()).then_some(&fit));
+    let result = tokio::time::timeout(member.timing.scaled(LEAVING_TIME), handed_over).await;
+    let result = result.unwrap_or_else(|elapsed| Err(elapsed.into()));
     if let Err(error) = &result {
         tracing::warn!(%error, "no other member has taken over");
     }
