@@ -80,6 +80,11 @@ impl<'c> ChangeRun<'c> {
         run.end(ending).await
     }
 
+    /// Whether somebody reads the plan before it is carried out.
+    pub fn is_reviewed(&self) -> bool {
+        self.is_preview || !self.cli.global.yes
+    }
+
     /// Adds the brokers of `view` to the scope, and returns those that are registered.
     pub fn add_to_scope(&self, view: ClusterView) -> Vec<BrokerAt> {
         let brokers = view.present();

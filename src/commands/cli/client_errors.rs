@@ -1,6 +1,6 @@
 //! Converts errors of clients into errors of commands, with exit code and hint.
 
-use super::error::{CommandError, Kind};
+use super::error::{CommandError, Kind, MissingTopic};
 use rmq_client::error::{ClientError, Obstacle};
 use rmq_protocol::light::is_light_queue;
 use rmq_protocol::name_rules::{TOOLS_GROUP, TRACE_TOPIC};
@@ -48,7 +48,13 @@ impl From<ClientError> for CommandError {
             }
             _ => (text, None),
         };
-        Self { kind, headline, cause, hint }
+        let missing_topic = match error {
+            ClientError::NoRoute { topic, namesrv } => {
+                Some(Box::new(MissingTopic { name: topic.to_string(), name_servers: namesrv }))
+            }
+            _ => None,
+        };
+        Self { kind, headline, cause, hint, missing_topic }
     }
 }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::common_args::GlobalArgs;
 use super::error::{CommandError, CommandResult};
 use crate::contexts::Context;
-use crate::java::properties::skips_verification;
+use crate::java::properties::{skips_verification, tls_setting};
 use rmq_remoting::tls::{self, ClientTls, Dialling, Files, Named, Secret, ServerTrust, TlsError};
 
 /// Environment variable with the password of an encrypted `--cert-key`.
@@ -45,7 +45,8 @@ pub fn encryption(
         },
     };
 
-    let password = std::env::var(PASSWORD).ok().filter(|text| !text.is_empty()).map(Secret);
+    let password = std::env::var(PASSWORD).ok().filter(|text| !text.is_empty());
+    let password = password.or(tls_setting("tls.client.keyPassword").map(Into::into)).map(Secret);
     let own = Files {
         key: key.map(|path| named("--cert-key", path)),
         password,

@@ -56,7 +56,7 @@ impl Kind {
 }
 
 /// Error of a command, as it is shown to the user.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct CommandError {
     /// Determines the exit code.
     pub kind: Kind,
@@ -66,6 +66,15 @@ pub struct CommandError {
     pub cause: Option<String>,
     /// What the user can do next, often a command.
     pub hint: Option<String>,
+    /// The topic for which the name servers have no route, if that is the error.
+    pub missing_topic: Option<Box<MissingTopic>>,
+}
+
+/// A topic without a route.
+#[derive(Clone, Debug)]
+pub struct MissingTopic {
+    pub name: String,
+    pub name_servers: String,
 }
 
 /// Result of every command.
@@ -74,7 +83,7 @@ pub type CommandResult<T = ()> = Result<T, CommandError>;
 impl CommandError {
     /// Creates an error of the given kind.
     pub fn new(kind: Kind, headline: impl Into<String>) -> Self {
-        Self { kind, headline: headline.into(), cause: None, hint: None }
+        Self { kind, headline: headline.into(), cause: None, hint: None, missing_topic: None }
     }
 
     /// Creates an error without a message, for a failure that the printed results already show.

@@ -14,6 +14,7 @@ use crate::contexts::{Context, Contexts, context_of_environment};
 use crate::output::Printer;
 use crate::output::selection::ViewArgs;
 use crate::output::suggestions::for_same_cluster;
+use crate::plan::Plan;
 use rmq_admin::Admin;
 use rmq_client::session::config::{ClientConfig, NamesrvAddrs, share_a_name_server};
 use rmq_node::host::open_files;
@@ -27,19 +28,21 @@ pub struct Cli {
     pub global: GlobalArgs,
     /// Writes results and messages.
     pub out: Printer,
+    /// What the command has decided about its change.
+    pub plan: Plan,
 }
 
 impl Cli {
     /// Creates the state of a command from its global options.
     pub fn new(global: GlobalArgs) -> Self {
         let out = Printer::new(global.output, global.color, global.quiet);
-        Self { global, out }
+        Self { global, out, plan: Plan::default() }
     }
 
     /// Like [`Cli::new`], for a command that also has options for its table.
     pub fn with_view(global: GlobalArgs, view: ViewArgs) -> Self {
-        let Self { global, out } = Self::new(global);
-        Self { global, out: out.with_view(view) }
+        let cli = Self::new(global);
+        Self { out: cli.out.with_view(view), ..cli }
     }
 
     /// The same options for the cluster with the name servers `namesrv`, without a context.

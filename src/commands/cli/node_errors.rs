@@ -45,7 +45,13 @@ impl From<StartError> for CommandError {
             }
             StartError::File { .. } | StartError::Role(_) => (Kind::Failed, None),
         };
-        Self { kind, headline: error.to_string(), cause: None, hint: hint.map(str::to_owned) }
+        Self {
+            kind,
+            headline: error.to_string(),
+            cause: None,
+            hint: hint.map(str::to_owned),
+            missing_topic: None,
+        }
     }
 }
 
@@ -103,7 +109,7 @@ impl From<ClusterError> for CommandError {
             Some((headline, cause)) => (headline.to_owned(), Some(cause.to_owned())),
             None => (text, None),
         };
-        Self { kind, headline, cause, hint }
+        Self { kind, headline, cause, hint, missing_topic: None }
     }
 }
 

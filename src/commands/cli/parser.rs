@@ -168,7 +168,8 @@ impl Row {
     /// Runs the command.
     pub fn run(&self, matches: &ArgMatches, cli: &Cli) -> CommandResult {
         self.scope.check(&cli.global)?;
-        match cli.out.ending_with_gaps((self.run)(matches, cli)) {
+        let ending = (self.run)(matches, cli).map_err(|error| cli.explain_missing_topic(error));
+        match cli.out.ending_with_gaps(ending) {
             Err(error)
                 if error.kind == Kind::Partial
                     && self.has_allow_partial()

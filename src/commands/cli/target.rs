@@ -29,6 +29,12 @@ impl TargetArgs {
         Self { cluster: None, broker: Some(broker.to_owned()) }
     }
 
+    /// The option that makes this selection.
+    pub fn option(&self) -> Option<String> {
+        let broker = self.broker.as_ref().map(|name| format!("--broker={name}"));
+        broker.or_else(|| Some(format!("--cluster={}", self.cluster.as_ref()?)))
+    }
+
     /// Returns the selected cluster or broker. Without a selection, returns the only cluster.
     ///
     /// # Errors

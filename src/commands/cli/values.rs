@@ -110,6 +110,23 @@ pub fn future_time(text: &str) -> Result<TimestampMs, String> {
     times::parse(text, Tense::Future, &time_zone::now())
 }
 
+/// A time whose meaning depends on another option: `10m` is ten minutes ago, or in ten minutes.
+#[derive(Clone, Copy, Debug)]
+pub struct EitherTense {
+    pub past: TimestampMs,
+    pub future: TimestampMs,
+}
+
+impl std::str::FromStr for EitherTense {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let past = time(text)?;
+        let future = if named_end(text).is_some() { past } else { future_time(text)? };
+        Ok(Self { past, future })
+    }
+}
+
 /// Parses an end position: `last`, `@N`, or a time as in [`start`].
 pub fn end(text: &str) -> Result<Start, String> {
     match start(text) {

@@ -1,30 +1,32 @@
 //! Shows what a change would do, and makes it after a confirmation.
 
 use std::collections::BTreeMap;
+use std::hash::Hash;
 use std::sync::Arc;
 
 use axum::http::StatusCode;
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 use tokio::time::Instant;
 
 use super::access::User;
 use super::data::cache::CommandOutput;
 use super::data::command;
-use super::data::page::{ChangeCommand, Page};
+use super::data::page::{ChangeCommand, Page, UNDO};
 use super::data::template::{Values, filled, gaps, typed};
-use super::journal::ConsoleChange;
+use super::journal::{self, ConsoleChange};
+use super::previews::{Ending, Preview};
 use super::scene;
 use super::state::{ConsoleState, Viewer, refused};
-use super::views::change::{self, Stage};
-use rmq_cli::parser::Table;
-use rmq_messages::message_view::MessageView;
-
+use super::views::change::{self, Renewal, Stage, undo_dialog};
 use rmq_cli::error::CommandError;
 use rmq_cli::output::Format;
+use rmq_cli::output::changes::ChangeRow;
 use rmq_cli::output::html::Asked;
-use rmq_cli::output::progress::Meter;
+use rmq_cli::output::view::AnyRow;
+use rmq_cli::parser::Table;
+use rmq_messages::message_view::MessageView;
 use rmq_util::clock::TimestampMs;
-use rmq_util::tasks::spawn_blocking;
+use rmq_util::tasks::{spawn, spawn_blocking};
 use rmq_util::text::escaping::printable;
 
 /// Maximum length in bytes of a text with which a form field is prefilled.
@@ -32,47 +34,74 @@ const LONGEST_PROPOSAL: usize = 256 << 10;
 /// Option of commands that only shows what they would change.
 const DRY_RUN: &str = "--dry-run";
 
+/// A change with the values of its form.
+#[derive(Clone)]
+struct Filled {
+    change: &'static ChangeCommand,
+    words: Vec<String>,
+    values: Values,
+    viewer: Arc<Viewer>,
+}
+
+impl Filled {
+    fn purpose(&self) -> impl Hash {
+        let Viewer { user, cluster, .. } = &*self.viewer;
+        (&user.name, user.is_account, &cluster.context, &self.words)
+    }
+}
+
 impl ConsoleState {
     /// Shows what a change would do. If the form is incomplete, or the address has `edit`, shows the form.
-    pub async fn preview(&self, page: &'static Page, values: &Values, viewer: &Viewer) -> Response {
+    pub async fn preview(
+        &self,
+        page: &'static Page,
+        values: &Values,
+        viewer: &Arc<Viewer>,
+        renewal: Option<Renewal>,
+    ) -> Response {
         let Some(change) = chosen_change(page, values) else { return refused("unknown change") };
-        let has_form = gaps(change.command).any(|gap| !values.path.contains_key(gap.name));
+        let has_form = gaps(change.command).any(|gap| gap.is_asked(values));
         let is_edited = has_form && values.query.contains_key("edit");
-        let words = if is_edited { None } else { filled(change.command, &values.all()) };
+        let filled = if is_edited { None } else { fill(change, values, viewer).await };
 
-        let stage = match words {
-            Some(words) => {
-                let effect = self.effect(change, &words, values, viewer).await;
-                Stage::Preview { words, effect }
+        let stage = match filled {
+            Some(filled) => {
+                let preview = Arc::new(Preview::default());
+                let effect = self.effect(&filled, &preview).await;
+                let token = self.previews.add(filled.purpose(), preview);
+                Stage::Preview { words: filled.words, effect, token, renewal }
             }
+            None if change.command == UNDO => return refused("this change cannot be undone here"),
             None => Stage::Form(proposals(self.subject(change, values, viewer).await)),
         };
-        self.show(page, change, values, viewer, &stage).await
+        let mut response = self.show(page, change, values, viewer, &stage).await;
+        if renewal.is_some() {
+            *response.status_mut() = StatusCode::CONFLICT;
+        }
+        response
     }
 
-    /// Runs the command with `--dry-run`. If the command has no such option, checks its arguments and that its
-    /// subject exists, and returns only an error.
-    async fn effect(
-        &self,
-        change: &ChangeCommand,
-        words: &[String],
-        values: &Values,
-        viewer: &Viewer,
-    ) -> Option<CommandOutput> {
-        if change.has_preview {
-            let mut words = words.to_vec();
-            let end = words.iter().position(|word| word == "--").unwrap_or(words.len());
-            words.insert(end, DRY_RUN.to_owned());
-            let table = self.table;
-            let user = viewer.user.clone();
-            let running = spawn_blocking(move || run(table, &words, &user, Arc::default()));
-            return Some(CommandOutput::of(running).await);
+    /// Checks that the subject of the change exists, and runs its command with `--dry-run`. Fails if the result
+    /// is not that of an earlier run for the same `preview`.
+    async fn effect(&self, filled: &Filled, preview: &Arc<Preview>) -> CommandOutput {
+        let Filled { change, values, viewer, .. } = filled;
+        if let Some(subject) = self.subject(change, values, viewer).await
+            && subject.result.is_none()
+        {
+            return subject;
         }
 
-        if let Err(error) = command::parsed(self.table, words) {
-            return Some(CommandOutput::failed(error));
+        let mut words = filled.words.clone();
+        let end = words.iter().position(|word| word == "--").unwrap_or(words.len());
+        words.insert(end, DRY_RUN.to_owned());
+        let mut output = run(self.table, words, viewer.user.clone(), preview.clone()).await;
+
+        if output.error.is_none() && !preview.plan.has_positions() {
+            let rows = output.get::<Vec<AnyRow>>().into_iter().flatten();
+            let changes = Vec::from_iter(rows.filter_map(|row| row.downcast_ref::<ChangeRow>()));
+            output.error = preview.plan.rely_on("the settings", format!("{changes:?}")).err();
         }
-        self.subject(change, values, viewer).await.filter(|subject| subject.error.is_some())
+        output
     }
 
     /// Fetches the object to which `change` applies.
@@ -98,58 +127,85 @@ impl ConsoleState {
 
         // The body of a message can be too long for an address.
         if values.query.contains_key("preview") || values.query.contains_key("edit") {
-            return self.preview(page, values, viewer).await;
+            return self.preview(page, values, viewer, None).await;
         }
 
-        let change = chosen_change(page, values);
-        let words = change.and_then(|change| filled(change.command, &values.all()));
-        let Some((change, words)) = change.zip(words) else {
+        let Some(change) = chosen_change(page, values) else { return refused("unknown change") };
+        let Some(filled) = fill(change, values, viewer).await else {
             return refused("the form is incomplete");
         };
 
         if let Some(reason) = rejection_reason(page, change, values, viewer) {
-            let stage =
-                Stage::Done { words, output: CommandOutput::failed(CommandError::usage(reason)) };
+            let output = CommandOutput::failed(CommandError::usage(reason));
+            let stage = Stage::Done { words: filled.words, output, undo: None, is_repeated: false };
             let mut response = self.show(page, change, values, viewer, &stage).await;
             *response.status_mut() = StatusCode::FORBIDDEN;
             return response;
         }
 
-        let console = self.clone();
-        let author = viewer.clone();
-        let command = words.clone();
-        // With this random token of the form, the browser asks `/progress` how far the change is.
-        let token = values.get("token").to_owned();
-        // The thread finishes and records the change even if the browser disconnects.
-        let output = CommandOutput::of(spawn_blocking(move || {
-            console.apply_change(&command, &token, &author)
-        }))
-        .await;
-        self.show(page, change, values, viewer, &Stage::Done { words, output }).await
+        // A script sends no token, because it has seen no preview.
+        let token = values.query.get("token");
+        let preview =
+            token.map_or(Some(Arc::default()), |token| self.previews.get(token, filled.purpose()));
+        let Some(preview) = preview else {
+            return self.preview(page, values, viewer, Some(Renewal::Expired)).await;
+        };
+
+        // The task finishes and records the change even if the browser disconnects.
+        match spawn(self.clone().carry_out(filled, preview, token.is_some())).await {
+            Ok(Some(stage)) => self.show(page, change, values, viewer, &stage).await,
+            Ok(None) => self.preview(page, values, viewer, Some(Renewal::Outdated)).await,
+            Err(_) => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
+        }
     }
 
-    /// Runs the command of a change, and records it. Blocks.
-    fn apply_change(&self, words: &[String], token: &str, viewer: &Viewer) -> CommandOutput {
-        let meter = Arc::new(Meter::default());
-        self.meters.lock().insert(token.to_owned(), meter.clone());
+    /// Carries out the plan of `preview`, and records the change. Returns `None`, and changes nothing, if the
+    /// plan `was_shown` and no longer fits the cluster.
+    async fn carry_out(
+        self: Arc<Self>,
+        filled: Filled,
+        preview: Arc<Preview>,
+        was_shown: bool,
+    ) -> Option<Stage> {
+        let mut ending = preview.ending.lock().await;
+        if let Some(Ending { error, undo }) = ending.clone() {
+            let output = CommandOutput { error, ..CommandOutput::since(Instant::now()) };
+            return Some(Stage::Done { words: filled.words, output, undo, is_repeated: true });
+        }
 
-        let mut user = viewer.user.clone();
-        user.global.yes = true;
-        let output = run(self.table, words, &user, meter);
-        self.meters.lock().remove(token);
+        // A command with positions compares its plan itself.
+        let effect = if preview.plan.has_positions() {
+            None
+        } else {
+            Some(self.effect(&filled, &preview).await)
+        };
+        let Filled { words, viewer, .. } = filled;
+        let output = match effect.filter(|effect| effect.error.is_some()) {
+            Some(_) if was_shown => return None,
+            Some(failed) => failed,
+            None => {
+                let mut user = viewer.user.clone();
+                user.global.yes = true;
+                run(self.table, words.clone(), user, preview.clone()).await
+            }
+        };
+        if preview.plan.is_outdated() {
+            return None;
+        }
         self.cache.clear();
 
         let record = ConsoleChange {
             time: TimestampMs::now(),
             user: viewer.user.name.clone(),
             address: viewer.address.clone(),
-            command: typed(words),
+            command: typed(&words),
             done: output.error.is_none(),
+            undo: preview.plan.undo(),
         };
-        if let Err(error) = record.record_in(&viewer.cluster.name_servers) {
-            tracing::error!(user = record.user, address = record.address, command = record.command, %error, "a change is missing in the records");
-        }
-        output
+        let undo =
+            spawn_blocking(move || record_change(&record, &viewer)).await.unwrap_or_default();
+        *ending = Some(Ending { error: output.error.clone(), undo: undo.clone() });
+        Some(Stage::Done { words, output, undo, is_repeated: false })
     }
 
     async fn show(
@@ -165,20 +221,65 @@ impl ConsoleState {
     }
 }
 
+/// Returns `None` if the form is incomplete.
+async fn fill(
+    change: &'static ChangeCommand,
+    values: &Values,
+    viewer: &Arc<Viewer>,
+) -> Option<Filled> {
+    let words = if change.command == UNDO {
+        // The command comes from the records, so that a browser cannot choose it.
+        let time = TimestampMs(values.get("undo").parse().ok()?);
+        let viewer = viewer.clone();
+        let finding = spawn_blocking(move || {
+            let cli = command::cli_of(&viewer.user, Format::Json, Asked::default());
+            let changes = journal::visible_to(&viewer.user, &viewer.cluster.name_servers, &cli);
+            changes
+                .ok()?
+                .found
+                .into_iter()
+                .filter(|change| change.time == time)
+                .find_map(|change| change.undo)
+        });
+        finding.await.ok()??
+    } else {
+        filled(change.command, &values.all())?
+    };
+    Some(Filled { change, words, values: values.clone(), viewer: viewer.clone() })
+}
+
 /// Runs the command line that the dialog shows and the history records. The result is a list of its rows.
-fn run(table: &Table, words: &[String], user: &User, meter: Arc<Meter>) -> CommandOutput {
-    let began = Instant::now();
-    let mut cli = command::cli_of(user, Format::Json, Asked::default());
-    cli.out = cli.out.for_change(meter);
-    let error =
-        command::parsed(table, words).and_then(|(row, matches)| row.run(&matches, &cli)).err();
-    let notes = cli.out.collected_notes();
-    CommandOutput {
-        result: Some(Box::new(cli.out.into_kept())),
-        error,
-        notes,
-        ..CommandOutput::since(began)
+async fn run(
+    table: &'static Table,
+    words: Vec<String>,
+    user: User,
+    preview: Arc<Preview>,
+) -> CommandOutput {
+    let running = spawn_blocking(move || {
+        let began = Instant::now();
+        let mut cli = command::cli_of(&user, Format::Json, Asked::default());
+        cli.out = cli.out.for_change(preview.meter.clone());
+        cli.plan = preview.plan.clone();
+        let error =
+            command::parsed(table, &words).and_then(|(row, matches)| row.run(&matches, &cli)).err();
+        let notes = cli.out.collected_notes();
+        CommandOutput {
+            result: Some(Box::new(cli.out.into_kept())),
+            error,
+            notes,
+            ..CommandOutput::since(began)
+        }
+    });
+    CommandOutput::of(running).await
+}
+
+/// Adds `change` to the records, and returns the address of the dialog that undoes it. Blocks.
+fn record_change(change: &ConsoleChange, viewer: &Viewer) -> Option<String> {
+    if let Err(error) = change.record_in(&viewer.cluster.name_servers) {
+        tracing::error!(user = change.user, address = change.address, command = change.command, %error, "a change is missing in the records");
+        return None;
     }
+    undo_dialog(change)
 }
 
 /// Returns the reason why a confirmed change must be rejected, if there is one.

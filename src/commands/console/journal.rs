@@ -44,6 +44,8 @@ pub struct ConsoleChange {
     pub command: String,
     /// Whether the command succeeded.
     pub done: bool,
+    /// The arguments of the command that undoes the change; null if there is none.
+    pub undo: Option<Vec<String>>,
 }
 
 /// A line of the file.
@@ -98,7 +100,7 @@ impl Command for ConsoleChanges {
     const JSON: &'static [JsonForm] = &[JsonForm::rows::<ConsoleChange>("")];
 
     fn run(self, cli: &Cli) -> CommandResult {
-        cli.out.report(fetch(cli, &|_| true)?)
+        cli.out.report(fetch(cli, None, &|_| true)?)
     }
 }
 
@@ -106,13 +108,13 @@ impl Command for ConsoleChanges {
 pub(super) fn visible_to(user: &User, name_servers: &str, cli: &Cli) -> Rows<ConsoleChange> {
     // The password of `admin` opens all consoles that write to the file.
     if !user.is_account && user.name.as_deref() == Some(ADMIN) {
-        return fetch(cli, &|_| true);
+        return fetch(cli, Some(name_servers), &|_| true);
     }
 
     let sees_all = user.is_account && is_administrator(user, cli);
     // `viewer` reads with the rights of the console, with which these changes were made.
     let is_viewer = !user.is_account && user.name.is_some();
-    fetch(cli, &|record| {
+    fetch(cli, Some(name_servers), &|record| {
         let author = record.change.user.as_deref();
         let is_own = author == user.name.as_deref();
         let is_of_console = author.is_none_or(|author| author == ADMIN);
@@ -131,8 +133,12 @@ fn is_administrator(user: &User, cli: &Cli) -> bool {
 }
 
 /// Returns the changes that `is_shown` accepts, the newest first. Skips invalid lines, but fails if
-/// a newer release has written a line.
-fn fetch(cli: &Cli, is_shown: &dyn Fn(&Record<ConsoleChange>) -> bool) -> Rows<ConsoleChange> {
+/// a newer release has written a line. With `name_servers`, only the changes of that cluster have their undo.
+fn fetch(
+    cli: &Cli,
+    name_servers: Option<&str>,
+    is_shown: &dyn Fn(&Record<ConsoleChange>) -> bool,
+) -> Rows<ConsoleChange> {
     let mut changes: Vec<ConsoleChange> = Vec::new();
     for file in files() {
         let text = match fs::read_to_string(&file) {
@@ -146,7 +152,12 @@ fn fetch(cli: &Cli, is_shown: &dyn Fn(&Record<ConsoleChange>) -> bool) -> Rows<C
 
         for line in text.lines() {
             match versioned::from_text(line) {
-                Ok(record) if is_shown(&record) => changes.push(record.change),
+                Ok(mut record) if is_shown(&record) => {
+                    let is_foreign =
+                        name_servers.is_some_and(|own| record.name_servers.as_deref() != Some(own));
+                    record.change.undo.take_if(|_| is_foreign);
+                    changes.push(record.change);
+                }
                 Err(error) if versioned::is_newer(&error) => {
                     return Err(CommandError::io(format!("reading {}", file.display()), &error));
                 }

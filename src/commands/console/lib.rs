@@ -15,6 +15,7 @@ pub mod journal;
 mod live;
 mod middleware;
 pub mod pages;
+mod previews;
 mod scene;
 mod server;
 mod state;
@@ -202,7 +203,7 @@ fn new_state(
         clusters: Clusters::new(global.clone(), name_servers, directory()),
         access: Access::new(global.clone(), port, passwords()),
         cache: Arc::default(),
-        meters: parking_lot::Mutex::default(),
+        previews: previews::Previews::default(),
         proto: None,
         has_all_contexts: false,
         context_cookie: format!("rmq-context-{port}"),

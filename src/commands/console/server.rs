@@ -15,7 +15,7 @@ use serde_json::json;
 use super::api::{self, failure, json_response, panels};
 use super::data::cache::CommandOutput;
 use super::data::page::{NOT_FOUND, Page};
-use super::data::sources::{MESSAGE, SOURCES};
+use super::data::sources::{MESSAGE, SOURCES, download_command};
 use super::data::template::{Values, filled};
 use super::middleware::{enter, identify, sign_in, sign_in_form, sign_out};
 use super::pages::PAGES;
@@ -89,7 +89,7 @@ async fn progress(
     State(console): State<Arc<ConsoleState>>,
     Query(query): Query<BTreeMap<String, String>>,
 ) -> Response {
-    let meter = query.get("token").and_then(|token| console.meters.lock().get(token).cloned());
+    let meter = query.get("token").and_then(|token| console.previews.meter(token));
     let (done, total) = meter.map_or((0, None), |meter| *meter.lock());
     json_response(&json!({ "done": done, "total": total }))
 }
@@ -102,6 +102,8 @@ impl ConsoleState {
             match query.get_mut(&name) {
                 // Each selected message has a check box of this name.
                 Some(ids) if name == "ids" => ids.extend([" ", &value]),
+                // A key has no spaces, but a pasted one often ends with one.
+                _ if name == "key" => drop(query.insert(name, value.trim().to_owned())),
                 _ => drop(query.insert(name, value)),
             }
         }
@@ -127,7 +129,7 @@ impl ConsoleState {
         }
 
         if values.query.contains_key("change") && viewer.user.may_change {
-            return self.preview(page, &values, &viewer).await;
+            return self.preview(page, &values, &viewer, None).await;
         }
 
         // `panel` or `source` selects the data, and `as` selects the format of a download.
@@ -135,7 +137,7 @@ impl ConsoleState {
         let source =
             SOURCES.iter().find(|known| known.name.eq_ignore_ascii_case(values.get("source")));
         let panel = only.and_then(|number| panels::of_page(page).get(number));
-        let command = panel.map(|panel| panel.command).or(source.map(|source| source.command));
+        let command = panel.map(|panel| panel.command).or(source.map(download_command));
         match (values.get("as"), command) {
             ("body", _) if filled(MESSAGE.any.command, &values.all()).is_none() => {
                 StatusCode::NOT_FOUND.into_response()

@@ -1,13 +1,12 @@
 //! The state that all pages of the console share: the commands, the sessions, the cache and the clusters.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
 use maud::Markup;
-use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 
@@ -15,10 +14,10 @@ use super::access::{Access, User};
 use super::data::cache::{Cache, CommandOutput};
 use super::data::clusters::{Cluster, Clusters};
 use super::data::source::AnySource;
+use super::previews::Previews;
 
 use rmq_cli::output::Format;
 use rmq_cli::output::language::Language;
-use rmq_cli::output::progress::Meter;
 use rmq_cli::parser::Table;
 use rmq_util::monitor::{Labels, Metrics, Monitored};
 use rmq_util::tasks::spawn_blocking;
@@ -32,8 +31,7 @@ pub struct ConsoleState {
     pub clusters: Clusters,
     pub access: Access,
     pub cache: Arc<Cache>,
-    /// Progress of the running changes, by the token of their forms.
-    pub meters: Mutex<HashMap<String, Arc<Meter>>>,
+    pub previews: Previews,
     /// The `.proto` file with the types of bodies.
     pub proto: Option<String>,
     /// Whether `admin` and `viewer` can switch to all contexts.

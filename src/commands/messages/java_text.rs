@@ -140,9 +140,11 @@ pub fn is_local_time(text: &str) -> bool {
 
 fn milliseconds(text: &str) -> Option<TimestampMs> {
     let number = text.parse().ok()?;
-    // Shorter numbers are milliseconds, as in mqadmin. Scripts write very large numbers for "no end".
+    // Other numbers are milliseconds, as in mqadmin. Scripts write very large numbers for "no end".
     let can_be_date = text.len() >= "yyyyMMddHHmm".len() && text.starts_with("20");
-    if can_be_date { None } else { Some(TimestampMs(number)) }
+    // As milliseconds, these would be in 1970.
+    let are_seconds = (1_000_000_000..10_000_000_000).contains(&number);
+    if can_be_date || are_seconds || number < -1 { None } else { Some(TimestampMs(number)) }
 }
 
 /// A property that Java's client adds to received messages.

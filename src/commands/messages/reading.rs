@@ -77,6 +77,8 @@ pub struct Batch {
     pub messages: Vec<ReceivedMessage>,
     /// The offset at which the queue continues after these messages.
     pub next: QueueOffset,
+    /// The offset of a message after these that cannot be decoded, and is left out.
+    pub unreadable: Option<QueueOffset>,
 }
 
 /// A batch, with the permit that counts it among the decompressed batches.
@@ -312,6 +314,8 @@ async fn read(
             result => result?,
         };
 
+        let unreadable = (result.unreadable > 0).then(|| result.next_offset.plus(-1));
+        let unreadable = unreadable.filter(|offset| end.is_none_or(|end| *offset < end));
         let PullResult { mut next_offset, mut messages, min_offset, max_offset, .. } = result;
         if next_offset <= at && messages.is_empty() && !waits {
             return Err(ended_early(&queue, at));
@@ -321,7 +325,7 @@ async fn read(
             next_offset = next_offset.min(end);
         }
 
-        admin.warn_if_slave_responded(consumer, &queue);
+        admin.report_slave_response(consumer, &queue);
         // Report the offsets that the broker has deleted before they were read. The range is
         // usually empty.
         if messages.first().is_none_or(|first| first.queue_offset >= min_offset) {
@@ -336,7 +340,7 @@ async fn read(
         shared.read_offsets.fetch_add(offsets_between(at, next_offset), Ordering::Relaxed);
         at = next_offset;
         max = max_offset;
-        let batch = Batch { queue: queue.clone(), messages, next: next_offset };
+        let batch = Batch { queue: queue.clone(), messages, next: next_offset, unreadable };
         if batches.send(Ok((batch, batch_permit.ok()))).await.is_err() {
             return Ok(());
         }
@@ -374,7 +378,7 @@ async fn span(shared: Arc<SharedByQueues>, queue: MessageQueue) -> Result<Span> 
     // Only the master knows that an offset is deleted. If a slave has responded, a reader that waits keeps
     // requesting the offset until the master is back.
     let mut from = from.min(max.max(min));
-    if !admin.warn_if_slave_responded(consumer, &queue) {
+    if !admin.report_slave_response(consumer, &queue) {
         let offsets = from..end.map_or(min, |end| end.min(min));
         admin.record_unread(Unread::Deleted { queue: &queue, offsets });
         from = from.max(min);

@@ -2,8 +2,10 @@
 
 use serde::Serialize;
 
+use rmq_cli::error::{CommandError, CommandResult, Kind};
 use rmq_cli::output::view::{AnyRow, Column, View};
-use rmq_client::produce::producer::SendResult;
+use rmq_cli::values::counted;
+use rmq_client::produce::producer::{SendResult, SendStatus};
 use rmq_client::produce::transaction::LocalState;
 use rmq_protocol::names::{BrokerName, QueueId, QueueOffset, TopicName};
 
@@ -76,6 +78,34 @@ impl SendView {
             self.queue_id,
             self.queue_offset
         )
+    }
+}
+
+/// Counts the messages that a broker has stored without the flush or the copy that it promises.
+#[derive(Default)]
+pub(crate) struct Unsecured {
+    count: u64,
+    /// The broker and the status of the first one.
+    first: Option<String>,
+}
+
+impl Unsecured {
+    pub(crate) fn add(&mut self, sent: &SendView, messages: u64) {
+        if sent.send_status != SendStatus::SendOk.name() {
+            self.count += messages;
+            self.first.get_or_insert_with(|| format!("{}: {}", sent.broker_name, sent.send_status));
+        }
+    }
+
+    /// The result of a command that has sent all its messages.
+    pub(crate) fn conclude(&self) -> CommandResult {
+        let Some(first) = &self.first else { return Ok(()) };
+        let some = counted(self.count, "message");
+        let headline =
+            format!("all messages are stored, but {some} without the promised flush or copy");
+        Err(CommandError::new(Kind::Partial, headline)
+            .because(first)
+            .hint("do not send them again; `rmq doctor` finds the cause"))
     }
 }
 

@@ -6,16 +6,18 @@ use std::time::Instant;
 use super::input::{Input, Source};
 use super::message_view::MessageView;
 use super::payload::Payload;
-use super::send_view::SendView;
+use super::send_view::{SendView, Unsecured};
 use super::template::{Template, has_fields, with_fields_of};
 use crate::content::jsonl::Incoming;
 use crate::produce::proxy_checks::UncheckedIds;
+use rmq_admin::Admin;
 use rmq_cli::error::{CommandError, CommandResult, Kind};
 use rmq_cli::invocation::{Cli, interrupted};
 use rmq_cli::output::progress::Bar;
 use rmq_cli::output::stream::Stream;
 use rmq_cli::stopping::Stopping;
 use rmq_cli::values::counted;
+use rmq_client::error::ClientError;
 use rmq_client::produce::outgoing::{MAX_BODY_LEN, Message};
 use rmq_client::produce::pipeline::Pipeline;
 use rmq_client::produce::placement::{Placed, place};
@@ -24,7 +26,7 @@ use rmq_client::produce::transaction::{LocalState, TransactionProducer};
 use rmq_client::session::route::TopicRoute;
 use rmq_protocol::message::properties::property;
 use rmq_protocol::message::received::ReceivedMessage;
-use rmq_protocol::names::{BrokerName, MessageQueue, QueueId};
+use rmq_protocol::names::{BrokerName, MessageQueue, QueueId, TopicName};
 
 /// On a terminal, results of more messages than this are summarized.
 const SHOWN_ON_TERMINAL: u64 = 20;
@@ -45,6 +47,7 @@ pub struct Sending<'c> {
     taken: u64,
     /// Number of messages that are stored, or sent if no response is expected.
     stored: u64,
+    unsecured: Unsecured,
     results: Stream<'c>,
     /// Whether each result is printed, instead of a summary.
     shown: bool,
@@ -106,6 +109,7 @@ impl<'c> Sending<'c> {
             expects_responses: true,
             taken: 0,
             stored: 0,
+            unsecured: Unsecured::default(),
             results: Stream::new(&cli.out),
             shown,
             is_output_closed: false,
@@ -181,6 +185,7 @@ impl<'c> Sending<'c> {
 
     fn show(&mut self, view: SendView, messages: u64) -> CommandResult {
         self.stored += messages;
+        self.unsecured.add(&view, messages);
         self.bar.set(self.stored);
         if !self.shown || self.is_output_closed {
             return Ok(());
@@ -199,6 +204,23 @@ impl<'c> Sending<'c> {
         self.is_output_closed |=
             printed.as_ref().is_err_and(|error| error.kind == Kind::OutputClosed);
         if self.is_output_closed { Ok(()) } else { printed }
+    }
+
+    /// Checks all messages for `topic` and says how many there are, instead of sending them.
+    pub(super) async fn check(mut self, admin: &Admin, topic: &TopicName) -> CommandResult {
+        while self.next().await?.is_some() {}
+        if self.stopped {
+            return Err(interrupted());
+        }
+        let messages = counted(self.taken, "message");
+        match admin.for_auxiliary_query().topic_route(topic).await {
+            Ok(_) => self.cli.out.note(&format!("Would send {messages} to topic {topic}")),
+            Err(ClientError::NoRoute { .. }) => self.cli.out.warn(&format!(
+                "topic {topic} does not exist; a broker that allows it would create it for {messages}"
+            )),
+            Err(error) => return Err(error.into()),
+        }
+        self.results.finish()
     }
 
     /// Sends messages without waiting for the response to the previous message.
@@ -400,6 +422,9 @@ impl<'c> Sending<'c> {
                 .or_else(|e| if e.kind == Kind::OutputClosed { Ok(()) } else { Err(e) })?;
         }
 
+        if outcome.is_ok() && !self.stopped {
+            return self.unsecured.conclude();
+        }
         let rest = match self.taken {
             1 => "the first message was sent; continue after it".to_owned(),
             taken => format!("the first {taken} messages were sent; continue after them"),

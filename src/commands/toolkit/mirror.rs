@@ -295,7 +295,7 @@ impl Mirror {
 
         let mut omissions = Omissions::default();
         omissions.repeats(&done.carried, self.appends());
-        omissions.unsettled(cli, &done.unsettled);
+        omissions.unsettled(&done.unsettled);
         omissions.expired(done.expired);
         note_purged(cli, done.purged);
         omissions.too_late(done.too_late);

@@ -92,12 +92,13 @@ impl Omissions {
         );
     }
 
-    /// A message in an open transaction is not sent yet, so it causes only a warning.
-    pub(super) fn unsettled(&mut self, cli: &Cli, unsettled: &Unsettled) {
-        if unsettled.transactions > 0 {
-            cli.out
-                .warn(&format!("open transactions that are left out: {}", unsettled.transactions));
-        }
+    pub(super) fn unsettled(&mut self, unsettled: &Unsettled) {
+        self.count(
+            "open transactions that are left out",
+            unsettled.transactions.unsigned_abs(),
+            "their producers have not decided them yet",
+            "run the command again when they are committed",
+        );
         self.count(
             "unacknowledged messages that count as consumed",
             unsettled.unacknowledged.unsigned_abs(),

@@ -10,6 +10,9 @@ use super::message::record::Record;
 use super::name_rules::SCHEDULE_TOPIC;
 use super::names::PhysicalOffset;
 
+/// The longest delay of a timer message on a broker of rmq.
+pub const LONGEST_DELAY: Duration = Duration::from_hours(366 * 24);
+
 /// Delays are shorter than about 100 years, so that delivery times stay within the range of a timestamp.
 const DELAY_LIMIT_SECONDS: i64 = 3_200_000_000;
 

@@ -12,7 +12,7 @@ pub const MAX_TOPIC_CHARS: usize = 127;
 pub const MAX_GROUP_CHARS: usize = 255;
 
 /// Allowed characters, as Apache's error texts show them.
-const ALLOWED: &str = "^[%|a-zA-Z0-9_-]+$";
+pub const ALLOWED: &str = "^[%|a-zA-Z0-9_-]+$";
 
 /// Topic whose settings new topics inherit.
 pub const AUTO_CREATE_TOPIC: &str = "TBW102";

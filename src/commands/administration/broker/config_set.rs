@@ -21,9 +21,9 @@ use rmq_cli::target::TargetArgs;
 use rmq_cli::values::pair;
 use rmq_client::session::abilities::ServerKind;
 use rmq_node::settings;
-use rmq_util::config_keys::SetError;
 use rmq_util::config_keys::apache;
 use rmq_util::config_keys::scope::belongs_to_node;
+use rmq_util::config_keys::{SetError, When};
 
 /// Change the configuration of running brokers
 ///
@@ -97,6 +97,9 @@ impl BrokerConfigSet {
         }
         let deletes_messages = self.warn_of_deletions(run, &nodes, &configs).await;
         if self.dry_run {
+            for key in self.keys().filter(|key| needs_restart(key)) {
+                cli.out.note(&format!("{key} takes effect after a restart"));
+            }
             return setting_changes::print(cli, changes);
         }
 
@@ -108,12 +111,31 @@ impl BrokerConfigSet {
         let outcomes = admin.set_on_brokers(&nodes, &self.settings).await;
         changes.iter_mut().for_each(|change| change.add_outcomes(&outcomes));
         if conclude_outcomes(&outcomes).is_ok() {
+            self.offer_undo(cli, &changes);
             let configs = admin.configs_of(nodes).await;
             changes.iter_mut().for_each(|change| mark_deferred(change, &configs));
         }
 
         setting_changes::print(cli, changes)?;
         conclude_outcomes(&outcomes)
+    }
+
+    /// Offers to restore the old values, if all nodes had the same ones. Brokers show no secrets.
+    fn offer_undo(&self, cli: &Cli, changes: &[KeyChange]) {
+        let old_setting = |KeyChange { key, rows }: &KeyChange| {
+            let value = rows.first()?.before.as_ref().filter(|value| !is_secret(key, value))?;
+            rows.iter()
+                .all(|row| row.before.as_ref() == Some(value))
+                .then(|| format!("{key}={value}"))
+        };
+        let Some(settings) = changes.iter().map(old_setting).collect::<Option<Vec<_>>>() else {
+            return;
+        };
+        let mut words = Vec::from(["broker", "config", "set"].map(str::to_owned));
+        words.extend(self.target.option());
+        words.extend(self.slaves.then(|| "--slaves".to_owned()));
+        words.push("--".to_owned());
+        cli.plan.offer_undo(words.into_iter().chain(settings));
     }
 
     fn keys(&self) -> impl Iterator<Item = &str> {
@@ -234,6 +256,16 @@ impl BrokerConfigSet {
     }
 }
 
+fn needs_restart(key: &str) -> bool {
+    settings::broker_key(key).is_some_and(|key| key.when == When::Start)
+}
+
+fn is_secret(key: &str, value: &str) -> bool {
+    let key = key.to_lowercase();
+    value.starts_with("***")
+        || ["password", "secret", "credential", "user"].iter().any(|word| key.contains(word))
+}
+
 fn value_of(broker: &BrokerConfigRow, key: &str) -> Option<String> {
     broker.config.iter().find(|(name, _)| name == key).map(|(_, value)| value.clone())
 }
@@ -250,9 +282,10 @@ fn plan(configs: &[BrokerConfigRow], (key, value): &Setting) -> KeyChange {
 fn mark_deferred(change: &mut KeyChange, configs: &[BrokerConfigRow]) {
     for (row, broker) in change.rows.iter_mut().zip(configs) {
         let shown = value_of(broker, &change.key);
-        if shown != row.after {
-            row.after = shown;
+        if shown == row.before && shown != row.after {
             row.result = "done, in force after a restart";
+        } else if shown.is_some() {
+            row.after = shown;
         }
     }
 }

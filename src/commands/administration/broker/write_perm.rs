@@ -100,6 +100,8 @@ fn change(cli: &Cli, broker: &str, writable: bool, dry_run: bool) -> CommandResu
         let rows = admin.write_perm(&broker, writable).await;
         let changes: Vec<ChangeRow> = rows.iter().map(|row| change_row(row, writable)).collect();
         cli.out.list(&changes)?;
+        let opposite = if writable { "wipe-write" } else { "add-write" };
+        cli.plan.offer_undo(["broker", opposite, "--", &broker]);
         ResultSummary::of(&rows).conclude("name servers did not change the permission")
     })
 }

@@ -1,5 +1,6 @@
 //! `rmq group lag`: show whether consumer groups keep up with their topics.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use rmq_admin::groups::forecast::{GroupForecast, Pace};
@@ -24,7 +25,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// that members have finished, and those that the filter of the group has rejected.
 ///
 /// With --max-lag or --max-age, the exit code is 1 if a group exceeds the bound. --wait also waits
-/// for the group to start consuming, and for brokers that are missing.
+/// for the group to start consuming, and for brokers that are missing. It counts the retries that are not due
+/// yet as lag.
 #[derive(Debug, clap::Args)]
 pub struct GroupLag {
     /// Only this consumer group
@@ -54,12 +56,18 @@ impl Command for GroupLag {
     const JSON: &'static [JsonForm] = &[JsonForm::rows::<GroupForecast>("")];
 
     fn run(self, cli: &Cli) -> CommandResult {
+        let mut has_waiting_retries = false;
         let report = match self.wait {
-            Some(wait) => self.wait_for_bounds(cli, wait)?,
+            Some(wait) => self.wait_for_bounds(cli, wait, &mut has_waiting_retries)?,
             None => self.report(cli)?,
         };
 
-        let excess = report.found.iter().find_map(|group| self.excess(group));
+        let mut excess = report.found.iter().find_map(|group| self.excess(group));
+        if let Some(group) = self.group.as_ref().filter(|_| has_waiting_retries) {
+            excess.get_or_insert(format!(
+                "consumer group `{group}` has retries that are not due yet"
+            ));
+        }
         if self.wait.is_none() && (self.max_lag.is_some() || self.max_age.is_some()) {
             for group in report.found.iter().filter(|group| group.pace == Pace::NotStarted) {
                 cli.out.warn(&not_started(&group.row));
@@ -100,11 +108,7 @@ impl GroupLag {
         }
 
         let GroupRow { group, diff_total: lag, .. } = row;
-        let max_lag = match (self.max_lag, self.max_age) {
-            (None, None) => self.wait.map(|_| 0),
-            (max_lag, _) => max_lag,
-        };
-        if let Some(bound) = max_lag.filter(|bound| *lag > i64::from(*bound)) {
+        if let Some(bound) = self.lag_bound().filter(|bound| *lag > i64::from(*bound)) {
             return Some(format!(
                 "the lag of consumer group `{group}` is {lag}, more than {bound}"
             ));
@@ -123,6 +127,29 @@ impl GroupLag {
         }
     }
 
+    fn lag_bound(&self) -> Option<u32> {
+        match (self.max_lag, self.max_age) {
+            (None, None) => self.wait.map(|_| 0),
+            (max_lag, _) => max_lag,
+        }
+    }
+
+    /// Whether the lag of `groups` exceeds its bound with the retries that are not due yet.
+    async fn has_waiting_retries(
+        &self,
+        admin: &Admin,
+        groups: &[GroupForecast],
+    ) -> CommandResult<bool> {
+        let (Some(bound), [GroupForecast { row, .. }]) = (self.lag_bound(), groups) else {
+            return Ok(false);
+        };
+        let free = (i64::from(bound) - row.diff_total).max(0) as usize;
+        let count = admin.waiting_retries(&row.group, free).await;
+        Ok(admin
+            .if_available("the retries that are not due yet", count)?
+            .is_some_and(|count| count > free))
+    }
+
     fn is_within_bounds(&self, groups: &[GroupForecast]) -> bool {
         let named =
             groups.iter().find(|group| Some(group.row.group.as_str()) == self.group.as_deref());
@@ -130,26 +157,33 @@ impl GroupLag {
     }
 
     /// Returns the first complete report that is within the bounds, or the report after the time `wait`.
+    /// `has_waiting_retries` says whether such retries have ended the last check.
     ///
     /// The bounds must hold twice, in a check and in the report after it. A single reading can miss a
-    /// message that Apache moves to a retry topic at that moment.
-    fn wait_for_bounds(&self, cli: &Cli, wait: Duration) -> Rows<GroupForecast> {
+    /// message that moves to a retry topic at that moment.
+    fn wait_for_bounds(
+        &self,
+        cli: &Cli,
+        wait: Duration,
+        has_waiting_retries: &mut bool,
+    ) -> Rows<GroupForecast> {
         let _spinner = spinner(&cli.out, "waiting for the consumer group");
-        let report = || self.report(cli);
         // A wrong context or certificate is no reason to wait.
         cli.client_config()?;
 
         let began = Instant::now();
         while let Some(left) = wait.checked_sub(began.elapsed()) {
             let outcome = match self.check(cli, left) {
-                Ok(true) => report().map(Some),
-                Ok(false) => Ok(None),
-                Err(error) => Err(error),
+                Ok(Some(warnings)) => self.report(cli).map(|report| Some((report, warnings))),
+                other => other.map(|_| None),
             };
             // This call also clears the recorded gaps, so that they do not count in the next round.
             let is_complete = cli.out.ending_with_gaps(Ok(())).is_ok();
             match outcome {
-                Ok(Some(report)) if is_complete && self.is_within_bounds(&report.found) => {
+                Ok(Some((report, warnings)))
+                    if is_complete && self.is_within_bounds(&report.found) =>
+                {
+                    warnings.iter().for_each(|warning| cli.out.warn(warning));
                     return Ok(report);
                 }
                 Err(error) if !is_temporary(&error) => return Err(error),
@@ -162,17 +196,29 @@ impl GroupLag {
             })?;
         }
 
-        report()
+        let report = self.report(cli)?;
+        if self.is_within_bounds(&report.found) {
+            *has_waiting_retries =
+                cli.inquire(async |admin| self.has_waiting_retries(&admin, &report.found).await)?;
+        }
+        Ok(report)
     }
 
-    /// Whether all brokers respond within `timeout`, and the group is within the bounds. Prints nothing.
-    fn check(&self, cli: &Cli, timeout: Duration) -> CommandResult<bool> {
+    /// Checks that all brokers respond within `timeout`, and that the group is within the bounds. If so, returns
+    /// the warnings about its retries. Prints nothing.
+    fn check(&self, cli: &Cli, timeout: Duration) -> CommandResult<Option<BTreeSet<String>>> {
         cli.inquire(async |admin| {
             let admin = admin.without_group_tables();
-            let groups = tokio::time::timeout(timeout, self.forecasts(&admin)).await;
-            let is_complete = admin.take_gaps().causes().is_empty();
-            let Ok(groups) = groups else { return Ok(false) };
-            Ok(self.is_within_bounds(&groups?) && is_complete)
+            let checking = async {
+                let groups = self.forecasts(&admin).await?;
+                if !admin.take_gaps().causes().is_empty() || !self.is_within_bounds(&groups) {
+                    return Ok(false);
+                }
+                self.has_waiting_retries(&admin, &groups).await.map(|has_some| !has_some)
+            };
+            let is_done = tokio::time::timeout(timeout, checking).await;
+            let gaps = admin.take_gaps();
+            Ok((is_done.unwrap_or(Ok(false))? && gaps.causes().is_empty()).then_some(gaps.warnings))
         })
     }
 }

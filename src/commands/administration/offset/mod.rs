@@ -1,6 +1,7 @@
 //! `rmq offset`: show and change the offsets of consumer groups.
 
 pub mod clone;
+mod queue_move;
 mod received;
 pub mod reset;
 pub mod show;

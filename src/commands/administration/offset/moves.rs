@@ -2,197 +2,30 @@
 
 use std::collections::BTreeSet;
 
-use serde::Serialize;
-
 use super::new_group::NewGroup;
-use super::received::{GroupProgress, Received};
+pub use super::queue_move::OffsetMove;
+use super::queue_move::REQUESTED;
+use super::received::GroupProgress;
 use rmq_admin::Admin;
-use rmq_admin::groups::moving::OffsetChange;
+use rmq_admin::ResultSummary;
 use rmq_admin::groups::offset::{Goal, Place};
+use rmq_admin::groups::online_reset::OnlineReset;
 use rmq_admin::servers::BrokerAt;
 use rmq_admin::servers::outcome::Failure;
 use rmq_admin::toolkit::masters::missed::Missed;
-use rmq_admin::{ResultSummary, impl_result_row};
 use rmq_cli::change::ChangeRun;
 use rmq_cli::error::{CommandError, CommandResult};
 use rmq_cli::invocation::Cli;
 use rmq_cli::output::changes::Conclude;
 use rmq_cli::output::changes::{UNCHANGED, WOULD_CHANGE};
-use rmq_cli::output::view::{AnyRow, Column, View};
 use rmq_cli::target::TargetArgs;
-use rmq_cli::values::{counted, or_dash};
+use rmq_cli::values::counted;
 use rmq_client::error::ClientError;
-use rmq_protocol::names::{BrokerName, GroupName, MessageQueue, QueueId, QueueOffset, TopicName};
+use rmq_protocol::names::{BrokerName, GroupName, QueueId, QueueOffset, TopicName};
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_util::clock::TimestampMs;
 use rmq_util::tasks::join_all;
 use rmq_util::text::escaping::quoted;
-
-/// Result for a queue whose offset the online members were asked to change.
-const REQUESTED: &str = "told";
-
-/// A queue in which the offset of a consumer group changes, or would change.
-#[derive(Clone, Debug, Serialize, schemars::JsonSchema)]
-#[serde(rename_all = "camelCase")]
-pub struct OffsetMove {
-    /// The topic.
-    pub topic: TopicName,
-    /// Name of the broker.
-    pub broker_name: BrokerName,
-    /// Id of the queue.
-    pub queue_id: QueueId,
-    /// Old offset; null if the group had none.
-    pub before: Option<QueueOffset>,
-    /// New offset.
-    pub after: Option<QueueOffset>,
-    /// Number of messages between the two offsets: skipped if positive, consumed again if negative.
-    pub by: Option<i64>,
-    /// `done`, `told` (online members were asked to change their offsets), `would change`,
-    /// `unchanged` or `failed`.
-    pub result: &'static str,
-    /// Why the offset was not changed.
-    pub error: Option<String>,
-    #[serde(skip)]
-    pub(crate) failure: Option<Failure>,
-    /// The offset of the oldest message. A group without an offset has its lag from there on.
-    #[serde(skip)]
-    oldest: QueueOffset,
-    /// The offset after the newest message.
-    #[serde(skip)]
-    end: QueueOffset,
-    /// Number of received messages after the old offset that the change makes due again.
-    #[serde(skip)]
-    reopened: i64,
-}
-
-impl_result_row! { OffsetMove: broker_name, failure; }
-
-impl OffsetMove {
-    /// Creates the row for a planned change.
-    pub fn planned(place: &Place, after: QueueOffset) -> Self {
-        let before = place.stored;
-        let result = if before == Some(after) { UNCHANGED } else { WOULD_CHANGE };
-        let by = before.map(|before| after.since(before));
-        let row = Self::failed(place.queue.clone(), None);
-        Self { before, after: Some(after), by, result, oldest: place.min, end: place.max, ..row }
-    }
-
-    /// Creates the row for a queue whose offsets are not known because of `failure`.
-    pub fn failed(queue: MessageQueue, failure: Option<Failure>) -> Self {
-        let MessageQueue { topic, broker_name, queue_id } = queue;
-        let error = failure.as_ref().map(|failure| failure.message.clone());
-        Self {
-            topic,
-            broker_name,
-            queue_id,
-            before: None,
-            after: None,
-            by: None,
-            result: "failed",
-            error,
-            failure,
-            oldest: QueueOffset(0),
-            end: QueueOffset(0),
-            reopened: 0,
-        }
-    }
-
-    /// The offset from which the group has its lag before the change.
-    fn start(&self) -> QueueOffset {
-        self.before.unwrap_or(self.oldest)
-    }
-
-    /// Cancels a planned change that would skip messages.
-    fn keep_from_skipping(&mut self) {
-        let skips =
-            self.after.is_some() && self.before.is_none_or(|before| Some(before) < self.after);
-        if skips {
-            self.after = self.before;
-            self.by = self.before.map(|_| 0);
-            self.result = UNCHANGED;
-        }
-    }
-
-    /// A group can be ahead of its stored offset. Online members commit late, and a gRPC or POP group
-    /// keeps its offset at the first open message. A move to that offset makes the messages after it
-    /// due again, so it is a change. So is a move `backward_only` to one of them; it goes to the
-    /// offset, and skips no open message.
-    fn reopen_received(&mut self, received: Received, backward_only: bool) {
-        let (Some(before), Some(after)) = (self.before, self.after) else { return };
-        let count = match received {
-            Received::ByMembers { count } if before < self.end => count,
-            Received::BeforeStop { count, acknowledged } if acknowledged > 0 => count,
-            Received::ByMembers { .. } | Received::BeforeStop { .. } => return,
-        };
-
-        if after == before || (backward_only && (before..before.plus(count)).contains(&after)) {
-            self.after = Some(before);
-            self.by = Some(0);
-            self.result = WOULD_CHANGE;
-            self.reopened = match received {
-                Received::ByMembers { count } => count,
-                Received::BeforeStop { acknowledged, .. } => acknowledged,
-            };
-        }
-    }
-
-    /// Whether [`OffsetMove::reopen_received`] can change this row.
-    fn may_reopen(&self, backward_only: bool) -> bool {
-        self.by.is_some_and(|by| by == 0 || (backward_only && by > 0))
-    }
-
-    pub fn queue(&self) -> MessageQueue {
-        let topic = self.topic.clone();
-        let broker_name = self.broker_name.clone();
-        MessageQueue { topic, broker_name, queue_id: self.queue_id }
-    }
-
-    /// `None` unless the row plans a change.
-    fn change(&self) -> Option<OffsetChange> {
-        if self.result != WOULD_CHANGE {
-            return None;
-        }
-        Some(OffsetChange { queue: self.queue(), before: self.before, after: self.after? })
-    }
-
-    /// Records the outcome of the change. `success` is the result to show if there is no `failure`.
-    fn record_outcome(&mut self, success: &'static str, failure: Option<Failure>) {
-        self.result = if failure.is_some() { "failed" } else { success };
-        self.error = failure.as_ref().map(|failure| failure.message.clone());
-        if failure.is_some() {
-            self.after = self.before;
-            self.by = None;
-        }
-        self.failure = failure;
-    }
-}
-
-impl View for OffsetMove {
-    fn columns() -> Vec<Column<Self>> {
-        vec![
-            Column::text("TOPIC", |r: &Self| r.topic.to_string()),
-            Column::text("BROKER", |r| r.broker_name.to_string()),
-            Column::number("QUEUE", |r| r.queue_id.to_string()),
-            Column::number("BEFORE", |r| or_dash(r.before)),
-            Column::number("AFTER", |r| or_dash(r.after)),
-            Column::number("CHANGE", |r| or_dash(r.by.map(|by| format!("{by:+}")))),
-            Column::text("RESULT", |r| match &r.error {
-                Some(error) => format!("{}: {error}", r.result),
-                // Scripts read `told` from the JSON output.
-                None if r.result == REQUESTED => "requested".to_owned(),
-                None => r.result.to_owned(),
-            }),
-        ]
-    }
-
-    fn name(&self) -> String {
-        format!("{}:{}:{}", self.topic, self.broker_name, self.queue_id)
-    }
-
-    fn for_console(&self) -> Option<AnyRow> {
-        Some(Box::new(self.clone()))
-    }
-}
 
 /// The purpose of a plan, where it changes how the plan is applied.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -205,6 +38,25 @@ pub(crate) enum Purpose {
     Prepare,
     /// Like `Prepare`, but the user expects the group to exist.
     Restore,
+}
+
+/// Who takes the new offsets of a group.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Members {
+    /// No member is online, so the brokers store them.
+    Offline,
+    /// The online members get any offsets from their brokers.
+    TakeOffsets,
+    /// A broker moves its members only to a time.
+    TakeTimes,
+}
+
+/// The offsets that a preview has shown, in the order of the queues.
+#[derive(Clone)]
+struct ShownOffsets {
+    offsets: Vec<Option<QueueOffset>>,
+    goal: Option<Goal>,
+    planned: TimestampMs,
 }
 
 /// A planned change of a group's offsets.
@@ -250,7 +102,12 @@ impl Plan<'_> {
         let ChangeRun { cli, admin, .. } = run;
         let is_shift = purpose == Purpose::Shift;
         let masters = self.select_masters(run, target, is_shift).await?;
-        let has_members = self.adjust_to_group(admin, &masters).await?;
+        let planned = self.follow_preview(cli)?;
+        let members = self.adjust_to_group(admin, &masters).await?;
+        let has_members = members != Members::Offline;
+        if members == Members::TakeTimes && matches!(self.goal, Some(Goal::Time(_))) {
+            cli.out.note("Some brokers move online members only to a time, so these can get some earlier messages too");
+        }
         // Apache's proxy does not list the members that connect to brokers directly.
         if !has_members && let Some(hidden) = admin.hidden_members(&masters[0].address).await {
             cli.out.warn(&format!("{}; they would undo this change", hidden.message));
@@ -279,33 +136,67 @@ impl Plan<'_> {
         run.confirm_with_cluster_check(&brokers, Some(&self.question()))?;
 
         let finish = is_shift.then(|| {
-            let commands = self.commands_for(|row| row.after.unwrap_or(row.start()));
+            let is_planned = |row: &OffsetMove| row.result == WOULD_CHANGE;
+            let commands = self.commands_for(is_planned, |row| row.after.unwrap_or(row.start()));
             format!("do not shift again; finish with {commands}")
         });
         if let Some(finish) = &finish {
             cli.out.note(&cli.suggestion(&format!("If this is interrupted, {finish}")));
         }
 
-        let mut undo = self.commands_for(OffsetMove::start);
-        if let Some(new_group) = new_group
-            && new_group.create(run).await?
+        if let Some(group) = &new_group
+            && !group.create(run).await?
         {
-            undo = new_group.undo(undo);
+            new_group = None;
         }
-
         if has_members {
-            self.notify_members(run, &masters).await;
+            self.notify_members(run, &masters, planned).await;
         } else {
             self.store(run, &masters).await;
         }
 
         cli.out.list(&self.moves)?;
-        let has_changed = self.moves.iter().any(|row| matches!(row.result, "done" | REQUESTED));
-        if has_changed && !undo.is_empty() {
-            let step = if has_members { "stop the members and run" } else { "run" };
+        if self.moves.iter().any(is_moved) {
+            let mut undo = self.commands_for(is_moved, OffsetMove::start);
+            match new_group {
+                Some(group) => undo = group.undo(undo),
+                None => self.offer_undo(cli),
+            }
+            let step =
+                if members == Members::TakeTimes { "stop the members and run" } else { "run" };
             cli.out.note(&cli.suggestion(&format!("To undo this, {step} {undo}")));
         }
         self.conclude().map_err(|error| CommandError { hint: finish.or(error.hint), ..error })
+    }
+
+    /// Takes the offsets that an earlier preview has shown, or records those of this one. Returns when they were
+    /// planned.
+    fn follow_preview(&mut self, cli: &Cli) -> CommandResult<TimestampMs> {
+        let queues = self.moves.iter().map(|row| (row.queue(), row.after.is_some()));
+        cli.plan.rely_on("the queues", format!("{:?}", Vec::from_iter(queues)))?;
+
+        let Some(shown) = cli.plan.shown::<ShownOffsets>() else {
+            let offsets = self.moves.iter().map(|row| row.after).collect();
+            let planned = TimestampMs::now();
+            cli.plan.show(ShownOffsets { offsets, goal: self.goal, planned });
+            return Ok(planned);
+        };
+        self.goal = shown.goal;
+        for (row, offset) in self.moves.iter_mut().zip(shown.offsets) {
+            if let Some(offset) = offset {
+                row.move_to(offset);
+            }
+        }
+        Ok(shown.planned)
+    }
+
+    fn offer_undo(&self, cli: &Cli) {
+        let moved = self.moves.iter().filter(|row| is_moved(row));
+        let places = moved.map(|row| {
+            format!("{}/{}:{}@{}", row.topic, row.broker_name, row.queue_id, row.start())
+        });
+        let offsets = format!("--to-offsets={}", Vec::from_iter(places).join(","));
+        cli.plan.offer_undo(["offset", "reset", &offsets, "--", self.group]);
     }
 
     /// Returns the masters of the topics within `target`, and drops the queues of other masters.
@@ -346,17 +237,18 @@ impl Plan<'_> {
         &mut self,
         admin: &Admin,
         masters: &[BrokerAt],
-    ) -> CommandResult<bool> {
+    ) -> CommandResult<Members> {
         let Self { group, backward_only, .. } = *self;
         let may_reopen = self.moves.iter().filter(|row| row.may_reopen(backward_only));
         let names = BTreeSet::from_iter(may_reopen.map(|row| &row.broker_name));
         let asked = Vec::from_iter(masters.iter().filter(|master| names.contains(&master.name)));
 
-        let (has_members, progress) = tokio::join!(
+        let (members, progress) = tokio::join!(
             self.check_members(admin, masters),
             GroupProgress::on_rmq(admin, group, &asked)
         );
-        let has_members = has_members?;
+        let members = members?;
+        let has_members = members != Members::Offline;
         let mut progress = progress?;
         if has_members && backward_only {
             // Apache 5 also knows how far the members have read.
@@ -369,19 +261,29 @@ impl Plan<'_> {
                 row.keep_from_skipping();
             }
         }
-        Ok(has_members)
+        Ok(members)
     }
 
-    /// Returns whether the group has members on `masters`. Fails if it has members that cannot be asked to move.
-    async fn check_members(&self, admin: &Admin, masters: &[BrokerAt]) -> CommandResult<bool> {
+    /// Finds the members of the group on `masters`. Fails if it has members that cannot be asked to move.
+    async fn check_members(&self, admin: &Admin, masters: &[BrokerAt]) -> CommandResult<Members> {
         let counts = masters.iter().map(|master| members_on(admin, self.group, &master.address));
         let mut members = 0;
         for count in join_all(counts).await {
             members = members.max(count?);
         }
 
-        let can_notify = self.goal.is_some_and(Goal::can_be_told);
-        if members > 0 && !can_notify {
+        if members == 0 {
+            return Ok(Members::Offline);
+        }
+        let mut take_offsets = true;
+        for master in masters {
+            take_offsets &= admin.abilities(&master.address).await?.resets_to_offsets;
+        }
+        if take_offsets {
+            return Ok(Members::TakeOffsets);
+        }
+
+        if !self.goal.is_some_and(Goal::can_be_told) {
             let group = self.group;
             let members = counted(members, "member");
             let headline = format!("consumer group `{group}` has {members} online");
@@ -391,7 +293,7 @@ impl Plan<'_> {
                     "stop them first; --to TIME, --to first and --to last also work online, for all queues",
                 ));
         }
-        Ok(members > 0)
+        Ok(Members::TakeTimes)
     }
 
     fn question(&self) -> String {
@@ -412,9 +314,13 @@ impl Plan<'_> {
     }
 
     /// Returns one `rmq offset reset` command in backticks for each topic. The commands are safe to repeat.
-    /// They move each queue with a planned change to the offset that `offset_of` selects.
-    fn commands_for(&self, offset_of: fn(&OffsetMove) -> QueueOffset) -> String {
-        let changes = Vec::from_iter(self.moves.iter().filter(|row| row.result == WOULD_CHANGE));
+    /// They move each queue that `is_chosen` to the offset that `offset_of` selects.
+    fn commands_for(
+        &self,
+        is_chosen: fn(&OffsetMove) -> bool,
+        offset_of: fn(&OffsetMove) -> QueueOffset,
+    ) -> String {
+        let changes = Vec::from_iter(self.moves.iter().filter(|row| is_chosen(row)));
         let commands = changes.chunk_by(|a, b| a.topic == b.topic).map(|rows| {
             let places = rows.iter().map(|row| (&row.broker_name, row.queue_id, offset_of(row)));
             reset_command(self.group, &rows[0].topic, places)
@@ -424,7 +330,7 @@ impl Plan<'_> {
 
     /// Stores the new offsets on the brokers. The group must have no members online.
     async fn store(&mut self, run: &ChangeRun<'_>, masters: &[BrokerAt]) {
-        let changes = Vec::from_iter(self.moves.iter().filter_map(OffsetMove::change));
+        let changes = Vec::from_iter(self.moves.iter().filter_map(|row| row.change(WOULD_CHANGE)));
         let mut failures = run.admin.move_offsets(self.group, &changes).await;
 
         // Apache 5.3 stores no offsets on a master that lacks the group.
@@ -442,30 +348,54 @@ impl Plan<'_> {
         }
     }
 
-    /// Asks the online members to move to the goal, with one request for each topic and master.
-    async fn notify_members(&mut self, run: &ChangeRun<'_>, masters: &[BrokerAt]) {
+    /// Asks the online members to move, with one request for each topic and master.
+    async fn notify_members(
+        &mut self,
+        run: &ChangeRun<'_>,
+        masters: &[BrokerAt],
+        planned: TimestampMs,
+    ) {
         let ChangeRun { cli, admin, .. } = run;
-        let goal = match self.goal {
-            // Brokers map a time to the nearest message. For a future time, that would repeat the last message.
-            Some(Goal::Time(time)) if time >= TimestampMs::now() => Goal::Latest,
-            Some(goal) => goal,
-            None => return,
-        };
-
-        let mut moves = std::mem::take(&mut self.moves);
-        for rows in moves.chunk_by_mut(|a, b| a.topic == b.topic && a.broker_name == b.broker_name)
+        for rows in
+            self.moves.chunk_by_mut(|a, b| a.topic == b.topic && a.broker_name == b.broker_name)
         {
-            let Some(master) = masters.iter().find(|master| master.name == rows[0].broker_name)
-            else {
-                continue;
+            let with_result =
+                |result| Vec::from_iter(rows.iter().filter_map(|row| row.change(result)));
+            let changes = with_result(WOULD_CHANGE);
+            let master = masters.iter().find(|master| master.name == rows[0].broker_name);
+            let Some(master) = master.filter(|_| !changes.is_empty()) else { continue };
+
+            let reset = OnlineReset {
+                address: &master.address,
+                group: self.group,
+                topic: &rows[0].topic,
+                changes,
+                unchanged: with_result(UNCHANGED),
+                goal: self.goal.unwrap_or(Goal::Earliest),
+                planned,
+                may_skip: !self.backward_only,
             };
-            let failure =
-                self.notify_members_on(admin, master, rows, goal).await.err().map(Failure::from);
+            let sent = admin.move_members(&reset).await.map_err(Failure::from);
             for row in rows.iter_mut().filter(|row| row.failure.is_none()) {
-                row.record_outcome(REQUESTED, failure.clone());
+                let is_planned = row.result == WOULD_CHANGE;
+                match sent.as_ref().map(|offsets| offsets.get(&row.queue())) {
+                    Ok(Some(offset)) if is_planned || row.before != Some(*offset) => {
+                        row.move_to(*offset);
+                        row.record_outcome(REQUESTED, None);
+                    }
+                    Ok(None) if is_planned => {
+                        row.record_outcome(
+                            REQUESTED,
+                            Some(Failure::because("the broker has left this queue out")),
+                        );
+                    }
+                    Err(failure) if is_planned => {
+                        row.record_outcome(REQUESTED, Some(failure.clone()))
+                    }
+                    Ok(_) | Err(_) => {}
+                }
             }
         }
-        self.moves = moves;
 
         let check = match self.topics {
             [topic] => format!("offset show {} {}", quoted(self.group), quoted(topic)),
@@ -475,27 +405,13 @@ impl Plan<'_> {
             "The online members were asked to change their offsets. Check the result with `rmq {check}`"));
     }
 
-    /// Asks the members to move in `rows`, which are the queues of one topic on `master`.
-    async fn notify_members_on(
-        &self,
-        admin: &Admin,
-        master: &BrokerAt,
-        rows: &[OffsetMove],
-        goal: Goal,
-    ) -> Result<(), ClientError> {
-        // Such a broker would also move forwards, so it gets only the queues that move back.
-        if self.backward_only && admin.abilities(&master.address).await?.holds_resets() {
-            for change in rows.iter().filter_map(OffsetMove::change) {
-                admin.reset_queue_at(&master.address, self.group, &change).await?;
-            }
-            return Ok(());
-        }
-        admin.tell_members_on(master, self.group, &rows[0].topic, goal, !self.backward_only).await
-    }
-
     fn conclude(&self) -> CommandResult {
         ResultSummary::of(&self.moves).conclude("queues failed")
     }
+}
+
+fn is_moved(row: &OffsetMove) -> bool {
+    matches!(row.result, "done" | REQUESTED)
 }
 
 /// Returns the number of members of `group` on the broker at `address`.

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use futures_util::future::join_all;
 
 use super::group::losses::known_state;
+use crate::topic::unread::check_retention;
 use rmq_admin::Admin;
 use rmq_admin::ResultSummary;
 use rmq_admin::servers::BrokerAt;
@@ -21,7 +22,7 @@ use rmq_cli::output::changes::{ChangeRow, Way};
 use rmq_cli::output::report::Report;
 use rmq_cli::target::TargetArgs;
 use rmq_client::error::ClientError;
-use rmq_protocol::bodies::policy::{self, Attributes, Owner, OwnerKind};
+use rmq_protocol::bodies::policy::{self, Attributes, Owner, OwnerKind, RETENTION};
 use rmq_util::text::escaping::one_line;
 
 /// Returns the value of an option, or `None` for the word `none`, which removes the setting.
@@ -109,6 +110,14 @@ pub(super) fn change(
                 .unwrap_or_default();
             let after = with_changes(before.clone(), &changes);
             keeps_less |= policy::keeps_less(&before, &after);
+            if let Some(time) =
+                after.get(RETENTION).filter(|time| before.get(RETENTION) != Some(time))
+                && run.is_reviewed()
+            {
+                let warnings =
+                    check_retention(admin, master, &owner.name.as_str().into(), time).await?;
+                warnings.iter().for_each(|warning| cli.out.warn(warning));
+            }
             plan.push(ChangeRow::planned(
                 &master.name,
                 &master.address,

@@ -14,6 +14,7 @@ mod settings;
 pub(crate) mod several;
 pub mod sizes;
 pub mod status;
+pub(crate) mod unread;
 pub mod update;
 
 use rmq_admin::topics::stranded::Stranding;

@@ -65,7 +65,7 @@ impl Command for TopicOrder {
             let plan = plan_key(&admin, ORDER_TOPIC_CONFIG, &topic, set.as_deref());
             if let Some(after) = &set {
                 let plan = plan.await?;
-                warn_if_ignored(cli, &admin).await;
+                report_if_ignored(cli, &admin, dry_run).await;
                 let act = async { Ok(admin.kv_put(ORDER_TOPIC_CONFIG, &topic, after).await) };
                 return carry_out(cli, plan, Way { dry_run, question: None }, act).await;
             }
@@ -94,15 +94,19 @@ impl Command for TopicOrder {
     }
 }
 
-/// Warns of the name servers that store an order configuration, but leave it out of their routes.
-async fn warn_if_ignored(cli: &Cli, admin: &Admin) {
+/// Reports the name servers that store an order configuration, but leave it out of their routes.
+async fn report_if_ignored(cli: &Cli, admin: &Admin, is_preview: bool) {
+    const FIX: &str = "`rmq namesrv-config set orderMessageEnable=true`";
     let is_off = |(key, value): &(String, String)| key == "orderMessageEnable" && value == "false";
     for server in admin.for_auxiliary_query().namesrv_configs().await {
         if server.config.iter().any(is_off) {
-            cli.out.warn(&format!(
-                "{} ignores the order until you run `rmq namesrv-config set orderMessageEnable=true`",
-                server.address
-            ));
+            let text = format!("{} ignores the order", server.address);
+            if is_preview {
+                cli.out.warn(&format!("{text} until you run {FIX}"));
+            } else {
+                cli.out
+                    .record_gap(&text, &format!("the order is saved, and takes effect with {FIX}"));
+            }
         }
     }
 }

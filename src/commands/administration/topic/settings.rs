@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 
 use super::retention::ON_APACHE;
+use super::unread::check_retention;
 use super::{confirm_stranding, parse_perm, state, with_type};
 use crate::policies::{only_on_rmq, unless_none};
 use rmq_admin::Admin;
 use rmq_admin::servers::BrokerAt;
 use rmq_admin::topics::change::{TopicSpec, TopicUpdate};
 use rmq_admin::topics::stranded::Stranding;
+use rmq_cli::change::ChangeRun;
 use rmq_cli::error::{CommandError, CommandResult};
 use rmq_cli::invocation::Cli;
 use rmq_cli::output::changes::ChangeRow;
@@ -69,9 +71,10 @@ impl TopicSettings {
     /// Applies the options to `updates`.
     pub(super) async fn plan(
         &self,
-        admin: &Admin,
+        run: &ChangeRun<'_>,
         updates: &mut [TopicUpdate],
     ) -> CommandResult<SettingsPlan> {
+        let admin = &run.admin;
         let mut plan = SettingsPlan::default();
         let mut retentions = BTreeMap::new();
         for TopicUpdate { master, old, new: spec, .. } in updates {
@@ -98,6 +101,15 @@ impl TopicSettings {
                 new_retention.as_ref().is_some_and(|new| is_shorter(new, old_retention.as_deref()));
             plan.expires_sooner |= old.is_some()
                 && (is_retention_shorter || new_type.idle_minutes() < old_type.idle_minutes());
+
+            if let Some(time) =
+                new_retention.as_ref().filter(|_| old.is_some() && is_retention_shorter)
+                && run.is_reviewed()
+            {
+                plan.stranding
+                    .risks
+                    .extend(check_retention(admin, master, &spec.topic, time).await?);
+            }
 
             let before = old.as_ref().map(|old| {
                 let queues = state(old.read_queue_nums, old.write_queue_nums, old.perm);

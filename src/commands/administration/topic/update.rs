@@ -133,7 +133,7 @@ async fn carry_out(
     mut updates: Vec<change::TopicUpdate>,
 ) -> CommandResult {
     let dry_run = run.is_preview;
-    let rows = settings.plan(&run.admin, &mut updates).await?.confirm(run.cli, dry_run)?;
+    let rows = settings.plan(run, &mut updates).await?.confirm(run.cli, dry_run)?;
     let options = Way { dry_run, question: None };
     if !options.is_only_shown(&rows) {
         run.confirm_with_cluster_check(&servers_of(&rows), None)?;

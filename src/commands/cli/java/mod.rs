@@ -9,15 +9,17 @@ use std::path::PathBuf;
 use std::sync::Once;
 
 use self::options::{JvmOptions, Property};
-use self::properties::{ADOPTED, TIME_ZONE, is_true, properties, skips_verification};
-pub use self::properties::{adopt, property, rocketmq_home};
+use self::properties::{
+    ADOPTED, TIME_ZONE, is_true, properties, read_tls_file, skips_verification, tls_setting,
+};
+pub use self::properties::{adopt, property, rocketmq_home, unknown_zone};
 use crate::common_args::GlobalArgs;
 use crate::error::{CommandError, CommandResult};
 use crate::invocation::name_servers_of_environment;
 use crate::output::Printer;
 use rmq_node::settings::java::{self, Effect, Pairs, Program, SETTINGS, Source};
 use rmq_remoting::address_server::{AddressServer, DEFAULT_DOMAIN, DEFAULT_SUBGROUP};
-use rmq_util::time_zone::{self, AmbiguousZone};
+use rmq_util::time_zone::AmbiguousZone;
 
 /// The configuration keys that the system properties set for a server.
 pub fn keys(program: Program) -> Pairs {
@@ -34,18 +36,21 @@ pub fn apply_to_tool(global: &mut GlobalArgs) -> CommandResult {
         return Ok(());
     }
 
+    read_tls_file()?;
     // Both `ca` and `insecure` switch TLS on.
     if skips_verification() {
         global.insecure = true;
     } else {
         let missing = "tls.client.authServer=true needs tls.client.trustCertPath";
-        let path = property("tls.client.trustCertPath").ok_or(CommandError::usage(missing))?;
+        let path = tls_setting("tls.client.trustCertPath").ok_or(CommandError::usage(missing))?;
         global.ca = Some(path.into());
     }
 
-    if !is_true("tls.test.mode.enable") && global.cert.is_none() {
-        global.cert = property("tls.client.certPath").map(PathBuf::from);
-        global.cert_key = property("tls.client.keyPath").map(PathBuf::from);
+    let is_test =
+        tls_setting("tls.test.mode.enable").is_some_and(|on| on.eq_ignore_ascii_case("true"));
+    if !is_test && global.cert.is_none() {
+        global.cert = tls_setting("tls.client.certPath").map(PathBuf::from);
+        global.cert_key = tls_setting("tls.client.keyPath").map(PathBuf::from);
     }
     Ok(())
 }
@@ -82,9 +87,9 @@ pub fn warn(out: &Printer, program: Program) {
         }
     }
 
-    if let Some(name) = property(TIME_ZONE).filter(|name| time_zone::of_java(name).is_none()) {
+    if let Some(name) = unknown_zone() {
         out.warn(&format!(
-            "-D{TIME_ZONE}={name} means UTC, because Java knows no such zone; write a name such \
+            "-D{TIME_ZONE}={name} has no effect, because Java knows no such zone; write a name such \
              as Asia/Shanghai"
         ));
     }

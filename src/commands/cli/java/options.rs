@@ -43,9 +43,7 @@ impl Property {
 
     fn in_jvm_variable(variable: &str) -> Vec<Self> {
         let text = std::env::var(variable).unwrap_or_default();
-        // The JVM removes the quotes around a value.
-        let words = text.split_whitespace().map(|word| word.replace(['"', '\''], ""));
-        let properties = words.filter_map(|word| Self::parse(&word));
+        let properties = words_of(&text).into_iter().filter_map(|word| Self::parse(&word));
         properties.map(|property| Self { is_for_all_programs: true, ..property }).collect()
     }
 }
@@ -111,6 +109,23 @@ impl JvmOptions {
     }
 }
 
+/// Splits a variable as the JVM does: text between two equal quotes keeps its spaces and other quotes.
+fn words_of(text: &str) -> Vec<String> {
+    let mut words = Vec::new();
+    let mut word = String::new();
+    let mut quote = None;
+    for character in text.chars() {
+        match (quote, character) {
+            (None, '"' | '\'') => quote = Some(character),
+            (Some(open), _) if open == character => quote = None,
+            (None, _) if character.is_whitespace() => words.push(std::mem::take(&mut word)),
+            _ => word.push(character),
+        }
+    }
+    words.push(word);
+    words
+}
+
 fn is_jvm_option(word: &str) -> bool {
     WITH_VALUE.contains(&word)
         || WORDS.contains(&word)
@@ -119,7 +134,12 @@ fn is_jvm_option(word: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::JvmOptions;
+    use super::{JvmOptions, words_of};
+
+    #[test]
+    fn only_the_outer_quotes_of_a_variable_are_removed() {
+        assert_eq!(words_of(r#"-Da='{"b": 1}' "-Dc=it's""#), [r#"-Da={"b": 1}"#, "-Dc=it's"]);
+    }
 
     fn words(line: &str) -> Vec<String> {
         line.split(' ').map(str::to_owned).collect()

@@ -3,8 +3,11 @@
 use super::Printer;
 use super::view::View;
 use crate::error::{CommandError, CommandResult, Kind};
-use rmq_admin::ResultSummary;
+use rmq_admin::{Gap, ResultSummary};
 use rmq_util::text::escaping::quoted;
+
+/// The headline of a command that has succeeded apart from its gaps.
+pub const INCOMPLETE: &str = "the result is incomplete";
 
 /// The hint for an absent master that no server remembers.
 pub(crate) const FEWER_MASTERS: &str = "run the command again when all masters are back; if one is \
@@ -45,6 +48,13 @@ impl Printer {
         warnings.iter().for_each(|warning| self.warn(warning));
     }
 
+    /// Makes the result incomplete for a `cause` that is not with a server.
+    pub fn record_gap(&self, cause: &str, hint: &str) {
+        let mut gaps = self.gaps.lock();
+        gaps.gaps.push(Gap::because(&cause));
+        gaps.hint = Some(hint.to_owned());
+    }
+
     fn take_gaps(&self) -> ResultSummary {
         self.print_recorded_warnings();
         std::mem::take(&mut *self.gaps.lock())
@@ -64,7 +74,7 @@ impl Printer {
 
         let mut error = match ending {
             Ok(()) if causes.is_empty() => return Ok(()),
-            Ok(()) => CommandError::new(Kind::Partial, "the result is incomplete"),
+            Ok(()) => CommandError::new(Kind::Partial, INCOMPLETE),
             Err(error) => match error.kind {
                 Kind::OutputClosed | Kind::Interrupted | Kind::Usage => return Err(error),
                 // An absent master can have what was not found.
@@ -107,6 +117,7 @@ fn hint_for(gaps: &ResultSummary) -> String {
             master.name,
             quoted(&master.name)
         ),
+        None if let Some(hint) = &gaps.hint => hint.clone(),
         None if gaps.gaps.iter().all(|gap| gap.failure.is_unsupported()) => {
             "--allow-partial accepts this result".to_owned()
         }

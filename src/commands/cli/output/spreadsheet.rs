@@ -14,12 +14,20 @@ pub(super) fn csv_text(rows: Vec<Value>) -> CommandResult<String> {
         CommandError::failed("the result cannot be written as CSV").because(error)
     };
     let mut writer = csv::Writer::from_writer(Vec::new());
-    for (at, row) in rows.into_iter().enumerate() {
-        let fields = if let Value::Object(fields) = row { fields } else { Map::new() };
-        if at == 0 {
-            writer.write_record(fields.keys()).map_err(|e| failed(&e))?;
+    // A row can lack a key without a value.
+    let mut columns: Vec<String> = Vec::new();
+    for key in rows.iter().filter_map(Value::as_object).flat_map(Map::keys) {
+        if !columns.contains(key) {
+            columns.push(key.clone());
         }
-        let cells = fields.into_values().map(|value| match value {
+    }
+    if !rows.is_empty() {
+        writer.write_record(&columns).map_err(|e| failed(&e))?;
+    }
+
+    for mut row in rows {
+        let mut value = |key| row.get_mut(key).map(Value::take).unwrap_or_default();
+        let cells = columns.iter().map(|key| match value(key) {
             Value::String(text) => marked(text),
             Value::Null => String::new(),
             other => other.to_string(),
@@ -47,7 +55,15 @@ pub fn unmarked(cell: String) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::marked;
+    use serde_json::json;
+
+    use super::{csv_text, marked};
+
+    #[test]
+    fn a_value_stays_in_the_column_of_its_key() {
+        let rows = vec![json!({"a": 1, "b": 2}), json!({"a": 3, "c": 4}), json!({"a": 5})];
+        assert_eq!(csv_text(rows).unwrap(), "a,b,c\n1,2,\n3,,4\n5,,\n");
+    }
 
     #[test]
     fn only_formulas_are_marked() {

@@ -63,6 +63,7 @@ impl View for Step {
             StepKind::Failed => "failed",
             StepKind::Retried => "retried",
             StepKind::DeadLetter => "dead letter",
+            StepKind::Handled => "resent or discarded",
             StepKind::Consumed => "consumed",
             StepKind::Passed => "consumed or filtered",
             StepKind::Filtered => "filtered",

@@ -139,6 +139,11 @@ impl<'c> Call<'c> {
     /// Returns the broker of `-b`, or else the cluster of `-c`.
     pub fn target(&self) -> CommandResult<Target> {
         match (self.get('b'), self.get('c')) {
+            (Some(name), _) if !name.contains(':') => {
+                let headline =
+                    format!("-b needs the address of a broker, HOST:PORT, and not `{name}`");
+                Err(CommandError::usage(headline).hint("-c takes the name of a cluster"))
+            }
             (Some(address), _) => Ok(Target::Broker(address.to_owned())),
             (None, Some(cluster)) => Ok(Target::Cluster(ClusterName::from(cluster))),
             (None, None) => Err(CommandError::usage("-b or -c is needed: a broker or a cluster")),

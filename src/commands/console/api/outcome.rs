@@ -51,7 +51,7 @@ impl Outcome {
         let result: Value = serde_json::from_str(&self.text).unwrap_or_default();
         match &self.error {
             None => json!({ "result": result }),
-            Some(CommandError { kind, headline, cause, hint }) => json!({
+            Some(CommandError { kind, headline, cause, hint, .. }) => json!({
                 "result": result,
                 "error": { "message": headline, "cause": cause, "hint": hint, "exitCode": kind.exit_code() },
             }),
@@ -61,7 +61,7 @@ impl Outcome {
 
 /// Renders an error for a page. "Not found" is shown as a note, not as an error.
 fn problem(error: &CommandError, language: Language) -> Markup {
-    let CommandError { kind, headline, cause, hint } = error;
+    let CommandError { kind, headline, cause, hint, .. } = error;
     let is_remark = *kind == Kind::NotFound;
     html! {
         div class=(if is_remark { "note" } else { "error" }) {

@@ -27,6 +27,8 @@ const MAX_BYTES: usize = 16 << 20;
 pub struct CommandOutput {
     pub result: Option<Box<dyn Any + Send + Sync>>,
     pub error: Option<CommandError>,
+    /// Whether the result lacks more than its rows say, such as an absent master.
+    pub has_gaps: bool,
     /// Notes and warnings.
     pub notes: Vec<String>,
     pub ended: Instant,
@@ -40,7 +42,15 @@ impl CommandOutput {
     pub fn since(began: Instant) -> Self {
         let ended = Instant::now();
         let took = began.elapsed();
-        Self { result: None, error: None, notes: Vec::new(), ended, took, bytes: 0 }
+        Self {
+            result: None,
+            error: None,
+            has_gaps: false,
+            notes: Vec::new(),
+            ended,
+            took,
+            bytes: 0,
+        }
     }
 
     pub fn get<T: Any>(&self) -> Option<&T> {

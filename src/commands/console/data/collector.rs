@@ -11,10 +11,10 @@ use parking_lot::{Condvar, Mutex};
 
 use crate::access::User;
 use crate::data::command::cli_of;
-use rmq_admin::Gap;
 use rmq_admin::groups::snapshot::GroupSnapshot;
 use rmq_admin::groups::trouble::stalls::Standstills;
 use rmq_admin::topics::tables::is_user_group;
+use rmq_admin::{Gap, ResultSummary};
 use rmq_cli::common_args::GlobalArgs;
 use rmq_cli::invocation::Cli;
 use rmq_cli::output::Format;
@@ -35,11 +35,11 @@ pub struct Collector {
     topics: Arc<Latest<TopicStatistics>>,
 }
 
-/// Statistics of all topics. Values that could not be read are left out.
+/// Statistics of all topics. A value that lacks something is `None`.
 #[derive(Default)]
 pub struct TopicStatistics {
     /// Messages stored per second, for the topics of users that have messages.
-    pub rates: BTreeMap<TopicName, f64>,
+    pub rates: Option<BTreeMap<TopicName, f64>>,
     pub dead_letters: Option<i64>,
 }
 
@@ -73,10 +73,12 @@ impl Collector {
         let statistics = self.topics.refresh(global, move |cli| {
             let statistics = cli.inquire(async |admin| {
                 admin.session().client.limit_to(budget);
-                let rates = admin.topic_rates().await?;
+                let is_whole = || admin.take_gaps().causes().is_empty();
+                let rates = Some(admin.topic_rates().await?).filter(|_| is_whole());
                 let letters = dlq::list::rows(&admin, false).await?;
-                let dead_letters =
-                    letters.iter().map(|row| row.messages).reduce(i64::saturating_add);
+                let total = letters.iter().map(|row| row.messages).fold(0, i64::saturating_add);
+                let dead_letters = Some(total)
+                    .filter(|_| is_whole() && ResultSummary::of(&letters).gaps.is_empty());
                 Ok(TopicStatistics { rates, dead_letters })
             });
             statistics.unwrap_or_default()

@@ -9,12 +9,13 @@ use rmq_cli::invocation::Cli;
 use rmq_cli::output::html::Asked;
 use rmq_cli::output::{Format, Printer};
 use rmq_cli::parser::{Help, Row, Table};
+use rmq_cli::plan::Plan;
 
 /// The options and the output for work on behalf of `user`.
 pub fn cli_of(user: &User, format: Format, options: Asked) -> Cli {
     let mut out = Printer::for_browser(format, options);
     out.browser = user.browser;
-    Cli { global: user.global.clone(), out }
+    Cli { global: user.global.clone(), out, plan: Plan::default() }
 }
 
 /// Finds the command that `words` begin with, and parses its arguments.

@@ -28,6 +28,9 @@ const MAX_LINES: usize = 1000;
 /// Value of a line at a time without a measurement.
 const MISSING: f32 = -1.0;
 
+/// The line that has a value when the rates of all topics were read. A topic without a rate was idle then.
+const TOPICS_READ: &str = "topics read";
+
 /// Name of a row of `rmq cluster list` among the nodes of its broker: the member, or the id.
 pub fn node_name(row: &BrokerRow) -> String {
     row.group.as_ref().map_or_else(|| row.broker_id.to_string(), |group| group.member.clone())
@@ -57,39 +60,42 @@ impl Sample {
         }
     }
 
-    /// Reads the metrics from the cluster. Blocks. A metric that is not returned leaves a gap in its line.
+    /// Reads the metrics from the cluster. Blocks. A metric that lacks a master leaves a gap in its line.
     pub fn take(global: &GlobalArgs, collector: &Collector) -> Self {
         let cli = cli_of(&User::anonymous(global.clone(), false), Format::Json, Asked::default());
         let mut sample = Self::default();
 
         let nodes = cli.inquire(async |admin| {
-            Ok(admin.brokers_with_pairs(admin.view().await?.present()).await)
+            let nodes = admin.brokers_with_pairs(admin.view().await?.present()).await;
+            Ok((nodes, admin.take_gaps().absent.is_empty()))
         });
-        for Listed { row, log_end, .. } in nodes.into_iter().flatten() {
+        let (nodes, are_registered) = nodes.unwrap_or_default();
+        let has_all_masters = are_registered
+            && nodes.iter().all(|node| node.row.broker_id != 0 || node.row.load.is_some());
+        for Listed { row, log_end, .. } in nodes {
             let Some(load) = &row.load else { continue };
             // Slaves count what they copy from their masters.
             if row.broker_id == 0 {
                 sample.log_ends.extend(
                     log_end.map(|end| (format!("{} {}", row.cluster, row.broker_name), end)),
                 );
-                sample.add("in", load.in_tps);
+                sample.add("in", load.in_tps.filter(|_| has_all_masters));
             }
-            sample.add("out", load.out_tps);
+            sample.add("out", load.out_tps.filter(|_| has_all_masters));
             // The value of this line only shows that the node has responded at this time.
             sample.values.insert(node_line(&row.broker_name, &node_name(&row)), 1.0);
         }
 
         let snapshot = collector.groups(global);
         for (group, state) in &snapshot.groups {
-            let is_complete = snapshot.gaps.is_empty() && state.gap.is_none();
-            // With a broker missing, a lag of 0 could be wrong, so it is not recorded.
-            if is_complete || state.lag() > 0 {
+            if snapshot.gaps.is_empty() && state.gap.is_none() {
                 sample.values.insert(format!("lag of {group}"), state.lag() as f32);
             }
         }
 
         let topics = collector.topics(global);
-        for (topic, rate) in &topics.rates {
+        sample.add(TOPICS_READ, topics.rates.as_ref().map(|_| 1.0));
+        for (topic, rate) in topics.rates.iter().flatten() {
             sample.values.insert(format!("in of {topic}"), *rate as f32);
         }
         sample.add("dead letters", topics.dead_letters.map(|count| count as f64));
@@ -186,12 +192,12 @@ impl History {
         both.filter(|(_, value)| *value != MISSING).collect()
     }
 
-    /// Returns the values of the line `name` since `from`. A missing value is zero if the brokers responded at
-    /// that time, because idle topics are not sampled. Empty if the line is unknown and the history is full.
+    /// Returns the values of the line `name` since `from`. The missing rate of a topic is zero if all topics
+    /// were read at that time, because idle topics are not sampled. Empty if the line is unknown and the history is full.
     pub fn since(&self, name: &str, from: TimestampMs) -> Line {
         let samples = self.samples.read();
         let line = samples.lines.get(name);
-        let cluster_rate = samples.lines.get("in");
+        let topics_read = samples.lines.get(TOPICS_READ).filter(|_| name.starts_with("in of "));
         if line.is_none() && samples.lines.len() >= MAX_LINES {
             return Line::new();
         }
@@ -200,7 +206,7 @@ impl History {
         let point = |(at, time): (usize, &TimestampMs)| {
             let of =
                 |line: Option<&VecDeque<f32>>| line?.get(at).copied().filter(|f| *f != MISSING);
-            let when_idle = of(cluster_rate).map(|_| 0.0);
+            let when_idle = of(topics_read).map(|_| 0.0);
             Some((*time, of(line).or(when_idle)?))
         };
         times.filter_map(point).collect()
@@ -215,6 +221,11 @@ impl History {
             Some((rest, *samples.times.get(at)?))
         });
         seen.collect()
+    }
+
+    /// The time of the newest sample.
+    pub fn last_sampled(&self) -> Option<TimestampMs> {
+        self.samples.read().times.back().copied()
     }
 
     /// The newest value of each line.
@@ -239,7 +250,7 @@ impl History {
 #[cfg(test)]
 mod tests {
 
-    use super::{History, MAX_LINES, MAX_SAMPLES, Sample, TimestampMs};
+    use super::{History, MAX_LINES, MAX_SAMPLES, Sample, TOPICS_READ, TimestampMs};
 
     #[test]
     fn idle_times_are_zero_and_idle_lines_are_evicted() {
@@ -251,8 +262,8 @@ mod tests {
             let values = idle.chain(metrics).collect();
             history.add(TimestampMs(time), Sample { values, log_ends: [].into() });
         };
-        add(1, &[("in", 0.0), ("out", 0.0)]);
-        add(2, &[]);
+        add(1, &[(TOPICS_READ, 1.0), ("out", 0.0)]);
+        add(2, &[("in", 0.0)]);
         add(3, &[("in", 5.0), ("in of T", 5.0)]);
         let line = history.since("in of T", TimestampMs(0));
         assert_eq!(line, [(TimestampMs(1), 0.0), (TimestampMs(3), 5.0)]);

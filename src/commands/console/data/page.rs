@@ -17,16 +17,16 @@ pub struct Page {
 /// A command that changes something.
 pub struct ChangeCommand {
     pub heading: &'static str,
-    /// The command, without `rmq`.
+    /// The command, without `rmq`. It must have `--dry-run`.
     pub command: &'static str,
-    /// Whether the command has `--dry-run`, with which the dialog shows the effect first.
-    pub has_preview: bool,
-    /// Whether the user must type the name of the page's subject, because the change cannot be undone.
+    /// Whether the user must type the name of the page's subject, because the change can lose messages.
     pub is_final: bool,
+    /// Whether a final change can be undone nevertheless.
+    pub has_undo: bool,
     /// The page to return to, if the change removes what this page shows.
     pub parent: Option<&'static str>,
-    /// The source that fetches the object of the change. If that is a message, it prefills the form. For a
-    /// command without `--dry-run`, its error is shown in the preview.
+    /// The source that fetches the object of the change. If that is a message, it prefills the form.
+    /// If the object is missing, the preview fails.
     pub filled_by: Option<AnySource>,
 }
 
@@ -42,12 +42,15 @@ pub const fn change(heading: &'static str, command: &'static str) -> ChangeComma
     ChangeCommand {
         heading,
         command,
-        has_preview: true,
         is_final: false,
+        has_undo: false,
         parent: None,
         filled_by: None,
     }
 }
+
+/// Stands for the command that undoes a recorded change.
+pub const UNDO: &str = "undo";
 
 /// Path of the page to which the search field of all pages leads.
 pub const FIND: &str = "/find";
@@ -69,9 +72,9 @@ impl Page {
 }
 
 impl ChangeCommand {
-    /// For a change without `--dry-run`.
-    pub const fn at_once(self) -> Self {
-        Self { has_preview: false, ..self }
+    /// For a change that can skip or repeat messages until it is undone.
+    pub const fn named_with_undo(self) -> Self {
+        Self { has_undo: true, ..self.named() }
     }
 
     /// For a change that cannot be undone.

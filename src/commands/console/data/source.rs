@@ -19,10 +19,8 @@ use rmq_cli::invocation::Cli;
 use rmq_cli::output::Format;
 use rmq_cli::output::html::Asked;
 use rmq_cli::output::report::Report;
-use rmq_cli::parser::show_time;
 use rmq_cli::times::in_zone;
-use rmq_cli::values::time;
-use rmq_util::clock::TimestampMs;
+use rmq_cli::values::EitherTense;
 
 /// Period of sources that are fetched once for each page.
 pub const ON_DEMAND: u64 = 3600;
@@ -67,8 +65,12 @@ impl AnySource {
         let began = Instant::now();
         let cli = cli_of(&user, Format::Json, Asked::default());
         let fetched = (self.fetch)(&cli, &Given { user, cluster, values });
-        let output =
-            CommandOutput { notes: cli.out.collected_notes(), ..CommandOutput::since(began) };
+        let has_gaps = !cli.out.gaps.lock().causes().is_empty();
+        let output = CommandOutput {
+            has_gaps,
+            notes: cli.out.collected_notes(),
+            ..CommandOutput::since(began)
+        };
         match fetched {
             Ok(Report { found, ending }) => {
                 // Only the length of the JSON is kept. Pages use it to recognize an empty list.
@@ -107,13 +109,11 @@ impl Given {
         self.optional(name).map(str::parse).transpose().map_err(|error| self.invalid(name, &error))
     }
 
-    /// A time in the zone of the page. A note says how it was understood.
-    pub fn time(&self, cli: &Cli, name: &str) -> CommandResult<Option<TimestampMs>> {
+    /// A time in the zone of the page.
+    pub fn time(&self, name: &str) -> CommandResult<Option<EitherTense>> {
         let Some(text) = self.optional(name) else { return Ok(None) };
         let text = self.optional(ZONE).map_or(text.to_owned(), |zone| in_zone(text, zone));
-        let time = time(&text).map_err(|problem| self.invalid(name, &problem))?;
-        show_time(cli, name, time);
-        Ok(Some(time))
+        text.parse().map(Some).map_err(|problem: String| self.invalid(name, &problem))
     }
 
     /// Fails if both values are given.

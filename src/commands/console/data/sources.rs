@@ -25,6 +25,7 @@ use rmq_messages::content::protobuf::ProtoArgs;
 use rmq_messages::dlq;
 use rmq_messages::message::browse::{self, MAX_COUNT, MessageBrowse, MessagePage, USUAL_COUNT};
 use rmq_messages::message::find::Named;
+use rmq_messages::message::text_filter::TextFilter;
 use rmq_messages::message::{get, timeline, trace, waiting};
 use rmq_messages::message_view::MessageView;
 use rmq_protocol::name_rules::TRACE_TOPIC;
@@ -86,15 +87,17 @@ sources! {
     RATES: Vec<stats::FlowRow>, 5, "stats -- {topic}",
         |cli, given| stats::fetch(cli, Some(given.text("topic")?), false);
     MESSAGES: MessagePage, ON_DEMAND, browse!("--offset={offset?} --count={count?} -- {topic}"),
-        |cli, given| browse::fetch(cli, &filters(cli, given)?);
+        |cli, given| browse::fetch(cli, &filters(given)?);
     LETTERS: MessagePage, ON_DEMAND, browse!("--offset={offset?} --pending{!handled} --count=100 -- %DLQ%{group}"),
         |cli, given| letters(cli, given);
     DELAYED: MessagePage, ON_DEMAND, browse!("--waiting --count={count?} -- {topic?}"),
-        |cli, given| browse::fetch(cli, &MessageBrowse { waiting: true, ..filters(cli, given)? });
+        |cli, given| browse::fetch(cli, &MessageBrowse { waiting: true, ..filters(given)? });
+    MATCHES: usize, ON_DEMAND, browse!("--offset={offset?} --waiting{waiting!} --pending{pending!} --all -- {topic?}"),
+        |cli, given| matches(cli, given);
     MESSAGE: MessageView, ON_DEMAND, "message get --no-track --topic={topic} -- {id}",
         |cli, given| get::fetch(cli, &named(given)?, false).map(|(found, queue, _)| Report::whole(MessageView::new(&found, &queue)));
     DECODED: MessagePage, ON_DEMAND, "message browse --broker={broker} --queue={queue} --offset={offset} --count=1 --proto={proto?} --type={type?} --encoding={encoding?} -- {topic}",
-        |cli, given| browse::fetch(cli, &MessageBrowse { count: 1, ..filters(cli, given)? });
+        |cli, given| browse::fetch(cli, &MessageBrowse { count: 1, ..filters(given)? });
     TIMELINE: Vec<Step>, 10, "message timeline --topic={topic} -- {id}",
         |cli, given| timeline::fetch(cli, &named(given)?);
     TRACE: Vec<trace::StepRow>, 30, "message trace -- {id}",
@@ -133,6 +136,17 @@ sources! {
         |cli, given| find::fetch(cli, given.text("text")?);
 }
 
+/// The command for a download of `source`. It has the messages of all pages, unless the address has a `count`.
+pub fn download_command(source: &AnySource) -> &'static str {
+    let of_all_pages = [
+        (MESSAGES, browse!("--offset={offset?} --count={count?} --all{!count} -- {topic}")),
+        (LETTERS, browse!("--offset={offset?} --pending{!handled} --all -- %DLQ%{group}")),
+        (DELAYED, browse!("--waiting --count={count?} --all{!count} -- {topic?}")),
+    ];
+    let found = of_all_pages.into_iter().find(|(paged, _)| paged.any.name == source.name);
+    found.map_or(source.command, |(_, command)| command)
+}
+
 fn everywhere() -> TargetArgs {
     TargetArgs::of_cluster(None)
 }
@@ -150,11 +164,19 @@ fn rights(cli: &Cli, given: &Given) -> Rows<acl::show::RightRow> {
 fn letters(cli: &Cli, given: &Given) -> CommandResult<Report<MessagePage>> {
     let topic = Some(format!("{DEAD_LETTER_TOPIC_PREFIX}{}", given.text("group")?));
     let pending = given.optional("handled").is_none();
-    browse::fetch(cli, &MessageBrowse { topic, pending, count: 100, ..filters(cli, given)? })
+    browse::fetch(cli, &MessageBrowse { topic, pending, count: 100, ..filters(given)? })
+}
+
+/// The number of messages on all pages.
+fn matches(cli: &Cli, given: &Given) -> CommandResult<Report<usize>> {
+    let [waiting, pending] = ["waiting", "pending"].map(|name| given.optional(name).is_some());
+    let all =
+        browse::fetch(cli, &MessageBrowse { waiting, pending, all: true, ..filters(given)? })?;
+    Ok(all.map(|page| page.messages.len()))
 }
 
 /// The fields of the filter bar.
-fn filters(cli: &Cli, given: &Given) -> CommandResult<MessageBrowse> {
+fn filters(given: &Given) -> CommandResult<MessageBrowse> {
     given.either("before", "after")?;
     // A browser may use only a part of jq, because the expression runs in the console's process.
     given.optional("where").map(expression::check).transpose()?;
@@ -168,16 +190,19 @@ fn filters(cli: &Cli, given: &Given) -> CommandResult<MessageBrowse> {
     Ok(MessageBrowse {
         waiting: false,
         pending: false,
-        from: given.time(cli, "from")?,
-        until: given.time(cli, "until")?,
+        all: false,
+        from: given.time("from")?,
+        until: given.time("until")?,
         topic: given.parsed("topic")?,
         broker: given.parsed("broker")?,
         queue: given.parsed("queue")?,
         offset: given.parsed("offset")?,
-        tag: given.parsed("tag")?,
-        key: given.parsed("key")?,
+        text: TextFilter {
+            tag: given.parsed("tag")?,
+            key: given.parsed("key")?,
+            body: given.parsed("body")?,
+        },
         sql: given.parsed("sql")?,
-        body: given.parsed("body")?,
         before: given.parsed("before")?,
         after: given.parsed("after")?,
         filter: FilterArgs {

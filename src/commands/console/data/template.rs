@@ -3,7 +3,7 @@
 //! `{name}` must be filled, `{name?}` may stay empty, `{name*}` is passed on even if it is empty, and
 //! a form proposes 8 for `{name=8}`. Each word of the command stays one argument, whatever fills it.
 //! `{name+}` repeats its word for each word of the value. `--flag{name!}` passes the flag if `name` has
-//! a value, and `--flag{!name}` if it has none.
+//! a value, and `--flag{!name}` if it has none. `{name~}` is optional, and a form has it only if it has a value.
 
 use std::collections::BTreeMap;
 
@@ -52,6 +52,8 @@ pub struct Gap {
     pub proposal: Option<&'static str>,
     /// Whether the option of this gap is left out if it is empty.
     pub is_optional: bool,
+    /// Whether the value comes from a filter of the page.
+    is_filter: bool,
     /// Whether an empty text is a value.
     pub may_be_empty: bool,
     /// Whether the value is a list, separated by spaces.
@@ -61,6 +63,14 @@ pub struct Gap {
 }
 
 impl Gap {
+    /// Whether a form with these `values` has a field for it.
+    pub fn is_asked(self, values: &Values) -> bool {
+        self.flag_if_filled.is_none()
+            && self.name != "proto"
+            && !values.path.contains_key(self.name)
+            && !(self.is_filter && values.get(self.name).is_empty())
+    }
+
     /// Whether its text is a time.
     pub fn is_time(self) -> bool {
         matches!(self.name, "from" | "until" | "time")
@@ -85,9 +95,10 @@ impl Gap {
         };
         let flag_if_filled = if name.contains('!') { Some(name.ends_with('!')) } else { None };
         let gap = Self {
-            name: name.trim_matches(['?', '*', '+', '!']),
+            name: name.trim_matches(['?', '*', '+', '!', '~']),
             proposal,
-            is_optional: name.ends_with('?') || flag_if_filled.is_some(),
+            is_filter: name.ends_with('~'),
+            is_optional: name.ends_with(['?', '~']) || flag_if_filled.is_some(),
             may_be_empty: name.ends_with('*'),
             is_list: name.ends_with('+'),
             flag_if_filled,
@@ -129,23 +140,25 @@ pub fn filled(command: &'static str, values: &BTreeMap<String, String>) -> Optio
             value = value.replace("\r\n", "\n");
         }
         // `rmq produce` replaces `%i` and `%%` in these values.
-        if command.starts_with("produce ")
-            && matches!(gap.name, "body" | "keys" | "properties" | "message-group" | "lite-topic")
-        {
+        if command.starts_with("produce ") && matches!(gap.name, "message-group" | "lite-topic") {
             value = value.replace('%', "%%");
         }
         if let Some(zone) = values.get(ZONE).filter(|zone| gap.is_time() && !zone.is_empty()) {
             value = in_zone(&value, zone);
         }
 
-        let items = if gap.is_list {
-            value.split(' ').collect()
+        let with_option = |item: &str| format!("{before}{item}");
+        if gap.is_list {
+            words.extend(value.split(' ').map(with_option));
         } else if gap.has_lines() {
-            value.lines().filter(|line| !line.trim().is_empty()).collect()
+            let lines = value.lines().filter(|line| !line.trim().is_empty());
+            words.extend(lines.map(|line| match line.split_once('=') {
+                Some((name, value)) => format!("{before}{}={value}", name.trim()),
+                None => with_option(line),
+            }));
         } else {
-            vec![value.as_str()]
-        };
-        words.extend(items.iter().map(|item| format!("{before}{item}")));
+            words.push(with_option(&value));
+        }
     }
     Some(words)
 }

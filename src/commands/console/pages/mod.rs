@@ -3,7 +3,7 @@
 //! Addresses name changes by their numbers, so new ones are added at the end of a list. `data/template.rs`
 //! explains the words in braces. They are parts of the address, or a form asks for them.
 
-use super::data::page::{FIND, Page, change, page};
+use super::data::page::{FIND, Page, UNDO, change, page};
 use super::data::sources;
 use super::views::{
     Content, access, brokers, group, lists, message, overview, search, topic, undelivered,
@@ -26,7 +26,7 @@ pub const PAGES: &[(Content, Page)] = &[
         change("Create a topic",         "topic create --queues={queues=8} -- {topic}"),
     ])),
     (topic::page, page("/topics/{topic}", "Topic", &[
-        change("Send a message",         "produce --tag={tag?} --key={keys?} --property={properties?} --delay={delay?} --message-group={message-group?} --lite={lite-topic?} -- {topic} {body}").at_once()
+        change("Send a message",         "produce --tag={tag?} --key={keys?} --property={properties?} --delay={delay?} --message-group={message-group?} --lite={lite-topic?} -- {topic} {body}")
             .filled_by(sources::ROUTE.any),
         change("Change the queues",      "topic update --queues={queues} -- {topic}"),
         change("Delete the topic",       "topic delete -- {topic}").named().leading_to("/topics"),
@@ -36,15 +36,15 @@ pub const PAGES: &[(Content, Page)] = &[
     ])),
     (message::page, page("/topics/{topic}/messages/{id}", "Message", &[
         change("Send it again",          "message resend --topic={topic} --to={to?} -- {id}"),
-        change("Edit and send again",    "message resend --topic={topic} --tag={tag*} --key={keys*} --body={body?} --to={to?} -- {id}").at_once()
+        change("Edit and send again",    "message resend --topic={topic} --tag={tag*} --key={keys*} --body={body?} --to={to?} -- {id}")
             .filled_by(sources::MESSAGE.any),
     ])),
     (lists::groups, page("/groups", "Consumer groups", &[
         change("Create a group",         "group create --retries={retries=16} -- {group}"),
     ])),
     (group::page, page("/groups/{group}", "Consumer group", &[
-        change("Reset offsets",          "offset reset --to={time=1h} --all-topics{!topic} -- {group} {topic?}").named(),
-        change("Skip the lag",           "offset reset --to=last -- {group} {topic}").named(),
+        change("Reset offsets",          "offset reset --to={time=1h} --all-topics{!topic} -- {group} {topic?}").named_with_undo(),
+        change("Skip the lag",           "offset reset --to=last -- {group} {topic}").named_with_undo(),
         change("Copy the offsets to another group", "offset clone -- {group} {to} {topic}"),
         change("Resend all dead letters", "dlq resend --all -- {group}"),
         change("Resend one dead letter", "dlq resend --id={id} -- {group}"),
@@ -57,16 +57,18 @@ pub const PAGES: &[(Content, Page)] = &[
     ])),
     (undelivered::groups, page("/dead-letters", "Dead letters", &[])),
     (undelivered::letters, page("/dead-letters/{group}", "Dead letters", &[
-        change("Resend selected",        "dlq resend --id={ids+} -- {group}"),
-        change("Discard selected",       "dlq discard --id={ids+} -- {group}"),
-        change("Resend all",             "dlq resend --all --where={where?} --proto={proto?} --type={type?} --rate={rate?} -- {group}"),
-        change("Discard all",            "dlq discard --all --where={where?} --proto={proto?} --type={type?} -- {group}").named(),
+        change("Resend selected",        "dlq resend --pending{!handled} --id={ids+} -- {group}"),
+        change("Discard selected",       "dlq discard --pending{!handled} --id={ids+} -- {group}"),
+        change("Resend all",             "dlq resend --all --body={text~} --key={key~} --tag={tag~} --from={from~} --until={until~} --where={where?} --proto={proto?} --type={type?} --rate={rate?} -- {group}"),
+        change("Discard all",            "dlq discard --all --body={text~} --key={key~} --tag={tag~} --from={from~} --until={until~} --where={where?} --proto={proto?} --type={type?} -- {group}").named(),
     ])),
     (undelivered::waiting, page("/waiting", "Waiting", &[
         change("Recall selected",        "message recall --topic={topic?} -- {ids+}").named(),
     ])),
     (lists::clients, page("/clients", "Clients", &[])),
-    (access::page, page("/access", "Access", &[])),
+    (access::page, page("/access", "Access", &[
+        change("Undo",                   UNDO),
+    ])),
     (access::account, page("/access/{account}", "Account", &[
         change("Change a permission for a topic", "acl set --topic={permission} -- {account}"),
         change("Set rate limits",        "limit set --send-messages={send-messages?} --send-bytes={send-bytes?} --receive-messages={receive-messages?} --receive-bytes={receive-bytes?} -- account {account}"),

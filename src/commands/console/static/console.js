@@ -43,7 +43,7 @@ function parsed(html) {
 /** Whether an update would disturb the reader of the list of messages.
  * @param {Element} list @param {Element} fresh */
 function isHeld(list, fresh) {
-  if (one('[data-late]', list)) return false;
+  if (one('[data-late], [data-counting]', list)) return false;
   const selection = getSelection();
   return list.hasAttribute('data-still') || document.body.classList.contains('paused')
     || Boolean(one('.opened', list) || one('[data-late]', fresh))
@@ -96,15 +96,17 @@ async function showDialog(address, request) {
   const answer = await fetch(address, request);
   if (answer.redirected) return location.reload();
   const text = await answer.text();
-  const dialog = one('dialog') ?? document.body.appendChild(document.createElement('dialog'));
   const content = one('#change', parsed(text));
+  if (!content && one('dialog .lost')) throw new Error('refused', { cause: text });
+  const dialog = one('dialog') ?? document.body.appendChild(document.createElement('dialog'));
   dialog.replaceChildren(content ?? Object.assign(document.createElement('p'), { className: 'card', textContent: text }));
   dialog.setAttribute('aria-labelledby', 'change-title');
+  if (one('[data-changed]', dialog)) dialog.dataset.hasChanged = 'true';
   dialog.onclose = () => {
-    const done = one('[data-changed]', dialog);
+    const leave = one('[data-leave]', dialog);
     dialog.remove();
-    if (done?.hasAttribute('data-leave')) location.assign(done.href);
-    else if (done) location.reload();
+    if (leave) location.assign(leave.href);
+    else if (dialog.dataset.hasChanged) location.reload();
   };
   if (!dialog.open) dialog.showModal();
   (one('textarea[name=body]', dialog) ?? one('input:not([type=hidden]), select, .primary', dialog))?.focus({ preventScroll: true });
@@ -143,10 +145,15 @@ document.addEventListener('submit', async (event) => {
   buttons.forEach((button) => (button.disabled = true));
   try {
     await (form.method === 'get' ? showDialog(`${form.action}?${fields}`) : showDialog(form.action, { method: 'POST', body: fields }));
-  } catch {
-    one('dialog')?.close();
-    document.body.classList.add('stale');
+  } catch (error) {
+    // The form keeps what was typed.
+    const notice = one('.lost', form);
+    if (!notice) return document.body.classList.add('stale');
+    one('span', notice).textContent = /** @type {Error} */ (error).cause ?? '';
+    notice.hidden = false;
+    notice.scrollIntoView({ block: 'center' });
   } finally {
+    buttons.forEach((button) => (button.disabled = false));
     stop();
   }
 });

@@ -6,7 +6,8 @@ use serde_json::json;
 
 use super::numbers::{DASH, decimal};
 use super::parts::{Tone, card, empty};
-use crate::data::history::{Line, PERIOD_S};
+use crate::data::history::{History, Line, PERIOD_S};
+use crate::data::sources::BROKERS;
 use crate::scene::Scene;
 use rmq_util::clock::TimestampMs;
 
@@ -62,7 +63,21 @@ pub fn chart(s: &Scene, heading: &str, unit: &str, lines: &[(&str, &str)]) -> Ma
     } else {
         empty(s.say("No figures yet"), s.say("The console records them every 30 seconds."))
     };
-    card(heading, ranges, content)
+    let is_interrupted = s.history().is_some() && !has_all_masters(s);
+    let notice = s.say("A master does not answer. The chart has a gap until it is back.");
+    card(heading, ranges, html! { @if is_interrupted { p.notice.warning { (notice) } } (content) })
+}
+
+fn has_all_masters(s: &Scene) -> bool {
+    let nodes = s.load(BROKERS);
+    let has_master = |name| {
+        nodes
+            .rows()
+            .iter()
+            .any(|row| row.broker_name == name && row.broker_id == 0 && row.load.is_some())
+    };
+    let vanished = s.viewer.cluster.monitor.vanished().into_iter().map(|absent| absent.name);
+    nodes.rows().iter().map(|row| row.broker_name.clone()).chain(vanished).all(has_master)
 }
 
 /// Draws `lines` with their legend and axes. `from` and `to` are the ends of the time axis, and
@@ -70,7 +85,11 @@ pub fn chart(s: &Scene, heading: &str, unit: &str, lines: &[(&str, &str)]) -> Ma
 fn plot(s: &Scene, lines: &[(&str, Line)], unit: &str, from: i64, to: i64, step: i64) -> Markup {
     let highest = |line: &Line| line.iter().map(|point| f64::from(point.1)).fold(0.0, f64::max);
     let (tick, ticks) = scale(lines.iter().map(|(_, line)| highest(line)).fold(0.0, f64::max));
-    let now = |line: &Line| line.last().map_or(DASH.to_owned(), |point| decimal(point.1.into()));
+    let newest = s.history().and_then(History::last_sampled).filter(|_| has_all_masters(s));
+    let now = |line: &Line| {
+        let point = line.last().filter(|(time, _)| Some(*time) == newest);
+        point.map_or(DASH.to_owned(), |point| decimal(point.1.into()))
+    };
     let summary = lines.iter().map(|(name, line)| {
         s.fill("{0}: now {1}, highest {2}", &[name, &now(line), &decimal(highest(line))])
     });

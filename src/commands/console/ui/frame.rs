@@ -2,14 +2,13 @@
 
 use maud::{DOCTYPE, Markup, Render, html};
 
-use super::numbers::count;
+use super::figure::Figure;
 use super::parts::{Tone, badge, dot, empty};
 
 use crate::data::nodes::brokers;
 use crate::data::page::FIND;
 use crate::data::sources::{BROKERS, DEAD_LETTERS};
 use crate::scene::{Scene, address};
-use crate::ui::numbers::sum;
 use rmq_cli::output::language::Language;
 use rmq_util::text::escaping::one_line;
 
@@ -87,11 +86,13 @@ fn side_bar(s: &Scene) -> Markup {
     let all =
         brokers(listed.rows(), &s.viewer.cluster.history, &s.viewer.cluster.monitor.vanished());
     let down: usize = all.iter().map(|broker| broker.down()).sum();
-    let letters = sum(letters.rows().iter().map(|row| row.messages)).unwrap_or_default();
+    let letters = letters.sum(|row| row.messages);
     let tone = if listed.is_late() {
         Tone::Plain
     } else if down > 0 || all.is_empty() {
         Tone::Bad
+    } else if listed.output.as_ref().is_some_and(|output| output.has_gaps) {
+        Tone::Warning
     } else {
         Tone::Good
     };
@@ -111,7 +112,7 @@ fn side_bar(s: &Scene) -> Markup {
                     a href=(path) aria-current=[is_here(path).then_some("page")] {
                         svg viewBox="0 0 16 16" aria-hidden="true" { path d=(icon) {} }
                         span { (s.say(title)) }
-                        @if *path == "/dead-letters" && letters > 0 { (badge(Tone::Warning, count(letters))) }
+                        @if *path == "/dead-letters" && letters.is_positive() { (badge(Tone::Warning, letters.counted())) }
                         @if *path == "/brokers" && down > 0 { (badge(Tone::Bad, s.fill("{0} down", &[&down]))) }
                     }
                 }
@@ -201,7 +202,7 @@ pub fn actions(s: &Scene, buttons: &[usize], more: &[usize]) -> Markup {
 }
 
 /// A tab: its value of `tab` in the address, its name, and the number of its entries.
-pub type Tab = (&'static str, &'static str, Option<usize>);
+pub type Tab = (&'static str, &'static str, Option<Figure<i64>>);
 
 /// Returns the links to `tabs`, and the tab that the address chooses; the first one by default.
 pub fn tabs(s: &Scene, tabs: &[Tab]) -> (Markup, &'static str) {
@@ -213,7 +214,7 @@ pub fn tabs(s: &Scene, tabs: &[Tab]) -> (Markup, &'static str) {
             @for (id, name, entries) in tabs {
                 a href=(address(&s.path(), [("tab", *id)])) aria-current=[(*id == chosen).then_some("page")] {
                     (s.say(name))
-                    @if let Some(entries) = entries { " " small { (count(*entries as i64)) } }
+                    @if let Some(entries) = entries { " " small { (entries.counted()) } }
                 }
             }
         }

@@ -2,6 +2,7 @@
 
 pub mod body;
 pub mod chart;
+pub mod figure;
 pub mod frame;
 pub mod numbers;
 pub mod parts;

@@ -6,13 +6,19 @@ use maud::{Markup, Render, html};
 
 use crate::data::template::typed;
 use crate::scene::{Fetched, Scene, address};
+use crate::ui::figure::Figure;
 use crate::ui::numbers::period;
 use rmq_cli::error::{CommandError, Kind};
 use rmq_cli::output::html::{encoded, note};
+use rmq_cli::output::report::INCOMPLETE;
+use rmq_protocol::name_rules::ALLOWED;
 use rmq_util::text::escaping::one_line;
 
 /// Most lines of the cause of an error. It can have a line for each topic.
 const MAX_CAUSES: usize = 5;
+
+/// What the regular expression in the error about a name means.
+const NAME_CHARACTERS: &str = "letters, digits and - _ % |";
 
 /// Older results are shown with their age.
 const NOTABLE_AGE: Duration = Duration::from_secs(15);
@@ -51,10 +57,16 @@ pub fn dot(tone: Tone) -> Markup {
 }
 
 /// A prominent value with its label above and a remark below.
-pub fn stat_tile(label: &str, tone: Tone, value: impl Render, remark: impl Render) -> Markup {
+pub fn stat_tile(
+    s: &Scene,
+    label: &'static str,
+    tone: Tone,
+    value: Figure<String>,
+    remark: impl Render,
+) -> Markup {
     html! {
         div.figure {
-            span { (label) }
+            span { (s.say(label)) @if let Figure::AtLeast(_) = value { " · " span.warning { (s.say("Incomplete")) } } }
             strong class=(tone.class()) { (value) }
             small { (remark) }
         }
@@ -112,7 +124,7 @@ pub fn command(s: &Scene, data: &Fetched) -> Markup {
                 span.dim { (s.fill("As of {0} ago", &[&period(s, age.as_millis() as i64)])) }
             }
             @for format in ["csv", "json"] {
-                a href=(s.with(&[("source", &source), ("as", format)])) { (format.to_uppercase()) }
+                a href=(s.with(&[("source", &source), ("as", format), ("before", ""), ("after", "")])) { (format.to_uppercase()) }
             }
         }
     }
@@ -125,7 +137,7 @@ pub fn empty(title: &str, text: impl Render) -> Markup {
 
 /// The error of a command.
 pub fn problem(s: &Scene, error: &CommandError) -> Markup {
-    let CommandError { kind, headline, cause, hint } = error;
+    let CommandError { kind, headline, cause, hint, .. } = error;
     let (tone, lead) = match kind {
         Kind::NotFound => (Tone::Plain, "Not found"),
         Kind::Partial => (Tone::Warning, "Incomplete"),
@@ -138,14 +150,22 @@ pub fn problem(s: &Scene, error: &CommandError) -> Markup {
     let text = causes.first().copied().unwrap_or(headline);
     html! {
         div class={ "notice " (tone.class()) } {
-            p { strong { (s.say(lead)) } " " (s.translate(headline)) }
+            p { strong { (s.say(lead)) } @if headline != INCOMPLETE { " " (s.translate(&headline.replace(ALLOWED, NAME_CHARACTERS))) } }
             @for cause in &causes { p.dim { (s.translate(cause.trim())) } }
-            @if let Some(hint) = hint { p.dim { (s.say("Hint:")) " " (s.translate(hint)) } }
+            @if let Some(hint) = hint { p.dim { (s.say(if names_option(hint) { "On the command line:" } else { "Hint:" })) " " (s.translate(hint)) } }
             @if !matches!(kind, Kind::NotFound | Kind::Usage) {
                 p { a href=(address("/explain", [("text", text)])) { (s.say("Explain this")) } }
             }
         }
     }
+}
+
+/// Whether `hint` names an option outside of a whole command.
+fn names_option(hint: &str) -> bool {
+    hint.split('`')
+        .step_by(2)
+        .flat_map(str::split_whitespace)
+        .any(|word| word.starts_with("--") || word == "-n")
 }
 
 /// The notes and warnings of a command.

@@ -7,7 +7,8 @@ use maud::{Markup, Render, html};
 
 use super::numbers::{count, counted, moment, rate};
 use super::parts::{empty, link};
-use crate::scene::Scene;
+use crate::scene::{Fetched, Scene};
+use rmq_admin::ResultRow;
 use rmq_util::clock::TimestampMs;
 use rmq_util::text::escaping::one_line;
 
@@ -141,6 +142,20 @@ impl<'t, R> Table<'t, R> {
         number: fn(&'t R) -> N,
     ) -> Self {
         self.number(name, move |row| counted(number(row).into())).by(key, number)
+    }
+
+    /// Adds a column of numbers from `data`, in which those that lack something are marked.
+    pub fn figures(
+        self,
+        name: &'static str,
+        key: &'static str,
+        data: &'t Fetched,
+        number: fn(&'t R) -> i64,
+    ) -> Self
+    where
+        R: ResultRow,
+    {
+        self.number(name, move |row| data.figure_of(row, number(row)).counted()).by(key, number)
     }
 
     pub fn rate(

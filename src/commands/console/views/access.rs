@@ -2,6 +2,7 @@
 
 use maud::{Markup, html};
 
+use super::change::undo_dialog;
 use super::policies;
 use crate::data::sources::{
     ACCOUNT_FILES, ACCOUNTS, CHANGES, CLUSTER_SETTINGS, RIGHTS, WHITE_LIST,
@@ -89,15 +90,19 @@ fn changes(s: &Scene) -> Markup {
         if row.done { badge(Tone::Good, s.say("Done")) } else { badge(Tone::Bad, s.say("Failed")) }
     };
     let command = |row: &ConsoleChange| html! { code { (one_line(&row.command.chars().take(300).collect::<String>())) } };
+    let undo = |row: &ConsoleChange| {
+        html! { @if let Some(target) = undo_dialog(row) { a.button.small data-dialog href=(target) { (s.say("Undo")) } } }
+    };
     results(s, s.say("Changes made in this console"), &changes, || {
-        Table::new(s, changes.rows())
+        let table = Table::new(s, changes.rows())
             .time("Time", "time", |row| Some(row.time))
             .text("User", "user", |row| row.user.as_deref().unwrap_or(DASH))
             .text("Address", "address", |row| &row.address)
             .column("Command", command)
             .by("command", |row| row.command.as_str())
             .column("Result", result)
-            .by("done", |row| i64::from(row.done))
+            .by("done", |row| i64::from(row.done));
+        if s.viewer.user.may_change { table.number("Action", undo) } else { table }
             .list("", empty(s.say("No changes yet"), ""))
     })
 }

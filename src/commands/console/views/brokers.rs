@@ -7,6 +7,7 @@ use super::{findings, settings};
 use crate::data::nodes::{Broker, Node, brokers, is_running};
 use crate::data::sources::{BROKER_SPACE, BROKER_STATE, BROKERS, FINDINGS};
 use crate::scene::Scene;
+use crate::ui::figure::Figure;
 use crate::ui::frame::{actions, head, missing, tabs};
 use crate::ui::numbers::{DASH, percent, period, rate, relative};
 use crate::ui::parts::{Tone, badge, card, dot, empty, link, results, stat_tile};
@@ -32,10 +33,10 @@ pub fn loads(rows: &[BrokerRow], only_masters: bool) -> impl Iterator<Item = &Br
 }
 
 /// The messages per second into and out of the nodes.
-pub fn rates(s: &Scene, rows: &[BrokerRow]) -> [String; 2] {
+pub fn rates(rows: &[BrokerRow]) -> [Option<f64>; 2] {
     let stored = loads(rows, true).filter_map(|load| load.in_tps).reduce(|a, b| a + b);
     let delivered = loads(rows, false).filter_map(|load| load.out_tps).reduce(|a, b| a + b);
-    [rate(s, stored), rate(s, delivered)]
+    [stored, delivered]
 }
 
 fn disk_of(row: &BrokerRow) -> Option<f64> {
@@ -51,9 +52,6 @@ pub fn fullest(rows: &[BrokerRow]) -> (Option<f64>, Option<&str>) {
 /// The brokers as rows of boxes, those with missing nodes first.
 pub fn picture(s: &Scene, rows: &[BrokerRow]) -> Markup {
     let mut all = brokers(rows, &s.viewer.cluster.history, &s.viewer.cluster.monitor.vanished());
-    all.retain(|broker| {
-        s.get("broker").is_empty() || broker.nodes.iter().any(|node| node.row.is_some())
-    });
     all.sort_by_key(|broker| broker.down() == 0);
     let most = if s.page.path == "/" { MAX_PICTURED } else { all.len() };
     html! {
@@ -140,7 +138,7 @@ fn table<'t>(s: &'t Scene<'t>, rows: impl IntoIterator<Item = &'t BrokerRow>) ->
         .link("Broker", "brokerName", "/brokers", |row| &row.broker_name)
         .column("Role", node)
         .by("brokerId", |row| row.broker_id)
-        .text("Address", "address", |row| &row.address)
+        .link("Address", "address", "/brokers", |row| &row.address)
         .text("Cluster", "cluster", |row| &row.cluster)
         .text("Version", "load.version", |row| {
             row.load.as_ref().and_then(|load| load.version.as_deref()).unwrap_or(DASH)
@@ -177,13 +175,17 @@ pub fn page(s: &Scene) -> Markup {
     let is_named =
         |row: &&BrokerRow| row.broker_name.as_str() == name || row.address.as_str() == name;
     let rows: Vec<BrokerRow> = nodes.rows().iter().filter(is_named).cloned().collect();
-    if nodes.is_known() && rows.is_empty() {
+    // A page with an address is about one node of its broker.
+    let broker_name = rows.first().map_or(name, |row| &row.broker_name);
+    let siblings =
+        Vec::from_iter(nodes.rows().iter().filter(|row| *row.broker_name == *broker_name).cloned());
+    let mut vanished = s.viewer.cluster.monitor.vanished();
+    vanished.retain(|absent| *absent.name == *broker_name);
+    if nodes.has_all_servers() && rows.is_empty() && vanished.is_empty() {
         return missing(s, s.say("No broker with this name is registered"));
     }
 
-    let mut vanished = s.viewer.cluster.monitor.vanished();
-    vanished.retain(|absent| *absent.name == *name);
-    let named = brokers(&rows, &s.viewer.cluster.history, &vanished);
+    let named = brokers(&siblings, &s.viewer.cluster.history, &vanished);
     let has_failover = named.iter().any(|broker| broker.has_failover);
 
     let (links, tab) = tabs(
@@ -196,21 +198,27 @@ pub fn page(s: &Scene) -> Markup {
         ],
     );
 
-    let [stored, delivered] = rates(s, &rows);
+    let is_whole =
+        rows.iter().all(|row| row.load.is_some()) && named.iter().all(|broker| broker.down() == 0);
+    let [stored, delivered] = rates(&rows).map(|rate| Figure::new(rate, is_whole).per_second(s));
     let (disk, _) = fullest(&rows);
-    let kept = loads(&rows, true)
-        .find_map(|load| load.retention_hours)
-        .map_or(DASH.to_owned(), |hours| period(s, (hours * 3_600_000.0) as i64));
+    let hours = loads(&rows, true).find_map(|load| load.retention_hours);
+    let kept = Figure::new(hours, true).map(|hours| period(s, (hours * 3_600_000.0) as i64));
 
+    // The numbers are positions in this page's changes in `pages/mod.rs`: change a setting (0),
+    // stop sends (1), allow sends (2), transfer the leader (3), and drain (4).
+    let buttons = if broker_name == name {
+        actions(s, if has_failover { &[0, 3] } else { &[0] }, &[1, 2, 4])
+    } else {
+        actions(s, &[0], &[])
+    };
     html! {
-        // The numbers are positions in this page's changes in `pages/mod.rs`: change a setting (0),
-        // stop sends (1), allow sends (2), transfer the leader (3), and drain (4).
-        (head(s, state(s, &named), actions(s, if has_failover { &[0, 3] } else { &[0] }, &[1, 2, 4])))
+        (head(s, state(s, &named), buttons))
         div.figures {
-            (stat_tile(s.say("Messages in"), Tone::Plain, stored, ""))
-            (stat_tile(s.say("Messages out"), Tone::Plain, delivered, ""))
-            (stat_tile(s.say("Disk"), disk_tone(disk), percent(disk), ""))
-            (stat_tile(s.say("Oldest message"), Tone::Plain, kept, ""))
+            (stat_tile(s, "Messages in", Tone::Plain, stored, ""))
+            (stat_tile(s, "Messages out", Tone::Plain, delivered, ""))
+            (stat_tile(s, "Disk", disk_tone(disk), Figure::new(disk, is_whole).map(|disk| percent(Some(disk))), ""))
+            (stat_tile(s, "Oldest message", Tone::Plain, kept, ""))
         }
         (findings::about(s, &s.peek(FINDINGS), "/brokers", name))
         (links)
@@ -218,7 +226,7 @@ pub fn page(s: &Scene) -> Markup {
             "settings" => (settings::card(s)),
             "space" => (policies::space(s, &s.load(BROKER_SPACE))),
             "state" => (runtime(s)),
-            _ => (results(s, s.say("Nodes"), &nodes, || html! { (picture(s, &rows)) (table(s, &rows)) })),
+            _ => (results(s, s.say("Nodes"), &nodes, || html! { div.brokers { @for broker in &named { (boxes(s, broker)) } } @if !rows.is_empty() { (table(s, &rows)) } })),
         }
     }
 }

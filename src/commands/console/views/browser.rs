@@ -2,12 +2,14 @@
 
 use maud::{Markup, html};
 
-use crate::data::sources::{DELAYED, LETTERS, MESSAGES};
+use crate::data::sources::{DELAYED, LETTERS, MATCHES, MESSAGES};
 use crate::scene::{Data, Scene, address};
+use crate::ui::figure::Figure;
 use crate::ui::frame::dialog;
 use crate::ui::numbers::{count, moment};
 use crate::ui::parts::{Tone, badge, command, empty, loaded, message_page, notes};
 use rmq_messages::message::browse::{Browsed, MessagePage};
+use rmq_protocol::names::DEAD_LETTER_TOPIC_PREFIX;
 use rmq_util::text::escaping::one_line;
 use rmq_util::text::size_text;
 
@@ -53,6 +55,10 @@ fn filters(s: &Scene) -> Vec<&'static str> {
     names.filter(|name| !s.get(name).is_empty()).collect()
 }
 
+fn is_later_page(s: &Scene) -> bool {
+    ["before", "after"].iter().any(|name| !s.get(name).is_empty())
+}
+
 impl<'b> Browser<'b> {
     pub fn new(s: &'b Scene<'b>, kind: Kind) -> Self {
         let is_newest = ["before", "after", "from", "until", "offset"]
@@ -81,7 +87,7 @@ impl<'b> Browser<'b> {
             section.card.browser {
                 (self.filter_bar())
                 div #messages data-still[!self.is_live && !data.is_late()] {
-                    (loaded(s, data, || html! { @if let Some(page) = data.get() { (self.messages(&page.messages)) (self.pages(page)) } }))
+                    (loaded(s, data, || html! { @if let Some(page) = data.get() { (self.messages(page)) (self.pages(page)) } }))
                 }
                 (command(s, data))
             }
@@ -140,11 +146,17 @@ impl<'b> Browser<'b> {
         }
     }
 
-    fn messages(&self, rows: &[Browsed]) -> Markup {
+    fn messages(&self, page: &MessagePage) -> Markup {
         let s = self.s;
+        let rows = &page.messages;
         let is_selectable = self.kind != Kind::Topic && s.viewer.user.may_change;
         if rows.is_empty() {
+            let first_page = html! { a.button href=(s.with(&[("before", ""), ("after", "")])) { (s.say("Go to the first page")) } };
             return match self.kind {
+                _ if page.timed_out || self.data.error().is_some() => {
+                    empty(s.say("Nothing found so far"), "")
+                }
+                _ if is_later_page(s) => empty(s.say("No more messages on this page"), first_page),
                 _ if !filters(s).is_empty() => empty(s.say("No message matches the filter"), ""),
                 Kind::Topic => empty(s.say("No messages"), ""),
                 Kind::DeadLetters => {
@@ -168,17 +180,17 @@ impl<'b> Browser<'b> {
                 tbody { @for row in rows { (self.row(row, is_selectable)) } }
             }
         };
-        html! { @if is_selectable { form.selection data-dialog action=(s.path()) { (self.buttons()) (table) } } @else { (table) } }
+        html! { @if is_selectable { form.selection data-dialog action=(s.path()) { @if !s.get("handled").is_empty() { input type="hidden" name="handled" value="1"; } (self.buttons()) (table) } } @else { (table) } }
     }
 
     /// The buttons for the selected messages. Their values are numbers of changes of the page.
     fn buttons(&self) -> Markup {
         let s = self.s;
-        // Of all filters, `rmq dlq resend --all` has only these.
-        let has_all = filters(s).iter().all(|name| matches!(*name, "where" | "type"));
-        let all = |number| {
-            dialog(&s.path(), number, &[("where", s.get("where")), ("type", s.get("type"))])
-        };
+        // `rmq dlq resend --all` has only these filters. In its form, `body` would be a new body.
+        let passed = ["body", "key", "tag", "from", "until", "where", "type"];
+        let has_all = filters(s).iter().all(|name| passed.contains(name));
+        let values = passed.map(|name| (if name == "body" { "text" } else { name }, s.get(name)));
+        let all = |number| dialog(&s.path(), number, &values);
         html! {
             div.bar {
                 @if self.kind == Kind::Waiting {
@@ -190,13 +202,19 @@ impl<'b> Browser<'b> {
                     @if has_all {
                         a.button.apart data-dialog href=(all(2)) { (s.say("Resend all")) }
                         a.button data-dialog href=(all(3)) { (s.say("Discard all")) }
+                    } @else {
+                        span.dim { (s.say("To resend or discard all, filter only by text, key, tag, time or jq.")) }
                     }
                 }
             }
         }
     }
 
-    fn row(&self, Browsed { message: row, due, level }: &Browsed, is_selectable: bool) -> Markup {
+    fn row(
+        &self,
+        Browsed { message: row, due, level, handled }: &Browsed,
+        is_selectable: bool,
+    ) -> Markup {
         let s = self.s;
         let id = row.offset_msg_id.as_str();
         let decoding = [("type", s.get("type")), ("encoding", s.get("encoding"))];
@@ -220,12 +238,42 @@ impl<'b> Browser<'b> {
                     (one_line(&row.keys.join(" ")))
                 }
                 td.tag data-label=(s.say("Tag")) { @if let Some(tag) = &row.tag { (badge(Tone::Plain, one_line(tag))) } }
-                td.body { @if row.text().is_some() { code { (one_line(&start)) } } @else { span.dim { (s.say("Binary data")) } } }
+                td.body { @if *handled == Some(true) { (badge(Tone::Good, s.say("Resent or discarded"))) " " } @if row.text().is_some() { code { (one_line(&start)) } } @else { span.dim { (s.say("Binary data")) } } }
                 @if self.kind == Kind::Waiting { td.queue data-label=(s.say("Topic")) { (row.topic) } }
                 @else { td.queue data-label=(s.say("Queue")) { (row.broker_name) " / " (row.queue_id.0) } }
                 td.number.size data-label=(s.say("Size")) { (size_text(row.body_size as i64)) }
             }
         }
+    }
+
+    /// The number of matches. Other pages are searched only on request, because that reads the whole topic.
+    fn matches(&self, page: &MessagePage) -> Markup {
+        let s = self.s;
+        let is_only_page = page.older.is_none() && page.newer.is_none();
+        if is_only_page || s.get("total").is_empty() {
+            let number = Figure::new(
+                Some(page.messages.len() as i64),
+                is_only_page && self.data.error().is_none(),
+            );
+            return html! {
+                (number.counted().within(s, "Matches: {0}"))
+                @if !is_only_page { " " a href=(s.with(&[("total", "1"), ("follow", "")])) { (s.say("Count all")) } }
+            };
+        }
+
+        let letters = format!("{DEAD_LETTER_TOPIC_PREFIX}{}", s.get("group"));
+        let flag = |is_set| if is_set { "1" } else { "" };
+        let is_letter = self.kind == Kind::DeadLetters;
+        let values = [
+            ("topic", if is_letter { &letters } else { s.get("topic") }),
+            ("pending", flag(is_letter && s.get("handled").is_empty())),
+            ("waiting", flag(self.kind == Kind::Waiting)),
+            ("before", ""),
+            ("after", ""),
+        ];
+        let all = s.load_with(MATCHES, &values);
+        let number = all.figure(all.get().map(|number| *number as i64)).counted();
+        html! { @if all.is_late() { span data-counting { (s.say("Counting…")) } } @else { (number.within(s, "Matches: {0}")) } }
     }
 
     fn pages(&self, page: &MessagePage) -> Markup {
@@ -240,7 +288,7 @@ impl<'b> Browser<'b> {
                 @if page.timed_out {
                     span.warning { (s.fill("Searched {0} messages. The next page continues the search.", &[&searched])) }
                 } @else if !filters(s).is_empty() {
-                    span.dim { (s.fill("Messages searched: {0}", &[&searched])) }
+                    span.dim { (self.matches(page)) " · " (s.fill("Messages searched: {0}", &[&searched])) }
                 }
                 @if let Some(from) = &page.newer { a.button href=(to("", from)) { (s.say(newer)) } }
                 @if let Some(from) = &page.older { a.button href=(to(from, "")) { (s.say(older)) } }

@@ -2,6 +2,7 @@
 
 use maud::{Markup, html};
 
+use crate::data::sources::BROKERS;
 use crate::scene::{Data, Scene, address};
 use crate::ui::frame::dialog;
 use crate::ui::numbers::count;
@@ -82,7 +83,7 @@ fn subject(finding: &Finding) -> (&'static str, &str) {
     let place = finding.place.as_str();
     match finding.code {
         "dead-letters" => ("/groups", place.trim_start_matches(DEAD_LETTER_TOPIC_PREFIX)),
-        "topic-queues-differ" => ("/topics", place),
+        code if code.starts_with("topic-") => ("/topics", place),
         "limit-reached" => match place.split_once(' ') {
             Some(("topic", name)) => ("/topics", name),
             Some(("group", name)) => ("/groups", name),
@@ -126,7 +127,10 @@ fn remedy(s: &Scene, finding: &Finding) -> Markup {
         "delay-stuck" | "transaction-stuck" | "transaction-undecided" => {
             ("/waiting".to_owned(), "Review")
         }
-        _ if parent.is_empty() || page == s.path() => {
+        _ if parent.is_empty()
+            || page == s.path()
+            || (parent == "/brokers" && !is_broker(s, name)) =>
+        {
             (address("/explain", [("text", code)]), "Explain")
         }
         _ if parent == "/groups" => (page, "Open group"),
@@ -135,4 +139,10 @@ fn remedy(s: &Scene, finding: &Finding) -> Markup {
     };
 
     html! { a.button.small data-dialog[target.contains("?change=")] href=(target) { (s.say(text)) } }
+}
+
+/// Whether `name` has a page. The place of a finding about several brokers is a setting or a cluster.
+fn is_broker(s: &Scene, name: &str) -> bool {
+    s.load(BROKERS).rows().iter().any(|row| *row.broker_name == *name || row.address == name)
+        || s.viewer.cluster.monitor.vanished().iter().any(|absent| *absent.name == *name)
 }

@@ -8,10 +8,11 @@ use maud::{Markup, html};
 use super::policies;
 use super::{findings, lists};
 use crate::data::sources::{DEAD_LETTERS, FINDINGS, GROUP, GROUPS, MEMBERS, PROGRESS, STACKS};
-use crate::scene::{Data, Scene, address};
+use crate::scene::{Data, Fetched, Scene, address};
 use crate::ui::chart::{bar, chart};
+use crate::ui::figure::Figure;
 use crate::ui::frame::{actions, dialog, head, missing, tabs};
-use crate::ui::numbers::{DASH, count, counted, period, rate, relative, sum};
+use crate::ui::numbers::{DASH, count, period, rate, relative, sum};
 use crate::ui::parts::{Tone, badge, card, empty, link, message_page, page_of, results, stat_tile};
 use crate::ui::table::Table;
 use rmq_admin::groups::forecast::{GroupForecast, Pace};
@@ -45,7 +46,11 @@ pub fn page(s: &Scene) -> Markup {
         s,
         &[
             ("queues", "Queues", None),
-            ("members", "Members", (!members.is_late()).then(|| members.rows().len())),
+            (
+                "members",
+                "Members",
+                Some(if members.is_not_found() { Figure::Whole(0) } else { members.sum(|_| 1) }),
+            ),
             ("limits", "Rate limits", None),
             ("settings", "Settings", None),
         ],
@@ -59,7 +64,7 @@ pub fn page(s: &Scene) -> Markup {
 
     // The numbers are positions in the list of changes of this page, in `pages/mod.rs`.
     let more = [1, 2, if is_marked { 9 } else { 8 }, 10, 5];
-    let state = match group.map(|group| group.row.members) {
+    let state = match group.and_then(|group| groups.figure_of(group, group.row.members).known()) {
         Some(0) => badge(Tone::Warning, s.say("Offline")),
         Some(_) => badge(Tone::Good, s.say("Online")),
         None => Markup::default(),
@@ -67,8 +72,8 @@ pub fn page(s: &Scene) -> Markup {
 
     html! {
         (head(s, html! { (state) @if is_marked { " " (badge(Tone::Plain, s.say("Keeps unread messages"))) } }, actions(s, &[0], &more)))
-        (stat_tiles(s, group, &progress))
-        @if let Some(group) = group { (reason(s, group, &progress)) }
+        (stat_tiles(s, &groups, group, &progress))
+        @if let Some(group) = group.filter(|group| groups.is_whole(*group)) { (reason(s, group, &progress)) }
         (blockers(s, settings.rows()))
         (losses(s, settings.rows()))
         (lite_topics(s, settings.rows()))
@@ -89,29 +94,30 @@ pub fn page(s: &Scene) -> Markup {
 
 fn stat_tiles(
     s: &Scene,
+    groups: &Fetched,
     group: Option<&GroupForecast>,
     progress: &Data<Vec<ProgressRow>>,
 ) -> Markup {
-    let (tone, pace) = group.map_or((Tone::Plain, DASH.to_owned()), |group| lists::pace(s, group));
-    let lag = counted(sum(progress.rows().iter().map(|row| row.diff)));
-    let arriving = group
-        .and_then(|group| group.in_tps)
-        .map(|tps| s.fill("{0} arrive", &[&rate(s, Some(tps))]));
+    let (tone, pace) =
+        group.map_or((Tone::Plain, DASH.to_owned()), |group| lists::pace(s, groups, group));
+    let lag = progress.figure(sum(progress.rows().iter().map(|row| row.diff)));
+    let is_whole = group.is_some_and(|group| groups.is_whole(group));
+    let [arriving, consumed] =
+        [group.and_then(|group| group.in_tps), group.map(|group| group.row.consume_tps)]
+            .map(|tps| Figure::new(tps, is_whole).per_second(s));
+    let behind = group.map(|group| lists::behind(s, groups, group).within(s, "{0} behind"));
 
     let letters = s.peek(DEAD_LETTERS);
-    let row = letters.rows().iter().find(|row| row.group.as_str() == s.get("group"));
-    let pending = row.map_or(0, |row| row.messages);
-    let review = html! { @if row.is_some() { a href=(page_of("/dead-letters", s.get("group"))) { (s.say("Review")) } } };
-    let behind = group
-        .filter(|group| group.row.behind_ms.is_some())
-        .map(|group| s.fill("{0} behind", &[&lists::behind(s, group)]));
+    let pending = letters.about(s.get("group"), |row| row.messages);
+    let has_letters = letters.rows().iter().any(|row| row.group.as_str() == s.get("group"));
+    let review = html! { @if has_letters { a href=(page_of("/dead-letters", s.get("group"))) { (s.say("Review")) } } };
 
     html! {
         div.figures {
-            (stat_tile(s.say("Lag"), Tone::Warning.when(tone == Tone::Warning), lag, behind.unwrap_or_default()))
-            (stat_tile(s.say("Consumed"), Tone::Plain, rate(s, group.map(|group| group.row.consume_tps)), arriving.unwrap_or_default()))
-            (stat_tile(s.say("Catches up"), tone, pace, ""))
-            (stat_tile(s.say("Dead letters"), Tone::Warning.when(pending > 0), if letters.is_known() { count(pending) } else { DASH.to_owned() }, review))
+            (stat_tile(s, "Lag", Tone::Warning.when(tone == Tone::Warning), lag.counted(), behind.unwrap_or_default()))
+            (stat_tile(s, "Consumed", Tone::Plain, consumed, arriving.within(s, "{0} arrive")))
+            (stat_tile(s, "Catches up", tone, Figure::Whole(pace), ""))
+            (stat_tile(s, "Dead letters", Tone::Warning.when(pending.is_positive()), pending.counted(), review))
         }
     }
 }

@@ -3,10 +3,11 @@
 use maud::{Markup, html};
 
 use crate::data::sources::{CLIENTS, GROUPS, TOPICS};
-use crate::scene::{Data, Scene};
+use crate::scene::{Data, Fetched, Scene};
 use crate::ui::chart::sparkline;
+use crate::ui::figure::Figure;
 use crate::ui::frame::{actions, head};
-use crate::ui::numbers::{DASH, count, period};
+use crate::ui::numbers::{DASH, period};
 use crate::ui::parts::{Tone, badge, command, empty, internal_switch, link, loaded};
 use crate::ui::table::Table;
 use rmq_admin::groups::forecast::{GroupForecast, Pace};
@@ -19,8 +20,7 @@ fn list_page<T: 'static>(
     buttons: &[usize],
     list: impl FnOnce() -> Markup,
 ) -> Markup {
-    let total =
-        html! { @if data.is_known() { (badge(Tone::Plain, count(data.rows().len() as i64))) } };
+    let total = html! { @if data.is_known() { (badge(Tone::Plain, Figure::new(Some(data.rows().len() as i64), data.has_all_servers()).counted())) } };
     html! {
         (head(s, total, actions(s, buttons, &[])))
         section.card { (loaded(s, data, list)) (command(s, data)) }
@@ -47,11 +47,12 @@ pub fn topics(s: &Scene) -> Markup {
             .column("Last 15 min", |row| {
                 sparkline(s, &format!("in of {}", row.topic), 1.0, Tone::Plain)
             })
-            .rate("Messages in", "inTps", |row| Some(row.in_tps))
-            .count("Stored messages", "messages", |row| row.messages)
-            .count("Queues", "queues", |row| row.queues as i64)
-            .count("Groups", "groups", |row| row.groups as i64)
-            .count("Largest lag", "largestLag", |row| row.largest_lag)
+            .number("Messages in", |row| topics.figure_of(row, row.in_tps).per_second(s))
+            .by("inTps", |row| row.in_tps)
+            .figures("Stored messages", "messages", &topics, |row| row.messages)
+            .figures("Queues", "queues", &topics, |row| row.queues as i64)
+            .figures("Groups", "groups", &topics, |row| row.groups as i64)
+            .figures("Largest lag", "largestLag", &topics, |row| row.largest_lag)
             .link("Slowest group", "slowestGroup", "/groups", |row| {
                 row.slowest_group.as_deref().unwrap_or_default()
             })
@@ -60,11 +61,11 @@ pub fn topics(s: &Scene) -> Markup {
 }
 
 /// Whether a row of `rmq group lag` keeps up, and when it catches up.
-pub fn pace(s: &Scene, group: &GroupForecast) -> (Tone, String) {
+pub fn pace(s: &Scene, groups: &Fetched, group: &GroupForecast) -> (Tone, String) {
     if group.paused == Some(true) {
         return (Tone::Warning, s.say("Paused").to_owned());
     }
-    match group.pace {
+    match if groups.is_whole(group) { group.pace } else { Pace::Unknown } {
         Pace::UpToDate => (Tone::Good, s.say("Up to date").to_owned()),
         Pace::CatchingUp => {
             (Tone::Plain, s.fill("In {0}", &[&period(s, group.catch_up_ms.unwrap_or_default())]))
@@ -77,28 +78,31 @@ pub fn pace(s: &Scene, group: &GroupForecast) -> (Tone, String) {
 }
 
 /// How old the last message is that a group has consumed.
-pub fn behind(s: &Scene, group: &GroupForecast) -> String {
-    group.row.behind_ms.map_or(DASH.to_owned(), |ms| period(s, ms))
+pub fn behind(s: &Scene, groups: &Fetched, group: &GroupForecast) -> Figure<String> {
+    Figure::new(group.row.behind_ms, groups.is_whole(group)).map(|ms| period(s, ms))
 }
 
 /// The groups with their lag, the largest one first.
-pub fn lag_table<'t>(s: &'t Scene<'t>, groups: &'t [GroupForecast]) -> Table<'t, GroupForecast> {
+pub fn lag_table<'t>(
+    s: &'t Scene<'t>,
+    groups: &'t Data<Vec<GroupForecast>>,
+) -> Table<'t, GroupForecast> {
     let trend = |row: &GroupForecast| {
-        let tone = Tone::Warning.when(pace(s, row).0 == Tone::Warning);
+        let tone = Tone::Warning.when(pace(s, groups, row).0 == Tone::Warning);
         // The lag of a few seconds is noise.
         let minute = row.row.consume_tps * 60.0;
         sparkline(s, &format!("lag of {}", row.row.group), minute, tone)
     };
-    Table::new(s, groups)
+    Table::new(s, groups.rows())
         .sorted_by("-diffTotal")
         .column("Group", |row| name(s, "/groups", &row.row.group, row.internal))
         .by("group", |row| row.row.group.as_str())
         .column("Trend", trend)
-        .count("Lag", "diffTotal", |row| row.row.diff_total)
-        .number("Behind", |row| behind(s, row))
+        .figures("Lag", "diffTotal", groups, |row| row.row.diff_total)
+        .number("Behind", |row| behind(s, groups, row))
         .by("behindMs", |row| row.row.behind_ms)
         .number("Catches up", |row| {
-            let (tone, text) = pace(s, row);
+            let (tone, text) = pace(s, groups, row);
             badge(tone, text)
         })
         .by("catchUpMs", |row| row.catch_up_ms)
@@ -111,9 +115,10 @@ pub fn groups(s: &Scene) -> Markup {
         s.say("A group appears when its first consumer starts."),
     );
     list_page(s, &groups, &[0], || {
-        lag_table(s, groups.rows())
-            .rate("Consumed", "consumeTps", |row| Some(row.row.consume_tps))
-            .count("Members", "members", |row| row.row.members as i64)
+        lag_table(s, &groups)
+            .number("Consumed", |row| groups.figure_of(row, row.row.consume_tps).per_second(s))
+            .by("consumeTps", |row| row.row.consume_tps)
+            .figures("Members", "members", &groups, |row| row.row.members as i64)
             .list(internal_switch(s), nothing)
     })
 }

@@ -15,7 +15,6 @@ use rmq_admin::messages::timeline::Step;
 use rmq_admin::view::{TraceKind, TraceStatus};
 use rmq_messages::message::trace::StepRow;
 use rmq_messages::message_view::MessageView;
-use rmq_protocol::names::DEAD_LETTER_TOPIC_PREFIX;
 use rmq_util::text::escaping::{one_line, printable};
 use rmq_util::text::size_text;
 
@@ -101,7 +100,7 @@ fn content(s: &Scene, message: &MessageView) -> Markup {
             div.tools {
                 @if message.body.is_some() { button type="button" data-copy=(file) data-done=(s.say("Copied")) { (s.say("Copy")) } }
                 a href=(file) { (s.say("Download")) }
-                @if s.viewer.user.may_change && !message.topic.starts_with(DEAD_LETTER_TOPIC_PREFIX) { a.inline data-dialog href=(dialog(&s.path(), 1, &[])) { (s.say("Edit and send again")) } }
+                @if s.viewer.user.may_change { a.inline data-dialog href=(dialog(&s.path(), 1, &[])) { (s.say("Edit and send again")) } }
                 a.inline href=(s.with(&[])) { (s.say("Open")) }
             }
         }
@@ -164,6 +163,7 @@ fn timeline(s: &Scene, steps: &[Step]) -> Markup {
             }
             StepKind::Retried => (Tone::Warning, s.say("Offered again").to_owned()),
             StepKind::DeadLetter => (Tone::Bad, s.say("Became a dead letter").to_owned()),
+            StepKind::Handled => (Tone::Plain, s.say("Resent or discarded").to_owned()),
             StepKind::Consumed => (Tone::Good, s.say("Consumed it").to_owned()),
             StepKind::Passed => (Tone::Plain, s.say("Consumed it, or filtered it out").to_owned()),
             StepKind::Filtered => (Tone::Plain, s.say("Skipped it because of its tag").to_owned()),

@@ -9,7 +9,7 @@ use crate::data::sources::{BROKERS, DEAD_LETTERS, FINDINGS, GROUPS};
 use crate::scene::{Data, Scene};
 use crate::ui::chart::chart;
 use crate::ui::frame::head;
-use crate::ui::numbers::{DASH, count, percent, period, relative, sum};
+use crate::ui::numbers::{percent, relative, sum};
 use crate::ui::parts::{Tone, badge, card, command, empty, link, loaded, results, stat_tile};
 use rmq_admin::groups::forecast::{GroupForecast, Pace};
 use rmq_admin::view::BrokerRow;
@@ -35,7 +35,7 @@ pub fn page(s: &Scene) -> Markup {
             s.say("No consumer groups"),
             s.say("A group appears when its first consumer starts."),
         ),
-        rows => lists::lag_table(s, rows).top(MAX_GROUPS),
+        _ => lists::lag_table(s, &groups).top(MAX_GROUPS),
     });
 
     let all_groups = html! { a href="/groups" { (s.say("All groups")) } };
@@ -91,58 +91,47 @@ fn state(s: &Scene, found: &Data<Vec<Finding>>, groups: &Data<Vec<GroupForecast>
 }
 
 fn rates(s: &Scene, nodes: &Data<Vec<BrokerRow>>) -> Markup {
-    let [stored, delivered] = brokers::rates(s, nodes.rows());
+    let [stored, delivered] =
+        brokers::rates(nodes.rows()).map(|rate| nodes.figure(rate).per_second(s));
     let loads = |only_masters| brokers::loads(nodes.rows(), only_masters);
-    let today =
-        |total: Option<i64>| total.map(|n| s.fill("{0} today", &[&count(n)])).unwrap_or_default();
+    let today = |total| nodes.figure(total).counted().within(s, "{0} today, since the last start");
     html! {
-        (stat_tile(s.say("Messages in"), Tone::Plain, stored, today(sum(loads(true).filter_map(|load| load.in_total_today)))))
-        (stat_tile(s.say("Messages out"), Tone::Plain, delivered, today(sum(loads(false).filter_map(|load| load.out_total_today)))))
+        (stat_tile(s, "Messages in", Tone::Plain, stored, today(sum(loads(true).filter_map(|load| load.in_total_today)))))
+        (stat_tile(s, "Messages out", Tone::Plain, delivered, today(sum(loads(false).filter_map(|load| load.out_total_today)))))
     }
 }
 
 fn largest_lag(s: &Scene, groups: &Data<Vec<GroupForecast>>) -> Markup {
-    let label = s.say("Largest lag");
-    match groups
-        .rows()
-        .iter()
-        .max_by_key(|group| group.row.diff_total)
-        .filter(|group| group.row.diff_total > 0)
-    {
-        Some(group) => {
-            let (tone, _) = lists::pace(s, group);
-            let remark = html! {
-                (link("/groups", &group.row.group))
-                @if let Some(ms) = group.row.behind_ms { " · " (s.fill("{0} behind", &[&period(s, ms)])) }
-            };
-            stat_tile(
-                label,
-                Tone::Warning.when(tone >= Tone::Warning),
-                count(group.row.diff_total),
-                remark,
-            )
+    let behind = groups.rows().iter().filter(|group| group.row.diff_total > 0);
+    let slowest = behind.max_by_key(|group| group.row.diff_total);
+    let lag = groups.figure(Some(slowest.map_or(0, |group| group.row.diff_total)));
+    let is_slow = slowest.is_some_and(|group| lists::pace(s, groups, group).0 >= Tone::Warning);
+    let remark = html! {
+        @if let Some(group) = slowest {
+            (link("/groups", &group.row.group))
+            @if group.row.behind_ms.is_some() { " · " (lists::behind(s, groups, group).within(s, "{0} behind")) }
         }
-        None => stat_tile(label, Tone::Plain, if groups.is_known() { "0" } else { DASH }, ""),
-    }
+    };
+    stat_tile(s, "Largest lag", Tone::Warning.when(is_slow), lag.counted(), remark)
 }
 
 fn letters(s: &Scene) -> Markup {
     let letters = s.load(DEAD_LETTERS);
-    let total = sum(letters.rows().iter().map(|row| row.messages)).unwrap_or_default();
-    let newest = letters.rows().iter().filter_map(|row| row.last).max();
-    let last = if total > 0 { newest.map(|last| relative(s, Some(last))) } else { None };
-    let remark = html! { @if let Some(last) = last { a href="/dead-letters" { (s.fill("Last one {0}", &[&last])) } } };
-    let value = if letters.is_known() { count(total) } else { DASH.to_owned() };
-    stat_tile(s.say("Dead letters"), Tone::Warning.when(total > 0), value, remark)
+    let total = letters.sum(|row| row.messages);
+    let newest =
+        letters.rows().iter().filter_map(|row| row.last).max().filter(|_| total.is_positive());
+    let remark = html! { @if newest.is_some() { a href="/dead-letters" { (s.fill("Last one {0}", &[&relative(s, newest)])) } } };
+    stat_tile(s, "Dead letters", Tone::Warning.when(total.is_positive()), total.counted(), remark)
 }
 
 fn disk(s: &Scene, nodes: &Data<Vec<BrokerRow>>) -> Markup {
     let (share, name) = brokers::fullest(nodes.rows());
-    let name = name.unwrap_or_default();
+    let value = nodes.figure(share).map(|share| percent(Some(share)));
     stat_tile(
-        s.say("Fullest disk"),
+        s,
+        "Fullest disk",
         brokers::disk_tone(share),
-        percent(share),
-        link("/brokers", name),
+        value,
+        link("/brokers", name.unwrap_or_default()),
     )
 }

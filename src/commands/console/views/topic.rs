@@ -5,15 +5,16 @@ use maud::{Markup, html};
 use super::browser::{Browser, Kind};
 use super::policies;
 use crate::data::sources::{QUEUES, RATES, ROUTE, TOPIC, TOPIC_SPACE};
-use crate::scene::{Scene, address};
+use crate::scene::{Data, Scene, address};
 use crate::ui::chart::{bar, chart};
+use crate::ui::figure::Figure;
 use crate::ui::frame::{actions, dialog, head, missing, tabs};
-use crate::ui::numbers::{count, counted, rate, relative, sum};
+use crate::ui::numbers::{count, relative, sum};
 use crate::ui::parts::{Tone, badge, empty, link, page_of, results, stat_tile};
 use crate::ui::table::Table;
 use rmq_admin::view::QueueRow;
 use rmq_administration::stats::FlowRow;
-use rmq_administration::topic::describe::HoldRow;
+use rmq_administration::topic::describe::{Description, HoldRow};
 use rmq_administration::topic::route::RouteRow;
 use rmq_protocol::bodies::policy::OwnerKind;
 
@@ -27,13 +28,12 @@ pub fn page(s: &Scene) -> Markup {
     let topic = s.load(TOPIC);
     let rates = s.load(RATES);
     let groups: Vec<&FlowRow> = rates.rows().iter().filter(|row| row.group.is_some()).collect();
-    let queues = queues_in(route.rows()).map(|queues| queues as usize);
     let (links, tab) = tabs(
         s,
         &[
             ("messages", "Messages", None),
-            ("groups", "Consumer groups", rates.is_known().then_some(groups.len())),
-            ("queues", "Queues", queues),
+            ("groups", "Consumer groups", Some(rates.figure(Some(groups.len() as i64)))),
+            ("queues", "Queues", Some(queues_in(&route))),
             ("rates", "Rate", None),
             ("limits", "Space and limits", None),
             ("settings", "Settings", None),
@@ -42,17 +42,17 @@ pub fn page(s: &Scene) -> Markup {
 
     let brokers = topic.get().map_or(&[][..], |topic| &topic.brokers);
     let kind = brokers.iter().find_map(|row| row.message_type);
-    let lite_topics = sum(brokers.iter().filter_map(|row| row.lite_topics));
+    let lite_topics = topic.figure(sum(brokers.iter().filter_map(|row| row.lite_topics)));
     let badges = html! {
         @if let Some(kind) = kind { (badge(Tone::Plain, kind)) }
-        @if let Some(number) = lite_topics { " " (badge(Tone::Plain, s.fill("Lite topics: {0}", &[&count(number)]))) }
+        @if lite_topics != Figure::Unknown { " " (badge(Tone::Plain, lite_topics.counted().within(s, "Lite topics: {0}"))) }
     };
 
     html! {
         // The numbers are positions in this page's changes in `pages/mod.rs`: send (0), queues (1),
         // delete (2), retention (3), rate limits (4), and purge (5).
         (head(s, badges, actions(s, &[0], &[1, 3, 4, 5, 2])))
-        (stat_tiles(s, brokers, rates.rows(), route.rows()))
+        (stat_tiles(s, &topic, &rates, &route))
         (links)
         @match tab {
             "groups" => (results(s, s.say("Consumer groups"), &rates, || consumers(s, groups))),
@@ -65,26 +65,40 @@ pub fn page(s: &Scene) -> Markup {
     }
 }
 
-fn queues_in(route: &[RouteRow]) -> Option<i64> {
-    sum(route.iter().map(|row| row.read_queue_nums.into()))
+fn queues_in(route: &Data<Vec<RouteRow>>) -> Figure<i64> {
+    // A route is complete for clients, so `rmq topic route` only warns of absent masters.
+    let is_whole = route.output.as_ref().is_some_and(|output| output.notes.is_empty());
+    Figure::new(route.sum(|row| row.read_queue_nums.into()).known(), is_whole)
 }
 
-fn stat_tiles(s: &Scene, brokers: &[HoldRow], rates: &[FlowRow], route: &[RouteRow]) -> Markup {
-    let day = rates.first().map(|row| s.fill("{0} in 24 hours", &[&count(row.in_day)]));
-    let last = brokers
-        .iter()
-        .filter_map(|row| row.last_updated)
-        .max()
-        .map(|last| s.fill("Last one {0}", &[&relative(s, Some(last))]));
-    let (lag, slowest) =
-        rates.iter().filter_map(|row| row.behind.zip(row.group.as_deref())).max().unzip();
-    let names: Vec<&str> = route.iter().map(|row| row.broker_name.as_str()).collect();
+fn stat_tiles(
+    s: &Scene,
+    topic: &Data<Description>,
+    rates: &Data<Vec<FlowRow>>,
+    route: &Data<Vec<RouteRow>>,
+) -> Markup {
+    let brokers = topic.get().map_or(&[][..], |topic| &topic.brokers);
+    // Only the sizes have the messages of removed queues, but Apache does not report them.
+    let sizes = s.load(TOPIC_SPACE);
+    let stored = if sizes.is_late() || !sizes.rows().is_empty() {
+        sizes.sum(|row| row.space.messages)
+    } else {
+        topic.figure(sum(brokers.iter().filter_map(|row| row.messages)))
+    };
+    let last = brokers.iter().filter_map(|row| row.last_updated).max();
+    let last = last.map(|last| s.fill("Last one {0}", &[&relative(s, Some(last))]));
+
+    let first = rates.rows().first();
+    let day = rates.figure(first.map(|row| row.in_day)).counted();
+    let lags = rates.rows().iter().filter_map(|row| row.behind.zip(row.group.as_deref()));
+    let (lag, slowest) = lags.max().unzip();
+    let names = Vec::from_iter(route.rows().iter().map(|row| row.broker_name.as_str()));
     html! {
         div.figures {
-            (stat_tile(s.say("Messages in"), Tone::Plain, rate(s, rates.first().map(|row| row.in_tps)), day.unwrap_or_default()))
-            (stat_tile(s.say("Stored messages"), Tone::Plain, counted(sum(brokers.iter().filter_map(|row| row.messages))), last.unwrap_or_default()))
-            (stat_tile(s.say("Queues"), Tone::Plain, counted(queues_in(route)), names.join(", ")))
-            (stat_tile(s.say("Largest lag"), Tone::Plain, counted(lag), link("/groups", slowest.unwrap_or_default())))
+            (stat_tile(s, "Messages in", Tone::Plain, rates.figure(first.map(|row| row.in_tps)).per_second(s), day.within(s, "{0} in 24 hours, since the last start")))
+            (stat_tile(s, "Stored messages", Tone::Plain, stored.counted(), last.unwrap_or_default()))
+            (stat_tile(s, "Queues", Tone::Plain, queues_in(route).counted(), names.join(", ")))
+            (stat_tile(s, "Largest lag", Tone::Plain, rates.figure(lag).counted(), link("/groups", slowest.unwrap_or_default())))
         }
     }
 }

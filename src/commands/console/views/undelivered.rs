@@ -6,16 +6,17 @@ use super::browser::{Browser, Kind};
 use crate::data::sources::{DEAD_LETTERS, GROUP, ROUTE, WAITING};
 use crate::scene::{Data, Scene};
 use crate::ui::chart::chart;
+use crate::ui::figure::Figure;
 use crate::ui::frame::{head, missing, tabs};
-use crate::ui::numbers::{DASH, count, counted, period, relative, sum};
+use crate::ui::numbers::{DASH, period, relative};
 use crate::ui::parts::{Tone, badge, empty, page_of, results, stat_tile};
 use crate::ui::table::Table;
 use rmq_messages::message::waiting::{Cause, WaitingRow};
 use rmq_protocol::names::DEAD_LETTER_TOPIC_PREFIX;
 
-fn pending(s: &Scene, messages: Option<i64>) -> Markup {
-    let text = |number| s.fill("{0} pending", &[&count(number)]);
-    html! { @if let Some(number) = messages { (badge(Tone::Warning.when(number > 0), text(number))) } }
+fn pending(s: &Scene, messages: Figure<i64>) -> Markup {
+    let text = messages.counted().within(s, "{0} pending");
+    html! { @if !text.is_empty() { (badge(Tone::Warning.when(messages.is_positive()), text)) } }
 }
 
 fn no_letters(s: &Scene) -> Markup {
@@ -31,13 +32,13 @@ pub fn groups(s: &Scene) -> Markup {
         Table::new(s, letters.rows())
             .sorted_by("-messages")
             .link("Group", "group", "/dead-letters", |row| &row.group)
-            .count("Pending", "messages", |row| row.messages)
+            .figures("Pending", "messages", &letters, |row| row.messages)
             .number("Last dead letter", |row| relative(s, row.last))
             .by("last", |row| row.last)
             .list("", no_letters(s))
     };
     html! {
-        (head(s, pending(s, sum(letters.rows().iter().map(|row| row.messages))), ""))
+        (head(s, pending(s, letters.sum(|row| row.messages)), ""))
         (results(s, s.say("Groups with dead letters"), &letters, list))
         (chart(s, s.say("Dead letters over time"), s.say("Messages"), &[(s.say("Pending"), "dead letters")]))
     }
@@ -49,9 +50,7 @@ pub fn letters(s: &Scene) -> Markup {
     if route.is_not_found() && s.require(GROUP).is_not_found() {
         return missing(s, s.say("This consumer group does not exist"));
     }
-    let all = s.load(DEAD_LETTERS);
-    let messages =
-        sum(all.rows().iter().filter(|row| row.group.as_str() == group).map(|row| row.messages));
+    let messages = s.load(DEAD_LETTERS).about(group, |row| row.messages);
     html! {
         (head(s, pending(s, messages), html! { a.button href=(page_of("/groups", group)) { (s.say("Open group")) } }))
         @if route.is_not_found() { section.card { (no_letters(s)) } } @else { (Browser::new(s, Kind::DeadLetters).card()) }
@@ -60,19 +59,16 @@ pub fn letters(s: &Scene) -> Markup {
 
 pub fn waiting(s: &Scene) -> Markup {
     let waiting = s.load(WAITING);
-    let total = |cause| {
-        let messages =
-            sum(waiting.rows().iter().filter(|row| row.cause == cause).map(|row| row.messages));
-        counted(messages.or(waiting.is_known().then_some(0)))
-    };
+    let total =
+        |cause| waiting.sum(|row| if row.cause == cause { row.messages } else { 0 }).counted();
     let (links, tab) =
         tabs(s, &[("messages", "Delayed messages", None), ("brokers", "By broker", None)]);
     html! {
         (head(s, "", ""))
         div.figures {
-            (stat_tile(s.say("With a delivery time"), Tone::Plain, total(Cause::Timer), ""))
-            (stat_tile(s.say("With a delay level"), Tone::Plain, total(Cause::Delay), ""))
-            (stat_tile(s.say("In open transactions"), Tone::Plain, total(Cause::Transaction), ""))
+            (stat_tile(s, "With a delivery time", Tone::Plain, total(Cause::Timer), ""))
+            (stat_tile(s, "With a delay level", Tone::Plain, total(Cause::Delay), ""))
+            (stat_tile(s, "In open transactions", Tone::Plain, total(Cause::Transaction), ""))
         }
         (links)
         @if tab == "brokers" { (by_broker(s, &waiting)) } @else { (Browser::new(s, Kind::Waiting).card()) }

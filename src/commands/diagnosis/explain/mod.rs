@@ -96,6 +96,29 @@ pub fn fetch(query: &str) -> CommandResult<Vec<Explanation>> {
     }
 }
 
+/// The codes of Apache's clients, and parts of rmq's errors, with the names of their explanations.
+const OTHER_NAMES: &[(&str, &str)] = &[
+    ("10001", "connect to"),
+    ("10002", "wait response on the channel"),
+    ("10003", "broker-no-master"),
+    ("10004", "No name server address"),
+    ("10005", "No route info of this topic"),
+    ("10006", "wait reply message timeout"),
+    ("has vanished", "broker-vanished"),
+    ("is stopped", "broker-stopped"),
+    ("has no master", "broker-no-master"),
+    ("has no registered master", "broker-no-master"),
+    ("expected masters", "masters-missing"),
+    ("does not answer", "broker-silent"),
+    ("no answer from", "broker-silent"),
+];
+
+fn by_other_name(is_wanted: impl Fn(&str) -> bool) -> impl Iterator<Item = Explanation> {
+    every().filter(move |entry| {
+        OTHER_NAMES.iter().any(|(other, name)| *name == entry.what && is_wanted(other))
+    })
+}
+
 fn every() -> impl Iterator<Item = Explanation> {
     let of_doctor = RULES.iter().map(|rule| Explanation {
         code: None,
@@ -116,7 +139,8 @@ fn every() -> impl Iterator<Item = Explanation> {
 fn find(query: &str) -> Vec<Explanation> {
     let query = query.to_lowercase();
     if let Ok(code) = query.parse::<i32>() {
-        return codes::CODES.iter().filter(|e| e.code == Some(code)).copied().collect();
+        let of_servers = codes::CODES.iter().filter(|e| e.code == Some(code)).copied();
+        return of_servers.chain(by_other_name(|other| other == query)).collect();
     }
 
     let named: Vec<Explanation> = every().filter(|e| e.what.to_lowercase() == query).collect();
@@ -130,6 +154,10 @@ fn find(query: &str) -> Vec<Explanation> {
     let code = code_in(&query);
     let coded = |e: &&Explanation| is_in_query(e) || code.is_some_and(|code| e.code == Some(code));
     found.extend(codes::CODES.iter().filter(coded));
+    let is_named =
+        |other: &str| other.parse().map_or(query.contains(other), |other| code == Some(other));
+    let others = Vec::from_iter(by_other_name(is_named).filter(|entry| !found.contains(entry)));
+    found.extend(others);
 
     if found.is_empty() {
         let within = |text: &str| text.to_lowercase().contains(&query);
@@ -189,6 +217,11 @@ mod tests {
         assert_eq!(first(route), Some("No route info of this topic"));
         assert_eq!(first("topic_not_exist"), Some("TOPIC_NOT_EXIST"));
         assert_eq!(first("14"), Some("SERVICE_NOT_AVAILABLE"));
+        assert_eq!(first("10006"), Some("wait reply message timeout"));
+        assert_eq!(first("broker-a at 127.0.0.1:10006 has vanished"), Some("broker-vanished"));
+        for (other, name) in super::OTHER_NAMES {
+            assert_eq!(first(other), Some(*name));
+        }
         assert!(find("no such thing at all").is_empty());
     }
 

@@ -62,6 +62,13 @@ pub static TEXTS: &[Explanation] = &[
     },
     Explanation {
         code: None,
+        what: "wait reply message timeout",
+        meaning: "The broker has stored a request, but no reply has arrived in time (client code 10006).",
+        cause: "No consumer answers requests on this topic, or its consumer group is behind.",
+        fix: "`rmq group lag` shows whether a group is online and keeps up. If it is only slow, use a larger timeout.",
+    },
+    Explanation {
+        code: None,
         what: "connect to",
         meaning: "The connection failed.",
         cause: "No server listens at this address, or the address cannot be reached from here. Without brokerIP1, a broker in a container advertises the address of the container.",

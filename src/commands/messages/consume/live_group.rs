@@ -1,11 +1,12 @@
 //! Warns and asks before a command consumes with a consumer group that an application is using.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::SystemTime;
 
 use rmq_admin::Admin;
 use rmq_cli::error::CommandResult;
 use rmq_cli::invocation::Cli;
-use rmq_client::consume::membership::has_members;
+use rmq_client::consume::membership::member_ids;
 use rmq_client::consume::pull::PullConsumer;
 use rmq_client::consume::subscription::Filter;
 use rmq_client::error::{ClientError, Result};
@@ -14,7 +15,23 @@ use rmq_client::session::config::ClientConfig;
 use rmq_client::session::namespace::with_namespace;
 use rmq_protocol::bodies::groups::connections::ConsumerConnection;
 use rmq_protocol::bodies::groups::heartbeat::{MessageModel, SubscriptionData};
-use rmq_protocol::names::{GroupName, MessageQueue, TopicName};
+use rmq_protocol::names::{ClientId, GroupName, MessageQueue, TopicName};
+
+/// The end of the client id of a member that is `rmq consume`.
+const OWN_MARK: &str = "@rmq-consume";
+
+/// A unique instance name by which other runs of the command recognize this member.
+pub(super) fn instance_name() -> String {
+    let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+    format!("{}#{}{OWN_MARK}", std::process::id(), now.as_nanos())
+}
+
+/// What a command does to the members of a group.
+#[derive(Default)]
+struct Disturbance {
+    warnings: Vec<String>,
+    members: Vec<ClientId>,
+}
 
 /// How a command takes part in a consumer group.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -38,7 +55,8 @@ pub struct GroupUse<'a> {
 }
 
 impl GroupUse<'_> {
-    /// Warns of the effects on the members that are online, and asks on a terminal.
+    /// Warns of the effects on the members that are online, and asks. If one of them is an application, a
+    /// script needs `--yes`.
     pub async fn confirm(mut self, cli: &Cli, config: ClientConfig) -> CommandResult {
         let namespace = config.namespace.as_deref();
         let group = GroupName::from(with_namespace(namespace, self.group));
@@ -46,26 +64,40 @@ impl GroupUse<'_> {
             *topic = with_namespace(namespace, topic).into();
         }
 
-        let warnings = match self.warnings(&cli.side_admin(config), &group).await {
-            Ok(warnings) => warnings,
-            Err(error @ ClientError::NoNameServer { .. }) => return Err(error.into()),
-            Err(error) => vec![format!(
-                "cannot check whether an application is using consumer group `{group}`: {error}"
-            )],
-        };
-        cli.confirm_disturbance(&format!("consumes as consumer group `{group}`"), &warnings)
+        let Disturbance { warnings, members } =
+            match self.disturbance(&cli.side_admin(config), &group).await {
+                Ok(disturbance) => disturbance,
+                Err(error @ ClientError::NoNameServer { .. }) => return Err(error.into()),
+                Err(error) => {
+                    let question =
+                        format!("whether an application is using consumer group `{group}`");
+                    let warnings = vec![format!("cannot check {question}: {error}")];
+                    Disturbance { warnings, members: Vec::new() }
+                }
+            };
+
+        if warnings.is_empty() || members.iter().all(|id| id.ends_with(OWN_MARK)) {
+            let action = format!("consumes as consumer group `{group}`");
+            return cli.confirm_disturbance(&action, &warnings);
+        }
+        warnings.iter().for_each(|warning| cli.out.warn(warning));
+        cli.confirm(&format!("Consume the messages of the application of consumer group {group}?"))
     }
 
-    async fn warnings(&self, admin: &Admin, group: &GroupName) -> Result<Vec<String>> {
+    async fn disturbance(&self, admin: &Admin, group: &GroupName) -> Result<Disturbance> {
         match admin.group_connections(group).await {
-            Ok(Some(online)) => Ok(self.effects_on(&online)),
-            Ok(None) => Ok(Vec::new()),
+            Ok(Some(online)) => {
+                let members = online.connection_set.iter().map(|member| member.client_id.clone());
+                Ok(Disturbance { warnings: self.effects_on(&online), members: members.collect() })
+            }
+            Ok(None) => Ok(Disturbance::default()),
             Err(error @ ClientError::NoNameServer { .. }) => Err(error),
             // The group is new, or the account may not read its subscriptions.
-            Err(_) if has_members(admin.session(), group, &self.topics).await? => {
-                Ok(vec![self.effect_of_role()])
+            Err(_) => {
+                let members = member_ids(admin.session(), group, &self.topics).await?;
+                let warnings = Vec::from_iter(members.first().map(|_| self.effect_of_role()));
+                Ok(Disturbance { warnings, members })
             }
-            Err(_) => Ok(Vec::new()),
         }
     }
 

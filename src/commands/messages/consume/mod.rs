@@ -1,27 +1,30 @@
 //! `rmq consume`: receive messages and print them.
 
+mod due_retries;
 mod late_topics;
 pub mod live_group;
 mod printer;
 mod probe;
+mod progress;
 mod retry_offsets;
 mod tail;
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::StreamExt;
 
-use self::live_group::{GroupUse, Role, leave_resets};
+use self::live_group::{GroupUse, Role, instance_name, leave_resets};
 use self::printer::MessagePrinter;
 use self::probe::{Probe, check_enabled};
+use self::progress::Progress;
 use self::tail::Printed;
 use super::answering::Replier;
 use super::message_format::{FORMAT_HELP, MessageFormat};
 use super::message_view::MessageView;
-use super::reading::{Batch, Reading, selected_queues};
-use crate::content::{Content, ContentArgs};
+use super::reading::{Reading, selected_queues};
+use crate::content::{Content, ContentArgs, not_consumed};
 use rmq_admin::Admin;
 use rmq_cli::command::{Command, JsonForm};
 use rmq_cli::error::{CommandError, CommandResult, Kind};
@@ -39,10 +42,7 @@ use rmq_client::session::namespace::with_namespace;
 use rmq_protocol::bodies::groups::heartbeat::MessageModel;
 use rmq_protocol::light::lite_queue;
 use rmq_protocol::name_rules::{TOOLS_GROUP, TRACE_TOPIC};
-use rmq_protocol::names::{MessageQueue, QueueId, QueueOffset, TopicName};
-
-/// Interval at which progress is stored while reading (`persistConsumerOffsetInterval`).
-const COMMIT_EVERY: Duration = Duration::from_secs(5);
+use rmq_protocol::names::{MessageQueue, QueueId, TopicName};
 
 /// Receive messages as they arrive, alone or in a consumer group
 ///
@@ -51,8 +51,8 @@ const COMMIT_EVERY: Duration = Duration::from_secs(5);
 /// --group, the command reads all queues and stores no offsets. With --group, it joins the consumer
 /// group as a member: it shares the queues with the other members and stores offsets. With --group
 /// and one of --exit-at-end, --until, --pull and --queue, the command uses the offsets of the group
-/// without joining the group. If that affects members that are online, or the context is protected,
-/// the command warns, and asks on a terminal.
+/// without joining the group. --exit-at-end then also prints the retries of these topics that are due. If
+/// the group has online members other than this command, it asks first, and a script needs --yes.
 ///
 /// A consumer group continues at its stored offsets; --from applies only to queues without a stored
 /// offset. There is one exception, as with Java clients: if no messages of a queue have been
@@ -65,8 +65,9 @@ const COMMIT_EVERY: Duration = Duration::from_secs(5);
 /// With --reply, the command answers requests of `rmq produce --request` and of other clients.
 ///
 /// After Ctrl-C, the command stores the offsets and ends with exit code 0. With --count, --idle,
-/// --until or --exit-at-end, the exit code is 130, because the end was not reached. A message whose body
-/// cannot be decompressed is reported and skipped, and the exit code is 1.
+/// --until or --exit-at-end, the exit code is 130, because the end was not reached. If a message cannot be
+/// printed because of an error, a consumer group stops before it, and the exit code is 1. Without a group,
+/// the command reports the message, continues, and does not end with 0.
 #[derive(Debug, clap::Args)]
 pub struct Consume {
     /// Topics to consume, or patterns such as 'Order*' for the topics that exist now
@@ -204,18 +205,13 @@ impl Command for Consume {
             (None, None) => Filter::All,
         };
 
-        // An unknown key in `--where` is an error if the command commits or replies, and otherwise
-        // a warning.
-        let content = if self.commits() || self.reply.is_some() {
-            self.content.compile_for_change(cli)?
-        } else {
-            self.content.compile(cli)?
-        };
+        let mut content = self.content.compile(cli)?;
+        content.stops_at_problems = self.commits();
         let format = if self.raw { Some(MessageFormat::bare_body()) } else { self.format.clone() };
         let mut shown = MessagePrinter::new(cli, format, self.count, content)?;
         shown.key.clone_from(&self.key);
 
-        cli.run_to_end(async {
+        let work = async {
             let mut stopping = Stopping::listen()?;
             match self.consume(cli, filter, &mut shown, &mut stopping).await? {
                 Ended::Interrupted if self.has_an_end() => {
@@ -232,7 +228,9 @@ impl Command for Consume {
                     shown.finish().and(verdict)
                 }
             }
-        })
+        };
+        // While the output blocks this thread, a member must follow resets and share its queues.
+        if self.joins().is_some() { cli.serve(work) } else { cli.run_to_end(work) }
     }
 }
 
@@ -407,6 +405,7 @@ impl Consume {
         config.orderly = self.orderly;
         config.trace = self.trace.then(|| TRACE_TOPIC.into());
         config.commit = !self.no_commit;
+        config.keeps_unreadable = self.commits();
 
         config.start_at = match self.from.unwrap_or(Start::Last) {
             Start::First => StartAt::First,
@@ -422,6 +421,8 @@ impl Consume {
 
         if self.broadcast {
             config.model = MessageModel::Broadcasting;
+        } else {
+            config.client.instance_name = Some(instance_name());
         }
         for topic in self.topics() {
             config = config.subscribe(topic, filter.clone());
@@ -443,6 +444,7 @@ impl Consume {
         let mut consumer = PushConsumer::start(config).await?;
         // For each broker, a queue with a rejected message.
         let mut rejected_on = BTreeMap::new();
+        let mut unreadable = consumer.watch_unreadable();
 
         let outcome = loop {
             let delivery = tokio::select! {
@@ -450,6 +452,9 @@ impl Consume {
                 () = stopping.asked() => break Ok(Ended::Interrupted),
                 () = expiry(self.within, began) => break Ok(Ended::TimedOut),
                 delivery = consumer.next() => delivery,
+                _ = unreadable.changed(), if self.commits() => {
+                    break Err(not_consumed("a message").because("its body cannot be decompressed"));
+                }
                 () = expiry(self.idle, Instant::now()) => break Ok(Ended::TimedOut),
             };
             let Some(delivery) = delivery else { break Ok(Ended::Enough) };
@@ -564,7 +569,7 @@ impl Consume {
         }
 
         let mut last_message_at = Instant::now();
-        let outcome = loop {
+        let mut outcome = loop {
             let batch = tokio::select! {
                 biased;
                 () = stopping.asked() => break Ok(Ended::Interrupted),
@@ -573,18 +578,20 @@ impl Consume {
                 () = expiry(self.idle, last_message_at) => break Ok(Ended::TimedOut),
             };
 
-            cli.out.print_recorded_warnings();
+            if self.has_an_end() {
+                cli.out.print_recorded_warnings();
+            } else {
+                cli.out.only_warn_of_gaps();
+            }
             let has_messages = matches!(&batch, Some(Ok(batch)) if !batch.messages.is_empty());
             match batch {
                 None => break Ok(Ended::Enough),
                 Some(Err(error)) => break Err(error.into()),
-                Some(Ok(batch)) => {
-                    match print_batch(printed.removed_from(batch), shown, &mut progress) {
-                        Err(error) => break Err(error),
-                        Ok(()) if shown.is_enough() => break Ok(Ended::Enough),
-                        Ok(()) => progress.store_if_due().await?,
-                    }
-                }
+                Some(Ok(batch)) => match progress.print(printed.removed_from(batch), shown) {
+                    Err(error) => break Err(error),
+                    Ok(()) if shown.is_enough() => break Ok(Ended::Enough),
+                    Ok(()) => progress.store_if_due().await?,
+                },
             }
 
             // Restart the idle time after printing, so that a slow consumer of the output does not use it up.
@@ -592,6 +599,14 @@ impl Consume {
                 last_message_at = Instant::now();
             }
         };
+
+        if matches!(outcome, Ok(Ended::Enough)) && !shown.is_enough() {
+            let retries = self.print_due_retries(&admin, &consumer, shown, &mut progress);
+            outcome = match stopping.or(retries).await {
+                Err(error) if error.kind == Kind::Interrupted => Ok(Ended::Interrupted),
+                printed => printed.map(|()| Ended::Enough),
+            };
+        }
 
         shown.skipped = consumer.unreadable();
         progress.store().await?;
@@ -606,66 +621,5 @@ async fn expiry(limit: Option<Duration>, start: Instant) {
         Some(Duration::ZERO) => {}
         Some(left) => tokio::time::sleep(left).await,
         None => std::future::pending().await,
-    }
-}
-
-/// Prints `batch`, and records the progress. Messages count as consumed only after they were written.
-fn print_batch(
-    mut batch: Batch,
-    shown: &mut MessagePrinter<'_>,
-    progress: &mut Progress<'_>,
-) -> CommandResult {
-    let next = shown.cli.out.together(|| {
-        for message in &mut batch.messages {
-            shown.show(message, &batch.queue)?;
-            if shown.is_enough() {
-                return Ok(message.queue_offset.plus(1));
-            }
-        }
-        Ok(batch.next)
-    })?;
-    progress.reached(&batch.queue, next);
-    Ok(())
-}
-
-/// The offset that was reached in each queue, stored as the progress of the group.
-struct Progress<'c> {
-    consumer: &'c PullConsumer,
-    /// Whether the offsets are committed on the brokers.
-    is_stored: bool,
-    reached: HashMap<MessageQueue, QueueOffset>,
-    last_commit: Instant,
-}
-
-impl<'c> Progress<'c> {
-    fn new(consumer: &'c PullConsumer, is_stored: bool) -> Self {
-        Self { consumer, is_stored, reached: HashMap::new(), last_commit: Instant::now() }
-    }
-
-    fn reached(&mut self, queue: &MessageQueue, offset: QueueOffset) {
-        if self.is_stored {
-            self.reached.insert(queue.clone(), offset);
-        }
-    }
-
-    async fn store_if_due(&mut self) -> CommandResult {
-        if self.last_commit.elapsed() >= COMMIT_EVERY { self.store().await } else { Ok(()) }
-    }
-
-    /// Commits the reached offsets, and reads each back to check that the broker has kept it.
-    async fn store(&mut self) -> CommandResult {
-        self.last_commit = Instant::now();
-        for (queue, offset) in self.reached.drain() {
-            self.consumer.commit(&queue, offset).await?;
-            if self.consumer.committed(&queue).await? < Some(offset) {
-                let headline = format!(
-                    "{} has accepted offset {offset} for queue {}, but has not kept it",
-                    queue.broker_name, queue.queue_id
-                );
-                return Err(CommandError::failed(headline)
-                    .because("the group will receive these messages again"));
-            }
-        }
-        Ok(())
     }
 }

@@ -76,12 +76,12 @@ impl<'c> MessagePrinter<'c> {
         }
 
         self.search = None;
-        self.shown += 1;
+        let number = self.shown + 1;
         let text = || {
             if self.format.is_body() {
                 [&message.body[..], b"\n"].concat()
             } else {
-                with_fields(message, queue, self.shown, |fields| {
+                with_fields(message, queue, number, |fields| {
                     let mut text = Vec::new();
                     self.format.write(fields, &mut text);
                     text
@@ -96,6 +96,7 @@ impl<'c> MessagePrinter<'c> {
         } else {
             self.stream.push(|| MessageView::new(message, queue), text)?;
         }
+        self.shown = number;
         Ok(true)
     }
 

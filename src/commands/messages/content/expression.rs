@@ -9,7 +9,9 @@ use jaq_core::{Compiler, Ctx, Filter, ValT, Vars, native};
 use jaq_json::Val;
 
 use super::budget::{Budget, Budgeted, Excess, MAX_MEMORY, MAX_TIME, Terms};
-use super::{limits, repetition};
+use super::deletion::without_paths;
+use super::json_text::json_text;
+use super::{limits, operators, patterns};
 use rmq_cli::error::{CommandError, CommandResult};
 
 /// Most bytes of an error. Errors quote values, which can be whole bodies.
@@ -17,16 +19,12 @@ const MAX_PROBLEM_LEN: usize = 120;
 /// Bytes of stack for the compiler. Without optimisation, it needs 8 KiB for each operator.
 const COMPILER_STACK: usize = 32 << 20;
 
-/// Passes all regular expressions through [`spelled_out`].
-const UNICODE: &str = r#"
-    def _flags($f): "" + $f | . / "x" | join("");
-    def _pattern($r; $f): ("" + $f | . / "" | map(select(. == ("i", "m", "s", "x", "p"))
-        | if . == "p" then "(?ms)" else "(?\(.))" end) | join("")) + $r | _spelled_out;
-    def _m($r; $f): matches(_pattern($r; $f); _flags($f));
-    def _s($r; $f): split_(_pattern($r; $f); _flags($f));
-    def _sm($r; $f): split_matches(_pattern($r; $f); _flags($f));
-    def matches(r; f): _m(r; f); def split_(r; f): _s(r; f); def split_matches(r; f): _sm(r; f);
-"#;
+/// Replaces the functions of jaq that write JSON and delete paths.
+const NATIVE: &str = "
+    def tojson: _json;
+    def tostring: _text;
+    def delpaths($paths): _delete_paths($paths);
+";
 
 /// Evaluates a term for each number of a range, so that the budget is checked.
 const RANGE: &str = "
@@ -89,12 +87,12 @@ impl Expression {
         let arena = Arena::default();
         let parse_definitions =
             |code| load::parse(code, |parser| parser.defs()).expect("valid definitions");
-        // `RANGE` and `UNICODE` come before the standard definitions, so that these use their
-        // replacements.
+        // The replacements come before the standard definitions, so that these use them.
         let definitions = (parse_definitions(RANGE).into_iter())
             .chain(jaq_core::defs())
-            .chain(parse_definitions(UNICODE))
-            .chain(parse_definitions(repetition::DEFINITIONS))
+            .chain(parse_definitions(NATIVE))
+            .chain(parse_definitions(patterns::DEFINITIONS))
+            .chain(parse_definitions(operators::DEFINITIONS))
             .chain(jaq_std::defs())
             .chain(jaq_json::defs())
             .chain(parse_definitions(include_str!("additions.jq")));
@@ -104,7 +102,7 @@ impl Expression {
         // invalid, the loader gets it instead, and says why.
         let mut program = code;
         if let Some(mut body) = load::parse(code, |parser| parser.term()) {
-            repetition::replace_products(&mut body);
+            operators::replace(&mut body);
             definitions.push(Def { name: MAIN, args: Vec::new(), body });
             program = MAIN;
         }
@@ -113,15 +111,7 @@ impl Expression {
             .map_err(|errors| wrong(errors.first().and_then(|(_, error)| syntax_problem(error))))?;
 
         let functions = jaq_core::funs().chain(jaq_std::funs()).chain(jaq_json::funs());
-        let functions = functions.chain([
-            native::run::<Budgeted>(("_spelled_out", native::v(0), |(_, pattern)| {
-                native::bome(Ok(spelled_out(&pattern).unwrap_or(pattern)))
-            })),
-            native::run::<Budgeted>((repetition::TIMES, native::v(2), |(mut context, _)| {
-                let right = context.pop_var();
-                native::bome(repetition::times(context.pop_var(), right))
-            })),
-        ]);
+        let functions = functions.chain(own_functions());
 
         let compiled = Compiler::default().with_funs(functions).compile(modules);
         compiled.map(|filter| Self { filter, max_time: MAX_TIME }).map_err(|errors| {
@@ -130,16 +120,25 @@ impl Expression {
         })
     }
 
-    /// Returns the results for `input`.
-    pub(super) fn results(&self, input: Val, strings: Strings) -> Result<Results, Excess> {
+    /// Returns the results for `input`. `amend` can change each before it is written.
+    pub(super) fn results(
+        &self,
+        input: Val,
+        strings: Strings,
+        amend: &dyn Fn(Val) -> Val,
+    ) -> Result<Results, Excess> {
         self.run(input, |values| {
             let mut results = Results::default();
             let mut free = MAX_MEMORY;
             for value in values {
-                let text = match value {
-                    Ok(Val::TStr(text)) if strings == Strings::Bare => text.to_vec(),
-                    // A small value can contain another one many times, so its text can be huge.
-                    Ok(value) => start_of(&value, free).into_bytes(),
+                let text = value.and_then(|value| match value {
+                    Val::TStr(text) if strings == Strings::Bare => Ok(text.to_vec()),
+                    value => {
+                        json_text(&amend(value), free).map(Into::into).map_err(|e| problem(&e))
+                    }
+                });
+                let text = match text {
+                    Ok(text) => text,
                     Err(problem) => return Results { problem: Some(problem), ..results },
                 };
                 free = free.saturating_sub(text.len() + size_of_val(&text));
@@ -167,7 +166,7 @@ impl Expression {
             let context = Ctx::<Budgeted>::new(terms, Vars::new([]));
             let mut values = self.filter.id.run((context, input)).map(|result| {
                 result.map_err(|exception| match exception.get_err() {
-                    Ok(error) => start_of(&error, MAX_PROBLEM_LEN),
+                    Ok(error) => problem(&error),
                     Err(_) => "the expression has halted".to_owned(),
                 })
             });
@@ -176,33 +175,52 @@ impl Expression {
     }
 }
 
-/// Formats `value`, up to the character that reaches `max_len` bytes.
-fn start_of(value: &dyn fmt::Display, max_len: usize) -> String {
-    struct Start {
-        text: String,
-        max_len: usize,
+/// The functions that the definitions and the replaced operators call.
+fn own_functions() -> [native::Fun<Budgeted>; 7] {
+    macro_rules! operator {
+        ($name:literal, $function:path) => {
+            native::run::<Budgeted>(($name, native::v(2), |(mut context, _)| {
+                let right = context.pop_var();
+                native::bome($function(context.pop_var(), right))
+            }))
+        };
     }
+    [
+        operator!("_times", operators::times),
+        operator!("_quotient", operators::quotient),
+        operator!("_remainder", operators::remainder),
+        native::run::<Budgeted>(("_prepared", native::v(0), |(_, pattern)| {
+            native::bome(Ok(patterns::prepared(pattern)))
+        })),
+        native::run::<Budgeted>(("_delete_paths", native::v(1), |(mut context, value)| {
+            native::bome(without_paths(value, &context.pop_var()))
+        })),
+        native::run::<Budgeted>(("_json", native::v(0), |(_, value)| {
+            native::bome(json_text(&value, MAX_MEMORY).map(Val::from))
+        })),
+        native::run::<Budgeted>(("_text", native::v(0), |(_, value)| match value {
+            Val::TStr(_) => native::bome(Ok(value)),
+            value => native::bome(json_text(&value, MAX_MEMORY).map(Val::from)),
+        })),
+    ]
+}
+
+/// Formats `error`, up to the character that reaches [`MAX_PROBLEM_LEN`].
+fn problem(error: &dyn fmt::Display) -> String {
+    struct Start(String);
 
     impl Write for Start {
         fn write_str(&mut self, part: &str) -> fmt::Result {
-            let free = self.max_len.saturating_sub(self.text.len());
-            let end = (free..part.len()).find(|at| part.is_char_boundary(*at));
-            self.text.push_str(&part[..end.unwrap_or(part.len())]);
-            if self.text.len() < self.max_len { Ok(()) } else { Err(fmt::Error) }
+            let free = MAX_PROBLEM_LEN.saturating_sub(self.0.len());
+            self.0.push_str(&part[..part.ceil_char_boundary(free)]);
+            if self.0.len() < MAX_PROBLEM_LEN { Ok(()) } else { Err(fmt::Error) }
         }
     }
 
-    let mut start = Start { text: String::new(), max_len };
+    let mut start = Start(String::new());
     // The only error is that the text is complete.
-    let _ = write!(start, "{value}");
-    start.text
-}
-
-/// Replaces classes such as `\p{Han}` and `\w` by their characters, because those of jaq know only
-/// ASCII. Returns `None` for an invalid pattern, which jaq then reports.
-fn spelled_out(pattern: &Val) -> Option<Val> {
-    let Val::TStr(pattern) = pattern else { return None };
-    Some(regex_syntax::parse(str::from_utf8(pattern).ok()?).ok()?.to_string().into())
+    let _ = write!(start, "{error}");
+    start.0
 }
 
 fn syntax_problem(error: &load::Error<&str>) -> Option<String> {
@@ -259,10 +277,61 @@ mod tests {
         }
     }
 
+    /// The results of `code` as lines of JSON, or its error.
+    fn results(code: &str) -> Result<String, String> {
+        let expression = Expression::new("--select", code).map_err(|error| error.to_string())?;
+        let results = expression.results(Default::default(), Strings::Quoted, &|value| value);
+        let results = results.expect("within the limits");
+        results.problem.map_or(Ok(String::from_utf8(results.texts.join(&b' ')).unwrap()), Err)
+    }
+
+    #[test]
+    fn results_have_the_text_that_jq_prints() {
+        for (code, expected) in [
+            (
+                "[1, 2, 3, 4] | del(.[0, 1]), del(.[-1], .[0:2][1]), del(.[9])",
+                "[3,4] [1,3] [1,2,3,4]",
+            ),
+            ("[1, 2, 3] | (.[0], .[1]) |= empty, .[] |= (., 0)", "[3] [1,2,3]"),
+            ("{a: 1, b: 2, c: {d: 3}} | del(.a, .c.d, .x.y), del(.)", r#"{"b":2,"c":{}} null"#),
+            (
+                "{a: [{b: 1, c: 2}, 3]} | pick(.a[0].b), pick(.a[1])",
+                r#"{"a":[{"b":1}]} {"a":[null,3]}"#,
+            ),
+            (r#"null | setpath(["a", 1]; 5)"#, r#"{"a":[null,5]}"#),
+            (
+                r#"1200 / 100 | ., tostring, "\(.)", ([.] | @csv, join(""))"#,
+                r#"12 "12" "12" "12" "12""#,
+            ),
+            ("5.5 % 2, -5 % 3, [(1, 2) + (10, 20)], 1.50", "1 -2 [11,12,21,22] 1.50"),
+            ("[nan, infinite]", "[null,1.7976931348623157e308]"),
+            (
+                r#"[{name: "a", Value: 1}, {key: "b", value: false}] | from_entries"#,
+                r#"{"a":1,"b":false}"#,
+            ),
+            (
+                r#""b ab" | scan("(a)?(b)"), capture("(?<x>z)?(b)")"#,
+                r#"[null,"b"] ["a","b"] {"x":null}"#,
+            ),
+            (r#""(" | match("(\\()").captures[].name"#, "null"),
+            ("nth(0, 2; 5, 6, 7), ({a: [1, [2]]} | flatten)", "5 7 [1,2]"),
+        ] {
+            assert_eq!(results(code).as_deref(), Ok(expected), "{code}");
+        }
+    }
+
+    #[test]
+    fn what_jq_refuses_is_an_error() {
+        for code in ["1 / 0", "1 % 0.5", "{a: 1} | .a /= 0.0", "{(1): 2}", r#"[[1]] | join(",")"#] {
+            assert!(results(code).is_err(), "{code}");
+        }
+    }
+
     #[test]
     fn an_error_ends_the_results() {
         let expression = Expression::new("--select", "1, repeat(error)").expect("valid");
-        let results = expression.results(Default::default(), Strings::Quoted).expect("an end");
+        let results = expression.results(Default::default(), Strings::Quoted, &|value| value);
+        let results = results.expect("an end");
         assert_eq!((results.texts.len(), results.problem.is_some()), (1, true));
     }
 
@@ -278,7 +347,7 @@ mod tests {
     #[test]
     fn products_keep_their_results() {
         for code in [
-            "[(1, 2) * (3, 4)] == [3, 4, 6, 8]",
+            "[(1, 2) * (3, 4)] == [3, 6, 4, 8]",
             "2 + 3 * 4 * 5 - 1 == 61",
             r#""ab" * 2 == "abab" and 2 * "ab" == "abab""#,
             "({a: 2, b: 5} | .a *= .b) == {a: 10, b: 5}",

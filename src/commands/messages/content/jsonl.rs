@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io::BufRead;
 
-use jaq_json::Val;
+use jaq_json::{Rc, Val};
 use serde_json::Value;
 
 use super::expression::json_value;
@@ -26,6 +26,56 @@ pub(super) const METADATA_KEYS: [&str; 11] = [
     "commitLogOffset",
     "reconsumeTimes",
 ];
+
+/// Keys that describe the content of a message.
+const CONTENT_KEYS: [&str; 7] =
+    ["body", "bodyHex", "tag", "keys", "properties", "brokerName", "queueId"];
+
+/// A body that is JSON, as the value that an expression sees and as it is stored. The value alone would lose its
+/// spaces, or the quotes of a string.
+pub(super) struct ExactBody<'b> {
+    value: Val,
+    bytes: &'b [u8],
+}
+
+impl<'b> ExactBody<'b> {
+    /// `document` is the input of an expression for the message with these `bytes`.
+    pub(super) fn of(document: &Val, bytes: &'b [u8]) -> Option<Self> {
+        Some(Self { value: field(document, "body")?.clone(), bytes })
+    }
+
+    /// Sets `bodyHex` in a `result` that is a message with this body, if `body` alone would be read as other bytes.
+    pub(super) fn added_to(&self, mut result: Val) -> Val {
+        let is_known = |key: &Val| {
+            let mut names = CONTENT_KEYS.iter().chain(&METADATA_KEYS);
+            names.any(|name| matches!(key, Val::TStr(key) if **key == name.as_bytes()))
+        };
+        if field(&result, "body") == Some(&self.value)
+            && field(&result, "bodyHex").is_none_or(|digits| *digits == Val::Null)
+            && let Val::Obj(fields) = &mut result
+            && fields.keys().all(is_known)
+            && body_of(&self.value) != self.bytes
+        {
+            Rc::make_mut(fields)
+                .insert("bodyHex".to_owned().into(), hex::encode(self.bytes).into());
+        }
+        result
+    }
+}
+
+fn field<'v>(object: &'v Val, name: &str) -> Option<&'v Val> {
+    let Val::Obj(fields) = object else { return None };
+    fields.get(&Val::from(name.to_owned()))
+}
+
+/// The bytes that the value of `body` stands for.
+fn body_of(value: &Val) -> Vec<u8> {
+    match value {
+        Val::Null => Vec::new(),
+        Val::TStr(text) => text.to_vec(),
+        json => json.to_string().into_bytes(),
+    }
+}
 
 /// A message of the input, with the queue from which it was read.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -170,10 +220,13 @@ fn peek(input: &mut impl BufRead) -> Result<Option<u8>, String> {
 /// unknown key and for an empty body.
 fn parse(text: &[u8]) -> Result<Incoming, String> {
     const AS_BODY: &str = "--input lines sends each line as a body";
-    let fields: serde_json::Map<String, Value> = serde_json::from_slice(text)
+    let mut fields: serde_json::Map<String, Value> = serde_json::from_slice(text)
         .map_err(|error| format!("the line is no JSON object (column {})", error.column()))?;
 
     let has_json_body = fields.get("body").is_some_and(|body| !body.is_string() && !body.is_null());
+    let has_both =
+        ["body", "bodyHex"].iter().all(|key| fields.get(*key).is_some_and(|v| !v.is_null()));
+    let digits = if has_both { fields.shift_remove("bodyHex") } else { None };
     let is_exported = fields.contains_key("queueOffset");
     let mut message = Incoming { is_exported, ..Incoming::default() };
     for (key, value) in fields {
@@ -183,11 +236,13 @@ fn parse(text: &[u8]) -> Result<Incoming, String> {
     }
 
     // `Value` rounds long numbers, so a JSON body is parsed again with all its digits.
-    if has_json_body
-        && let Some(Val::Obj(fields)) = json_value(text)
-        && let Some(body) = fields.get(&Val::from("body".to_owned()))
+    if (has_json_body || has_both)
+        && let Some(body) = json_value(text).as_ref().and_then(|line| field(line, "body"))
     {
-        message.record.body = body.to_string().into_bytes();
+        // Another program may have changed `body` since `bodyHex` was added.
+        let exact = digits.and_then(|digits| hex::decode(digits.as_str()?).ok());
+        let exact = exact.filter(|bytes| json_value(bytes).as_ref() == Some(body));
+        message.record.body = exact.unwrap_or_else(|| body_of(body));
     }
 
     if message.record.body.is_empty() {
@@ -217,6 +272,8 @@ mod tests {
         for (line, body) in [
             (r#"{"body":"a\nb","bodyHex":null}"#, &b"a\nb"[..]),
             (r#"{"body":null,"bodyHex":"00fF"}"#, b"\0\xff"),
+            (r#"{"body":"a","bodyHex":"226122"}"#, br#""a""#),
+            (r#"{"body":"changed","bodyHex":"226122"}"#, b"changed"),
             (
                 r#"{"body":{"id":123456789012345678901,"x":1.10}}"#,
                 br#"{"id":123456789012345678901,"x":1.10}"#,

@@ -3,12 +3,15 @@
 
 mod assignment;
 mod budget;
+mod deletion;
 mod expression;
+mod json_text;
 pub(crate) mod jsonl;
 mod keys;
 mod limits;
+mod operators;
+mod patterns;
 pub mod protobuf;
-mod repetition;
 pub(crate) mod spreadsheet;
 
 use std::cell::RefCell;
@@ -18,6 +21,7 @@ use jaq_json::Val;
 use self::assignment::tests_assignment;
 use self::budget::Excess;
 use self::expression::{Expression, Strings, json_value};
+use self::jsonl::ExactBody;
 use self::keys::{UnknownKey, unknown_key};
 use self::protobuf::{ProtoArgs, Schema};
 use crate::message_view::MessageView;
@@ -34,8 +38,7 @@ pub(crate) const JQ_HELP: &str = "\
 --where and --select take jq expressions. Their input has the keys of -o json, such as .tag, .keys \
 and .properties.NAME. A body that is JSON, or protobuf with --proto, is a value: .body.amount.";
 
-const ASSIGNMENT: &str = "--where has `=`, which assigns a value and is true for every message";
-const ASSIGNMENT_HINT: &str = "write `==` to compare";
+const SKIP_HINT: &str = "`?` skips the messages for which a path fails: '.body.amount? > 100'";
 
 /// Options that select messages by their content.
 #[derive(Debug, Default, clap::Args)]
@@ -61,66 +64,39 @@ pub(crate) struct ContentArgs {
 }
 
 impl FilterArgs {
-    /// Compiles a condition that only selects what is shown. Warns of a key that no message has, and
-    /// of `=` in place of `==`.
-    pub(crate) fn compile(&self, cli: &Cli) -> CommandResult<Content> {
-        let content = self.load()?;
-        warn_of_unknown_key(cli, "--where", self.condition.as_deref());
+    /// Compiles the expression and the `.proto` file. Refuses a key that no message has, and `=` in place of `==`.
+    pub(crate) fn compile(&self) -> CommandResult<Content> {
+        let condition = compile("--where", self.condition.as_deref())?;
         if self.condition.as_deref().is_some_and(tests_assignment) {
-            cli.out.warn(&format!("{ASSIGNMENT}; {ASSIGNMENT_HINT}"));
+            let headline = "--where has `=`, which assigns a value and is true for every message";
+            return Err(CommandError::usage(headline).hint("write `==` to compare"));
         }
-        Ok(content)
-    }
-
-    /// Compiles a condition that decides what is changed. Refuses what [`FilterArgs::compile`] warns of.
-    pub(crate) fn compile_for_change(&self) -> CommandResult<Content> {
-        let content = self.load()?;
-        if let Some(UnknownKey { name, hint }) = self.condition.as_deref().and_then(unknown_key) {
-            let headline = format!("--where reads the key `{name}`, which no message has");
-            return Err(CommandError::usage(headline).hint(hint));
-        }
-        if self.condition.as_deref().is_some_and(tests_assignment) {
-            return Err(CommandError::usage(ASSIGNMENT).hint(ASSIGNMENT_HINT));
-        }
-        Ok(content)
-    }
-
-    /// Compiles the expression and the `.proto` file.
-    fn load(&self) -> CommandResult<Content> {
-        let condition = self.condition.as_deref().map(|code| Expression::new("--where", code));
-        let condition = condition.transpose()?;
         let schema = self.proto.load()?;
         Ok(Content { condition, schema, encoding: self.encoding, ..Content::default() })
     }
 }
 
-fn warn_of_unknown_key(cli: &Cli, option: &str, code: Option<&str>) {
-    if let Some(UnknownKey { name, hint }) = code.and_then(unknown_key) {
-        cli.out.warn(&format!("{option} reads the key `{name}`, which no message has; {hint}"));
+fn compile(option: &str, code: Option<&str>) -> CommandResult<Option<Expression>> {
+    let Some(code) = code else { return Ok(None) };
+    let expression = Expression::new(option, code)?;
+    if let Some(UnknownKey { name, hint }) = unknown_key(code) {
+        let headline = format!("{option} reads the key `{name}`, which no message has");
+        return Err(CommandError::usage(headline).hint(hint));
     }
+    Ok(Some(expression))
 }
 
 impl ContentArgs {
     /// Like [`FilterArgs::compile`], with `--select`.
     pub(crate) fn compile(&self, cli: &Cli) -> CommandResult<Content> {
-        self.add_select(cli, self.filter.compile(cli)?)
-    }
-
-    /// Like [`FilterArgs::compile_for_change`], with `--select`.
-    pub(crate) fn compile_for_change(&self, cli: &Cli) -> CommandResult<Content> {
-        self.add_select(cli, self.filter.compile_for_change()?)
-    }
-
-    fn add_select(&self, cli: &Cli, content: Content) -> CommandResult<Content> {
-        let select = self.select.as_deref().map(|code| Expression::new("--select", code));
-        let select = select.transpose()?;
+        let content = self.filter.compile()?;
+        let select = compile("--select", self.select.as_deref())?;
         if select.is_some() && matches!(cli.out.format(), Format::Csv | Format::Yaml | Format::Name)
         {
             return Err(CommandError::usage("--select prints only text, json or jsonl")
                 .hint("for CSV, select a row: --select '[.msgId, .body.amount] | @csv'"));
         }
-        warn_of_unknown_key(cli, "--select", self.select.as_deref());
-        Ok(Content { select, ..content })
+        Ok(Content { select, keeps_bodies: cli.out.is_piped(), ..content })
     }
 }
 
@@ -131,6 +107,10 @@ pub(crate) struct Content {
     select: Option<Expression>,
     schema: Option<Schema>,
     pub(crate) encoding: Option<TextEncoding>,
+    /// Whether the first problem with a message is an error, because a group would count it as consumed.
+    pub(crate) stops_at_problems: bool,
+    /// Whether `rmq produce` may read the results of `select`.
+    keeps_bodies: bool,
     undecodable: Problems,
     failed: Problems,
 }
@@ -152,9 +132,9 @@ impl Problems {
         self.0.borrow_mut().get_or_insert_with(start).count += 1;
     }
 
-    fn report(&self, cli: &Cli, label: &str) {
+    fn report(&self, cli: &Cli, label: &str, hint: &str) {
         if let Some(ProblemCount { count, first }) = self.0.take() {
-            cli.out.warn(&format!("{label}: {count}; the first is {first}"));
+            cli.out.record_gap(&format!("{label}: {count}; the first is {first}"), hint);
         }
     }
 }
@@ -172,7 +152,7 @@ impl Content {
     /// with `--encoding`; a body that does not decode stays as it is.
     ///
     /// # Errors
-    /// The expression exceeds a limit.
+    /// The expression exceeds a limit, or see [`Content::stops_at_problems`].
     pub(crate) fn accept(
         &self,
         message: &mut ReceivedMessage,
@@ -181,17 +161,27 @@ impl Content {
         match self.decoded(&message.body) {
             Ok(Some(body)) => message.body = body.into(),
             Ok(None) => {}
-            Err(problem) => self.undecodable.add(message, &problem),
+            Err(problem) => self.add_problem(&self.undecodable, message, &problem)?,
         }
 
         let Some(condition) = &self.condition else { return Ok(true) };
         let holds = condition
             .holds(document(message, queue))
             .map_err(|excess| ended("--where", message, excess))?;
-        Ok(holds.unwrap_or_else(|problem| {
-            self.failed.add(message, &problem);
-            false
-        }))
+        holds.or_else(|problem| self.add_problem(&self.failed, message, &problem).map(|()| false))
+    }
+
+    fn add_problem(
+        &self,
+        to: &Problems,
+        message: &ReceivedMessage,
+        problem: &str,
+    ) -> CommandResult {
+        if self.stops_at_problems {
+            return Err(not_consumed(&format!("message {}", message.message_id())).because(problem));
+        }
+        to.add(message, problem);
+        Ok(())
     }
 
     /// The body as `--proto` or `--encoding` converts it; `None` if it stays as it is.
@@ -213,17 +203,20 @@ impl Content {
     ) -> CommandResult {
         let Some(select) = &self.select else { return Ok(()) };
         let strings = if stream.is_text() { Strings::Bare } else { Strings::Quoted };
+        let input = document(message, queue);
+        let body = if self.keeps_bodies { ExactBody::of(&input, &message.body) } else { None };
+        let amend = |result| match &body {
+            Some(body) => body.added_to(result),
+            None => result,
+        };
         let results = select
-            .results(document(message, queue), strings)
+            .results(input, strings, &amend)
             .map_err(|excess| ended("--select", message, excess))?;
 
-        for text in results.texts {
-            stream.push_json(&text)?;
-        }
         if let Some(problem) = results.problem {
-            self.failed.add(message, &problem);
+            self.add_problem(&self.failed, message, &problem)?;
         }
-        Ok(())
+        results.texts.iter().try_for_each(|text| stream.push_json(text))
     }
 
     /// Prints messages as a list, or the results of `--select` for them.
@@ -252,11 +245,22 @@ impl Content {
         self.failed.0.take();
     }
 
-    /// Warns of the messages that had problems since the last call.
+    /// Makes the result incomplete if messages have had problems since the last call.
     pub(crate) fn report(&self, cli: &Cli) {
-        self.undecodable.report(cli, "messages whose bodies do not decode and stay as they are");
-        self.failed.report(cli, "messages for which the jq expression failed");
+        let label = "messages whose bodies do not decode and stay as they are";
+        self.undecodable.report(
+            cli,
+            label,
+            "check --type or --encoding, or select the messages with --tag",
+        );
+        self.failed.report(cli, "messages for which the jq expression failed", SKIP_HINT);
     }
+}
+
+/// The error for a `message` that a consumer group keeps, because it cannot be printed.
+pub(crate) fn not_consumed(message: &str) -> CommandError {
+    CommandError::failed(format!("{message} cannot be printed, and stays unconsumed"))
+        .hint("correct the options, or skip it with `rmq offset reset --shift-by 1`")
 }
 
 /// The error for the expression of `option`. It ends the command, because the expression would

@@ -3,7 +3,9 @@
 use std::path::PathBuf;
 
 use prost::Message;
-use prost_reflect::{DynamicMessage, MessageDescriptor, SerializeOptions};
+use prost_reflect::{
+    Cardinality, DynamicMessage, MessageDescriptor, ReflectMessage, SerializeOptions, Value,
+};
 use protox::file::{ChainFileResolver, File, FileResolver, GoogleFileResolver};
 
 use rmq_cli::error::{CommandError, CommandResult};
@@ -39,7 +41,7 @@ impl ProtoArgs {
             .map(|compiler| compiler.descriptor_pool());
         let pool = compiled.map_err(|error| {
             // Only this form of the error has the line.
-            CommandError::usage(format!("{} is no valid .proto file", path.display()))
+            CommandError::usage(format!("{} cannot be used as a .proto file", path.display()))
                 .because(format!("{error:?}"))
         })?;
 
@@ -68,7 +70,12 @@ impl FileResolver for Folder {
         let failed = |error| protox::Error::new(format!("{name}: {error}"));
         match read_text(&path, MAX_FILE_LEN) {
             Ok(text) => {
-                refuse_placeholders(&without_comments(&text), &path).map_err(failed)?;
+                let code = without_comments(&text);
+                refuse_placeholders(&code, &path).map_err(failed)?;
+                if code.trim_start().starts_with("edition") {
+                    let problem = "has an edition, and rmq reads only proto2 and proto3";
+                    return Err(protox::Error::new(format!("{name} {problem}")));
+                }
                 File::from_source(name, &text)
             }
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
@@ -93,7 +100,10 @@ impl Schema {
             .skip_default_fields(false)
             .stringify_64_bit_integers(false);
         let mut json = serde_json::Serializer::new(Vec::new());
-        message.serialize_with_options(&mut json, &options).map_err(|e| e.to_string())?;
+        // Only an `Any` fails here.
+        let unknown =
+            |error| format!("{error}; import the types of `Any` fields in the .proto file");
+        message.serialize_with_options(&mut json, &options).map_err(unknown)?;
         Ok(json.into_inner())
     }
 
@@ -103,6 +113,31 @@ impl Schema {
         let message = DynamicMessage::deserialize(self.0.clone(), &mut input)
             .and_then(|message| input.end().map(|()| message))
             .map_err(|error| format!("the body is no JSON of {}: {error}", self.0.full_name()))?;
+        if let Some(field) = missing_field(&message) {
+            return Err(format!("the body lacks the required field {field}"));
+        }
         Ok(message.encode_to_vec())
+    }
+}
+
+/// The name of a required field that `message` or one of its parts lacks. Parsers refuse such a message.
+fn missing_field(message: &DynamicMessage) -> Option<String> {
+    let kind = message.descriptor();
+    let mut required = kind.fields().filter(|field| field.cardinality() == Cardinality::Required);
+    match required.find(|field| !message.has_field(field)) {
+        Some(field) => Some(field.full_name().to_owned()),
+        None => {
+            let values = message.fields().map(|(_, value)| value);
+            values.chain(message.extensions().map(|(_, value)| value)).find_map(missing_in)
+        }
+    }
+}
+
+fn missing_in(value: &Value) -> Option<String> {
+    match value {
+        Value::Message(message) => missing_field(message),
+        Value::List(items) => items.iter().find_map(missing_in),
+        Value::Map(entries) => entries.values().find_map(missing_in),
+        _ => None,
     }
 }

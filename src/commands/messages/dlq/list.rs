@@ -111,8 +111,9 @@ pub async fn rows(admin: &Admin, with_handled: bool) -> CommandResult<Vec<DeadRo
                         admin.pending_letters(&queue, ends).await
                     };
                     let count = count.unwrap_or_else(|error| {
-                        admin
-                            .warn(format!("all dead letters of {group} count as pending: {error}"));
+                        admin.record_gap(&format!(
+                            "all dead letters of {group} count as pending: {error}"
+                        ));
                         all
                     });
                     row.messages = row.messages.saturating_add(count);

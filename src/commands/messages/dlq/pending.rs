@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::no_dead_letters;
-use crate::content::FilterArgs;
+use crate::content::{Content, FilterArgs};
 use crate::message::scan::{Found, Scan};
+use crate::message::text_filter::TextFilter;
 use crate::message_view::MessageView;
 use rmq_admin::Admin;
 use rmq_admin::messages::cursor::Cursor;
@@ -28,7 +29,7 @@ use rmq_util::text::escaping::quoted;
 /// Options that select dead letters.
 #[derive(Debug, clap::Args)]
 #[command(group = clap::ArgGroup::new("which").required(true).multiple(true)
-    .args(["ids", "all", "condition", "from", "until"]))]
+    .args(["ids", "all", "condition", "from", "until", "tag", "key", "body"]))]
 pub(super) struct Selection {
     /// Id of a message; can be repeated
     #[arg(long = "id", value_name = "ID", conflicts_with_all = ["all", "from", "until"])]
@@ -42,6 +43,11 @@ pub(super) struct Selection {
     /// Only messages that became dead letters before this time
     #[arg(long, value_name = "TIME", value_parser = time)]
     until: Option<TimestampMs>,
+    /// With --id: fail if the message was resent or discarded
+    #[arg(long, requires = "ids")]
+    pending: bool,
+    #[command(flatten)]
+    text: TextFilter,
     #[command(flatten)]
     filter: FilterArgs,
 }
@@ -177,6 +183,20 @@ impl SelectedLetters {
 }
 
 impl Selection {
+    fn matches(
+        &self,
+        content: &Content,
+        queue: &MessageQueue,
+        letter: &ReceivedMessage,
+    ) -> CommandResult<bool> {
+        let is_accepted = self.text.accepts_tag_and_key(letter);
+        if !is_accepted || !(content.has_condition() || self.text.body.is_some()) {
+            return Ok(is_accepted);
+        }
+        let mut decoded = letter.clone();
+        Ok(content.accept(&mut decoded, queue)? && self.text.accepts_body(&decoded))
+    }
+
     /// Returns the selected letters. `with_handled` adds those that were resent or discarded.
     ///
     /// # Errors
@@ -188,7 +208,9 @@ impl Selection {
         group: &GroupName,
         with_handled: bool,
     ) -> CommandResult<(SelectedLetters, Marks)> {
-        let content = self.filter.compile_for_change()?;
+        let content = self.filter.compile()?;
+        // After a preview, its letters take the place of the times and the expression.
+        let shown = cli.plan.shown::<BTreeMap<MessageQueue, Handled>>();
         let marks = Marks::load(admin, group).await?;
 
         let has_id = |message: &ReceivedMessage, id: &String| {
@@ -197,14 +219,19 @@ impl Selection {
         let reads_all = with_handled || !self.ids.is_empty();
         let start = if reads_all { Start::First } else { marks.start() };
         let scan = Scan {
-            start: self.from.map_or(start, Start::At),
-            until: self.until,
+            start: self.from.filter(|_| shown.is_none()).map_or(start, Start::At),
+            until: self.until.filter(|_| shown.is_none()),
             ..Scan::all(dead_letter_topic(group))
         };
         let is_wanted = |queue: &MessageQueue, message: &mut ReceivedMessage| {
             Ok((reads_all || marks.is_pending(queue, message))
                 && (self.ids.is_empty() || self.ids.iter().any(|id| has_id(message, id)))
-                && (!content.has_condition() || content.accept(&mut message.clone(), queue)?))
+                && match &shown {
+                    Some(shown) => {
+                        shown.get(queue).is_some_and(|it| it.contains(message.queue_offset))
+                    }
+                    None => self.matches(&content, queue, message)?,
+                })
         };
 
         // Letters selected by id are collected first, because an id can match several of them.
@@ -231,12 +258,18 @@ impl Selection {
                     format!("consumer group `{group}` has no dead-letter message `{id}`");
                 let hint = format!("rmq dlq list {}", quoted(group));
                 return Err(CommandError::not_found(headline).hint(hint));
+            } else if self.pending && !found.iter().any(is_pending) {
+                return Err(CommandError::failed(format!(
+                    "message `{id}` was already resent or discarded"
+                )));
             }
         }
 
         for (queue, letter) in found {
             chosen.add(group, queue, letter);
         }
+        cli.plan.rely_on("the pending dead letters", chosen.count.to_string())?;
+        cli.plan.show(chosen.queues.clone());
         if chosen.count == 0 {
             cli.out.note("No pending dead-letter messages are selected");
         }

@@ -8,24 +8,25 @@ use serde::Serialize;
 
 use super::delayed::for_each;
 use super::find::Finder;
+use super::text_filter::TextFilter;
 use crate::content::{Content, FilterArgs, JQ_HELP};
 use crate::dlq::pending::Marks;
 use crate::message_view::MessageView;
-use rmq_admin::Admin;
 use rmq_admin::messages::cursor::{Cursor, Origin, Position};
 use rmq_admin::messages::message::{KeyLimit, KeyQuery};
 use rmq_admin::messages::unread::Unread;
+use rmq_admin::{Admin, GapLog};
 use rmq_cli::command::{Command, JsonForm};
 use rmq_cli::error::{CommandError, CommandResult, Kind};
 use rmq_cli::invocation::Cli;
 use rmq_cli::output::Format;
 use rmq_cli::output::report::Report;
 use rmq_cli::output::view::{Column, View};
+use rmq_cli::parser::show_time;
 use rmq_cli::target::TargetArgs;
-use rmq_cli::values::{local_time, or_dash, time};
+use rmq_cli::values::{EitherTense, local_time, or_dash};
 use rmq_client::consume::pull::PullConsumer;
 use rmq_node::SqlExpression;
-use rmq_protocol::bodies::groups::heartbeat::tags_of;
 use rmq_protocol::message::received::ReceivedMessage;
 use rmq_protocol::name_rules::TOOLS_GROUP;
 use rmq_protocol::names::{DEAD_LETTER_TOPIC_PREFIX, MessageQueue, QueueOffset, TopicName};
@@ -35,8 +36,15 @@ use rmq_util::clock::TimestampMs;
 const LONGEST_SEARCH: Duration = Duration::from_secs(5);
 /// A page ends early when its bodies have this number of bytes.
 const LARGEST_PAGE: usize = 8 << 20;
+/// Limits of `--all`: its bytes, and in the console its time.
+const LARGEST_DOWNLOAD: usize = 64 << 20;
+const LONGEST_DOWNLOAD: Duration = Duration::from_secs(60);
+/// Bytes that a message takes besides its body.
+const ROW_LEN: usize = 500;
 /// Most messages with a key from each broker.
 const MAX_WITH_KEY: i32 = 2000;
+/// A broker that returns fewer messages with a key has not reached a limit of its own.
+const FEWEST_WITH_KEY: usize = 32;
 /// Usual and largest number of messages on a page.
 pub const USUAL_COUNT: u16 = 25;
 pub const MAX_COUNT: u16 = 1000;
@@ -45,25 +53,25 @@ pub const MAX_COUNT: u16 = 1000;
 ///
 /// Shows the newest messages first or, with --from or --offset, the oldest ones. A search ends after
 /// 5 s. Notes on standard error name the options for the pages of older and newer messages. --key
-/// uses the index of the brokers, which return their newest 64 messages with that key. All other
+/// uses the index of the brokers, and reads the queues where the index has too many. All other
 /// filters run in this process, so --sql needs no setting of the brokers.
 #[derive(Debug, clap::Args)]
 pub struct MessageBrowse {
     /// Name of the topic; %DLQ%GROUP for the dead letters of a consumer group
     #[arg(required_unless_present = "waiting")]
     pub topic: Option<String>,
-    /// Show delayed messages that are not delivered yet, by their delivery times
+    /// Show delayed messages that are not delivered yet, by their delivery times; 10m is then in ten minutes
     #[arg(long, conflicts_with_all = ["pending", "offset"])]
     pub waiting: bool,
     /// Hide dead letters that were resent or discarded
     #[arg(long)]
     pub pending: bool,
     /// Earliest store time: 10m (ago), yesterday, a date and time, or epoch ms
-    #[arg(long, value_name = "TIME", value_parser = time)]
-    pub from: Option<TimestampMs>,
+    #[arg(long, value_name = "TIME")]
+    pub from: Option<EitherTense>,
     /// Show only messages stored before this time
-    #[arg(long, value_name = "TIME", value_parser = time)]
-    pub until: Option<TimestampMs>,
+    #[arg(long, value_name = "TIME")]
+    pub until: Option<EitherTense>,
     /// Show only the queues of the broker with this name
     #[arg(long, value_name = "NAME")]
     pub broker: Option<String>,
@@ -73,18 +81,11 @@ pub struct MessageBrowse {
     /// Lowest offset in each queue
     #[arg(long, value_name = "N")]
     pub offset: Option<i64>,
-    /// Show only messages with one of these tags: 'TagA || TagB'
-    #[arg(long, value_name = "TAGS")]
-    pub tag: Option<String>,
-    /// Show only messages with this key
-    #[arg(long)]
-    pub key: Option<String>,
+    #[command(flatten)]
+    pub text: TextFilter,
     /// Show only messages whose properties match this SQL92 expression: "a > 5 AND b = 'x'"
     #[arg(long, value_name = "EXPR")]
     pub sql: Option<String>,
-    /// Show only messages whose body contains this text
-    #[arg(long, value_name = "TEXT")]
-    pub body: Option<String>,
     #[command(flatten)]
     pub filter: FilterArgs,
     /// Show the page of older messages that ends at this position
@@ -97,6 +98,9 @@ pub struct MessageBrowse {
     #[arg(long, value_name = "N", default_value_t = USUAL_COUNT)]
     #[arg(value_parser = clap::value_parser!(u16).range(1..=i64::from(MAX_COUNT)))]
     pub count: u16,
+    /// Show the messages of all pages, up to 64 MiB
+    #[arg(long, conflicts_with = "count")]
+    pub all: bool,
 }
 
 impl Command for MessageBrowse {
@@ -116,6 +120,12 @@ impl Command for MessageBrowse {
     }
 }
 
+impl MessageBrowse {
+    fn time(&self, time: Option<EitherTense>) -> Option<TimestampMs> {
+        time.map(|time| if self.waiting { time.future } else { time.past })
+    }
+}
+
 /// Returns the page that `options` select: from the delayed messages, from the index of keys, or
 /// from the queues. The report ends with `Partial` if some queues could not be read.
 pub fn fetch(cli: &Cli, options: &MessageBrowse) -> CommandResult<Report<MessagePage>> {
@@ -123,21 +133,31 @@ pub fn fetch(cli: &Cli, options: &MessageBrowse) -> CommandResult<Report<Message
         CommandError::usage("--sql is no valid SQL92 expression").because(error)
     })?;
 
-    let mut search = Search::new(options, options.filter.compile(cli)?, sql);
+    for (option, time) in [("from", options.from), ("until", options.until)] {
+        options.time(time).into_iter().for_each(|time| show_time(cli, option, time));
+    }
+
+    let mut search = Search::new(options, options.filter.compile()?, sql);
     let topic = TopicName::from(options.topic.as_deref().unwrap_or_default());
     cli.inquire(async |admin| {
-        if options.pending
-            && let Some(group) = topic.strip_prefix(DEAD_LETTER_TOPIC_PREFIX)
-        {
+        if let Some(group) = topic.strip_prefix(DEAD_LETTER_TOPIC_PREFIX) {
             search.marks = Some(Marks::load(&admin, &group.into()).await?);
         }
-        match &options.key {
-            _ if options.waiting => search.among_waiting(&admin).await,
-            Some(key) => search.in_index(&admin, &topic, key).await,
-            None => search.in_queues(cli, &topic).await,
+        if options.waiting {
+            return search.among_waiting(&admin).await;
         }
+        if let Some(key) = &options.text.key
+            && search.in_index(&admin, &topic, key).await?
+        {
+            return Ok(());
+        }
+        search.in_queues(cli, &topic).await
     })?;
 
+    if options.all && search.is_full {
+        let cause = format!("the messages have more than {} MiB", LARGEST_DOWNLOAD >> 20);
+        cli.out.record_gap(&cause, "narrow the search, or use `rmq consume`");
+    }
     search.content.report(cli);
     let failure = search.failure.take();
     let ending = failure.map_or(Ok(()), |error| {
@@ -170,14 +190,15 @@ struct Search<'o> {
 impl<'o> Search<'o> {
     fn new(options: &'o MessageBrowse, content: Content, sql: Option<SqlExpression>) -> Self {
         let has_start = options.from.is_some() || options.offset.is_some() || options.waiting;
-        let upper = options.before.clone().into_iter().chain(options.until.map(Position::at));
+        let upper =
+            options.before.clone().into_iter().chain(options.time(options.until).map(Position::at));
         Self {
             options,
             content,
             sql,
             marks: None,
             is_forward: options.before.is_none() && (options.after.is_some() || has_start),
-            lower: options.after.clone().max(options.from.map(Position::at)),
+            lower: options.after.clone().max(options.time(options.from).map(Position::at)),
             upper: upper.min(),
             found: BTreeMap::new(),
             bytes: 0,
@@ -198,23 +219,20 @@ impl<'o> Search<'o> {
             && self.options.queue.is_none_or(|id| queue.queue_id.0 == id)
     }
 
+    fn is_handled(&self, queue: &MessageQueue, message: &ReceivedMessage) -> Option<bool> {
+        self.marks.as_ref().map(|marks| !marks.is_pending(queue, message))
+    }
+
     /// Whether `message` passes all filters. Replaces a protobuf body by its JSON.
     fn matches(&self, queue: &MessageQueue, message: &mut ReceivedMessage) -> CommandResult<bool> {
-        let MessageBrowse { offset, tag, key, body, .. } = self.options;
-        let has_tag =
-            |tags: &str| tags_of(tags).any(|tag| tag == "*" || Some(tag) == message.tags());
+        let MessageBrowse { offset, text, pending, .. } = self.options;
         Ok(self.is_read(queue)
             && offset.is_none_or(|lowest| message.queue_offset.0 >= lowest)
-            && self.marks.as_ref().is_none_or(|marks| marks.is_pending(queue, message))
-            && tag.as_deref().is_none_or(has_tag)
-            && key
-                .as_deref()
-                .is_none_or(|key| message.keys().any(|message_key| message_key == key))
+            && !(*pending && self.is_handled(queue, message) == Some(true))
+            && text.accepts_tag_and_key(message)
             && self.sql.as_ref().is_none_or(|sql| sql.selects(&message.properties))
             && self.content.accept(message, queue)?
-            && body
-                .as_ref()
-                .is_none_or(|text| String::from_utf8_lossy(&message.body).contains(text)))
+            && text.accepts_body(message))
     }
 
     /// Adds `message` if it matches, and drops the messages that no longer fit into the page.
@@ -230,12 +248,17 @@ impl<'o> Search<'o> {
         }
 
         let due = if self.options.waiting { Some(at.time) } else { None };
-        let row = Browsed { message: MessageView::new(&message, queue), due, level: None };
-        self.bytes += message.body.len();
-        self.found.insert(at, (row, message.body.len()));
+        let handled = self.is_handled(queue, &message);
+        let row = Browsed { message: MessageView::new(&message, queue), due, level: None, handled };
+        let len = ROW_LEN + message.body.len();
+        self.bytes += len;
+        self.found.insert(at, (row, len));
 
-        let most = usize::from(self.options.count);
-        while self.found.len() > most || (self.bytes > LARGEST_PAGE && self.found.len() > 1) {
+        let (most, largest) = match self.options {
+            MessageBrowse { all: true, .. } => (usize::MAX, LARGEST_DOWNLOAD),
+            MessageBrowse { count, .. } => (usize::from(*count), LARGEST_PAGE),
+        };
+        while self.found.len() > most || (self.bytes > largest && self.found.len() > 1) {
             let last = if self.is_forward { self.found.pop_last() } else { self.found.pop_first() };
             let Some((position, (_, bytes))) = last else { break };
             self.bytes -= bytes;
@@ -261,7 +284,8 @@ impl<'o> Search<'o> {
             return Err(CommandError::not_found(format!("topic `{topic}` has no such queue")));
         }
 
-        let handled = self.marks.as_ref().map_or(0, Marks::first_pending);
+        let marks = self.marks.as_ref().filter(|_| self.options.pending);
+        let handled = marks.map_or(0, Marks::first_pending);
         let origin = Origin {
             position: if self.is_forward { self.lower.clone() } else { self.upper.clone() },
             lowest: QueueOffset(self.options.offset.unwrap_or(0).max(handled)),
@@ -270,6 +294,11 @@ impl<'o> Search<'o> {
         let (mut cursor, failure) = Cursor::open(&admin, consumer, queues, &origin).await;
 
         let began = Instant::now();
+        let longest = match (self.options.all, cli.out.is_for_browser()) {
+            (false, _) => LONGEST_SEARCH,
+            (true, true) => LONGEST_DOWNLOAD,
+            (true, false) => Duration::MAX,
+        };
         while let Some((queue, message)) = cursor.next().await? {
             let position = Position::of(&queue, &message);
             let is_past_end = if self.is_forward {
@@ -282,17 +311,16 @@ impl<'o> Search<'o> {
             }
 
             self.offer(position.clone(), &queue, message)?;
-            if self.is_full || began.elapsed() > LONGEST_SEARCH {
+            if self.is_full || began.elapsed() > longest {
                 self.stopped_at = if self.is_full { None } else { Some(position) };
                 break;
             }
         }
 
-        // The console offers to continue the search, so it needs no warning.
-        if self.stopped_at.is_some() && !cli.out.is_for_browser() {
-            let text = format!(
-                "the search has stopped after {LONGEST_SEARCH:?}, before the page was full"
-            );
+        // A page of the console offers to continue the search.
+        if self.stopped_at.is_some() && (self.options.all || !cli.out.is_for_browser()) {
+            let text =
+                format!("the search has stopped after {longest:?}, before the page was full");
             admin.record_unread(Unread::BeyondLimit(text));
         }
 
@@ -306,7 +334,14 @@ impl<'o> Search<'o> {
         }
     }
 
-    async fn in_index(&mut self, admin: &Admin, topic: &TopicName, key: &str) -> CommandResult {
+    /// Returns false, and finds nothing, if the brokers have more messages with `key` than they return, and the
+    /// page may need the others.
+    async fn in_index(
+        &mut self,
+        admin: &Admin,
+        topic: &TopicName,
+        key: &str,
+    ) -> CommandResult<bool> {
         let query = KeyQuery {
             topic: topic.clone(),
             key: key.to_owned(),
@@ -318,14 +353,44 @@ impl<'o> Search<'o> {
         };
 
         let finder = Finder::new(admin).await?;
-        for message in admin.messages_by_key(&query).await? {
+        let index = admin.reporting_to(GapLog::default());
+        let messages =
+            index.messages_by_key(&query).await.inspect_err(|_| admin.adopt_gaps(&index))?;
+
+        // Each broker returns its newest messages, so none is missing after the oldest one of each.
+        let mut oldest = BTreeMap::new();
+        let range = (self.lower.clone(), self.upper.clone());
+        for message in messages {
             let queue = finder.queue_of(&message).await;
+            let (time, count) =
+                oldest.entry(queue.broker_name.clone()).or_insert((message.store_timestamp, 0));
+            *time = message.store_timestamp.min(*time);
+            *count += 1;
             self.offer(Position::of(&queue, &message), &queue, message)?;
         }
-        Ok(())
+
+        let gaps = index.take_gaps();
+        let is_limited = !gaps.gaps.is_empty() && !gaps.lacks_a_broker();
+        let limited = oldest.into_values().filter(|(_, count)| *count >= FEWEST_WITH_KEY);
+        let Some(whole_after) = limited.map(|(time, _)| time).max().filter(|_| is_limited) else {
+            admin.add_gaps(gaps);
+            return Ok(true);
+        };
+        if self.is_full && !self.is_forward && self.found.keys().all(|at| at.time > whole_after) {
+            return Ok(true);
+        }
+
+        (self.lower, self.upper) = range;
+        self.found.clear();
+        self.content.forget_problems();
+        (self.bytes, self.searched, self.is_full) = (0, 0, false);
+        Ok(false)
     }
 
     async fn among_waiting(&mut self, admin: &Admin) -> CommandResult {
+        if let Some(topic) = &self.options.topic {
+            admin.for_auxiliary_query().topic_route(&topic.as_str().into()).await?;
+        }
         let all = TargetArgs::of_cluster(None);
         let mut outcome = Ok(());
         for_each(admin, &all, |waiting| {
@@ -428,6 +493,8 @@ pub struct Browsed {
     pub due: Option<TimestampMs>,
     /// The delay level of a waiting message; null if it has its own delivery time.
     pub level: Option<i32>,
+    /// Whether a dead letter was resent or discarded; null for other messages.
+    pub handled: Option<bool>,
 }
 
 impl View for Browsed {

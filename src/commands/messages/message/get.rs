@@ -56,7 +56,10 @@ impl Command for MessageGet {
         if let Some(encoding) = self.encoding {
             match encoding.decode(&message.body) {
                 Some(body) => message.body = body.into_owned().into(),
-                None => cli.out.warn(&format!("the body is not {encoding}, and stays as it is")),
+                None => cli.out.record_gap(
+                    &format!("the body is not {encoding}, and stays as it is"),
+                    "check --encoding",
+                ),
             }
         }
         if !cli.out.is_table() {

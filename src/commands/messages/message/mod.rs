@@ -8,6 +8,7 @@ pub mod get;
 pub mod list;
 pub mod recall;
 pub mod resend;
+pub mod text_filter;
 pub mod timeline;
 pub mod trace;
 pub mod waiting;

@@ -11,8 +11,9 @@ use rmq_cli::invocation::Cli;
 use rmq_cli::values::delay_level;
 use rmq_client::error::ClientError;
 use rmq_client::session::abilities::ServerKind;
-use rmq_protocol::delay_level::DelayLevels;
+use rmq_protocol::delay_level::{DelayLevels, LONGEST_DELAY};
 use rmq_protocol::names::{BrokerName, TopicName};
+use rmq_util::clock::TimestampMs;
 
 /// How a master can delay messages.
 struct DelaySupport {
@@ -20,6 +21,8 @@ struct DelaySupport {
     /// The value of `messageDelayLevel`.
     levels: String,
     has_timers: bool,
+    /// The longest delay of a timer, if it is known.
+    longest: Option<Duration>,
     /// The longest delay of a message that can be recalled; `None` if the broker recalls none.
     recalls_up_to: Option<Duration>,
 }
@@ -54,15 +57,20 @@ pub(super) async fn supported(
 
         let is_on = |key| value(key).is_some_and(|on| on == "true");
         let has_timers = is_on("timerWheelEnable");
-        let is_rmq = async || {
-            admin.abilities(&row.address).await.is_ok_and(|server| server.kind == ServerKind::Rmq)
-        };
-        let can_recall = has_timers && (is_on("recallMessageEnable") || is_rmq().await);
-        let longest = value("timerMaxDelaySec").and_then(|seconds| seconds.parse().ok());
+        let is_rmq =
+            admin.abilities(&row.address).await.is_ok_and(|server| server.kind == ServerKind::Rmq);
+        let can_recall = has_timers && (is_on("recallMessageEnable") || is_rmq);
+        let configured = value("timerMaxDelaySec").and_then(|seconds| seconds.parse().ok());
+        let longest = configured
+            .map(Duration::from_secs)
+            .into_iter()
+            .chain(is_rmq.then_some(LONGEST_DELAY))
+            .min();
         known.push(DelaySupport {
             levels: value("messageDelayLevel").cloned().unwrap_or_default(),
             has_timers,
-            recalls_up_to: can_recall.then(|| longest.map_or(Duration::MAX, Duration::from_secs)),
+            longest,
+            recalls_up_to: can_recall.then(|| longest.unwrap_or(Duration::MAX)),
             broker: row.broker_name.clone(),
         });
     }
@@ -104,11 +112,29 @@ fn choose(wanted: Delivery, known: &[DelaySupport], are_all: bool) -> CommandRes
     }
 
     match known.iter().find(|broker| !broker.has_timers) {
-        None => Ok(wanted),
+        None => check_length(wanted, known).map(|()| wanted),
         Some(DelaySupport { broker, levels, .. }) => {
             Err(CommandError::failed(format!("the broker {broker} supports only its delay levels"))
                 .because("timerWheelEnable is off, or its version is below 5")
                 .hint(format!("use a --delay that all brokers have; {broker} has {levels}")))
+        }
+    }
+}
+
+/// Fails if all `known` brokers would refuse the timer.
+fn check_length(timer: Delivery, known: &[DelaySupport]) -> CommandResult {
+    let delay = match timer {
+        Delivery::After(delay) => delay,
+        Delivery::At(time) => Duration::from_millis(time.since(TimestampMs::now()).max(0) as u64),
+        Delivery::Now | Delivery::AfterLevel(_) => return Ok(()),
+    };
+    let limits =
+        known.iter().map(|broker| (broker.longest.unwrap_or(Duration::MAX), &broker.broker));
+    match limits.max().filter(|(longest, _)| delay > *longest) {
+        None => Ok(()),
+        Some((longest, broker)) => {
+            let headline = format!("{broker} delays a message by at most {} s", longest.as_secs());
+            Err(CommandError::failed(headline).hint("`rmq broker config get timerMaxDelaySec` shows the limit; without one, it is a year"))
         }
     }
 }
@@ -137,6 +163,7 @@ mod tests {
                 broker: "a".into(),
                 levels: levels.into(),
                 has_timers,
+                longest: None,
                 recalls_up_to: None,
             }));
             assert_eq!(choose(wanted, &known, are_all).ok(), expected, "{brokers:?} {are_all}");
@@ -151,6 +178,7 @@ mod tests {
                 broker: "a".into(),
                 levels: "1s 5s".into(),
                 has_timers: true,
+                longest: None,
                 recalls_up_to: seconds.map(Duration::from_secs),
             }));
             choose(wanted, &known, true).unwrap()

@@ -12,7 +12,7 @@ use std::time::Duration;
 use super::input::{InputFormat, Source};
 use super::input_file::InputFile;
 use super::message_format::{FORMAT_HELP, MessageFormat};
-use super::payload::{Payload, numbered};
+use super::payload::Payload;
 use super::sending::{Sending, Sequence};
 use super::template::{Delivery, Template};
 use crate::content::protobuf::ProtoArgs;
@@ -70,7 +70,11 @@ impl From<End> for LocalState {
 /// Sends BODY once, or --count times. Without BODY, each line of standard input is a message; empty
 /// lines are skipped. Messages to the same queue keep their order. The results are printed in the
 /// order of the messages, and sending stops at the first failure. On a terminal, more than 20
-/// results are summarized; -o wide prints all of them. A body has at most 4 MiB.
+/// results are summarized; -o wide prints all of them. A body has at most 4 MiB. If a broker stores messages
+/// without the flush or the copy that it promises, sending continues, and the exit code is 4.
+///
+/// A single message is sent as typed. With --count, %i in BODY, --key and --property is the number of the
+/// message, and %% is a percent sign. So it is in --key and --property for the lines of an input.
 ///
 /// --input jsonl reads what `consume -o jsonl` and `dlq export` write: body or bodyHex, tag, keys,
 /// properties and queueId. --input csv reads a table with a header row. With a column `body`, the
@@ -91,7 +95,7 @@ impl From<End> for LocalState {
 pub struct Produce {
     /// Topic to send to; created automatically if the broker allows it
     topic: String,
-    /// Body of the messages; %i is replaced by the message number, %% by a percent sign
+    /// Body of the messages; with --count, %i is the number of the message
     body: Option<String>,
     /// Number of messages
     #[arg(long, value_name = "N")]
@@ -186,6 +190,9 @@ pub struct Produce {
     /// Producer group
     #[arg(long, value_name = "NAME", default_value = "rmq-produce")]
     group: String,
+    /// Check the topic and the messages, and send nothing
+    #[arg(long)]
+    dry_run: bool,
 }
 
 impl Command for Produce {
@@ -213,7 +220,6 @@ impl Command for Produce {
         if self.at.is_some_and(|at| at < TimestampMs::now()) {
             cli.out.warn("--at is in the past, so the messages are delivered at once");
         }
-        self.warn_of_replacements(cli);
         self.warn_of_split_keys(cli);
 
         let mut client = cli.client_config()?;
@@ -234,6 +240,9 @@ impl Command for Produce {
             let mut sending = Sending::of(cli, self.template(delivery), source)?;
             let lite = self.lite.clone().map(Sequence::LiteTopic);
             sending.sequence = self.message_group.clone().map(Sequence::MessageGroup).or(lite);
+            if self.dry_run {
+                return sending.check(&cli.read_only_admin()?, &topic).await;
+            }
 
             if let Some(end) = self.transaction {
                 let state = LocalState::from(end);
@@ -310,7 +319,9 @@ impl Produce {
 
         let count = self.count.unwrap_or(1);
         match (&self.body, &self.file) {
-            (Some(body), _) => Ok(Payload::Text { body: body.clone(), size: self.size, count }),
+            (Some(body), _) => {
+                Ok(Payload::Text { body: self.as_template(body), size: self.size, count })
+            }
             (None, Some(_)) if format.is_none() => {
                 let input = self.open()?;
                 Payload::whole(input.reader, encoding, &input.name)
@@ -331,29 +342,11 @@ impl Produce {
         }
     }
 
-    /// Warns if `%i` or `%%` changes the text of a single message, whose number is of no use.
-    fn warn_of_replacements(&self, cli: &Cli) {
-        // The console escapes the text of its form.
-        if cli.out.is_for_browser() {
-            return;
-        }
+    /// Returns `text` as a template. The text of a single message has no placeholders.
+    fn as_template(&self, text: &str) -> String {
         let is_whole_file = self.file.is_some() && self.format.is_none() && self.input.is_none();
-        if self.count.is_some() || (self.body.is_none() && !is_whole_file) {
-            return;
-        }
-
-        let is_changed = |text: &String| numbered(text, 1) != *text;
-        if self.body.iter().any(is_changed) {
-            cli.out.warn(
-                "in the body, %i becomes 1 and %% becomes %; write %% for each percent sign, or \
-                 pass the body on standard input",
-            );
-        }
-        if self.keys.iter().chain(self.properties.iter().map(|(_, value)| value)).any(is_changed) {
-            cli.out.warn(
-                "in keys and properties, %i becomes 1 and %% becomes %; write %% for each percent sign",
-            );
-        }
+        let is_single = self.body.is_some() || self.size.is_some() || is_whole_file;
+        if is_single && self.count.is_none() { text.replace('%', "%%") } else { text.to_owned() }
     }
 
     fn warn_of_split_keys(&self, cli: &Cli) {
@@ -374,14 +367,15 @@ impl Produce {
     }
 
     fn template(&self, delivery: Delivery) -> Template {
-        let mut properties = self.properties.clone();
+        let named = |(name, value): &(String, String)| (name.clone(), self.as_template(value));
+        let mut properties = Vec::from_iter(self.properties.iter().map(named));
         if let Some(priority) = self.priority {
             properties.push((property::PRIORITY.to_owned(), priority.to_string()));
         }
         Template {
             topic: self.topic.as_str().into(),
             tag: self.tag.clone(),
-            keys: self.keys.clone(),
+            keys: self.keys.iter().map(|key| self.as_template(key)).collect(),
             properties,
             delivery,
             queue: self.queue.map(QueueId),

@@ -28,8 +28,8 @@ use rmq_util::text_file::sync_directory_of;
 /// Write a backup of a running cluster
 ///
 /// The backup has the topics and consumer groups, the messages with their ids and queues, the offsets
-/// of the groups, their retries and dead letters, and the delayed messages that wait. It has no
-/// accounts and no open transactions. The file gets its name only when it is complete. A master that is
+/// of the groups, their retries and dead letters, the delayed messages that wait, and the open
+/// transactions. It has no accounts. The file gets its name only when it is complete. A master that is
 /// down is waited for; with --allow-partial, the file says which masters it lacks.
 #[derive(Debug, clap::Args)]
 pub struct BackupCreate {
@@ -164,7 +164,7 @@ impl BackupCreate {
             Scope { patterns: self.topics.clone(), from: self.from, until: self.until, earlier };
         let snapshot = Snapshot::take(cluster, scope).await?;
         let mut omissions = Omissions::default();
-        omissions.unsettled(cli, &snapshot.unsettled);
+        omissions.unsettled(&snapshot.unsettled);
 
         // A closed pipe is a failure here: the reader has no complete backup.
         let failed = |error: io::Error| {

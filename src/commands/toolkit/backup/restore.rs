@@ -32,7 +32,7 @@ use rmq_cli::values::{or_dash, pair};
 /// cluster can have other brokers than the one of the backup. A file is checked before anything
 /// changes, and a pipe while it is read. After an interruption, run the same command again: it sends
 /// only what is missing. Name a full backup and those that continue it in one command, because a
-/// later file supersedes the delayed messages of its topics. The restore ends with a quick `rmq compare`.
+/// later file supersedes the delayed messages and open transactions of its topics. The restore ends with a quick `rmq compare`.
 #[derive(Debug, clap::Args)]
 pub struct BackupRestore {
     /// Backups, the oldest first, or - for standard input
@@ -103,7 +103,7 @@ impl BackupRestore {
             mut chain,
             recording,
             mut omissions,
-            last: Restored { mut too_late, carried, .. },
+            last: Restored { mut too_late, mut transactions, carried, .. },
         } = progress;
 
         if self.dry_run {
@@ -119,7 +119,13 @@ impl BackupRestore {
                 let sent = sent.map_err(|error| explain(path, error))?;
                 row.delayed = Some(sent.delayed);
                 too_late += sent.too_late;
+                transactions += sent.transactions;
             }
+        }
+        if transactions > 0 {
+            cli.out.note(&format!(
+                "Open transactions, which their producers have to decide: {transactions}"
+            ));
         }
 
         omissions.stranded_retries(&chain.stranded_retries(&target).await?);

@@ -63,6 +63,8 @@ pub(super) struct BackupView {
     messages: u64,
     /// Number of delayed messages that were waiting.
     delayed: u64,
+    /// Number of open transactions.
+    transactions: u64,
     /// Names of the brokers that were read.
     brokers: Vec<BrokerName>,
     /// The topics, with retry and dead-letter topics.
@@ -116,6 +118,7 @@ impl BackupView {
             bytes: *len,
             messages: topics.values().map(|row| row.messages).sum(),
             delayed: trailer.delayed,
+            transactions: trailer.transactions,
             brokers: header.brokers.clone(),
             missing_brokers: header.missing_brokers.clone(),
             from_proxy: header.is_from_proxy,

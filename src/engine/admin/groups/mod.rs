@@ -13,6 +13,7 @@ pub mod members;
 pub mod moving;
 mod names;
 pub mod offset;
+pub mod online_reset;
 pub(crate) mod proxy_members;
 pub mod reset;
 pub mod retries;

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use crate::servers::BrokerAt;
 use crate::servers::outcome::Failure;
 use crate::{Admin, for_all};
 use rmq_client::consume::pull::first_offset_since;
@@ -36,19 +35,9 @@ pub enum Goal {
 }
 
 impl Goal {
-    /// Returns the time that stands for the goal in a reset (request code 222), if there is one.
-    fn moment(self) -> Option<TimestampMs> {
-        match self {
-            Self::Earliest => Some(TimestampMs(0)),
-            Self::Latest => Some(END_OF_QUEUES),
-            Self::Time(time) => Some(time),
-            Self::Offset(_) | Self::Shift(_) => None,
-        }
-    }
-
-    /// Whether online members can be moved to this goal. Brokers can only send them a time.
+    /// Whether Apache's brokers can move online members to this goal. They take only a time.
     pub fn can_be_told(self) -> bool {
-        self.moment().is_some()
+        !matches!(self, Self::Offset(_) | Self::Shift(_))
     }
 }
 
@@ -196,22 +185,6 @@ impl Admin {
             END_OF_QUEUES => self.session().max_offset(queue).await,
             time => self.session().search_offset(queue, time).await,
         }
-    }
-
-    /// Like [`Admin::tell_members`] for one master. Without `may_skip`, offsets only move
-    /// backwards. A broker that holds resets ignores this flag.
-    pub async fn tell_members_on(
-        &self,
-        master: &BrokerAt,
-        group: &GroupName,
-        topic: &TopicName,
-        goal: Goal,
-        may_skip: bool,
-    ) -> Result<()> {
-        let Some(moment) = goal.moment() else { return Ok(()) };
-        self.send_reset(&master.address, &reset_request(group, topic, moment, may_skip))
-            .await
-            .map(drop)
     }
 }
 

@@ -70,10 +70,23 @@ impl Admin {
                 Err(ClientError::Broker { code: ResponseCode::ConsumerNotOnline, .. }) => {
                     return Ok(OffsetReset::Stored(self.reset_stored(reset, brokers).await?));
                 }
+                // A broker refuses a group without offsets as if it did not exist.
+                Err(ClientError::Broker { code: ResponseCode::SystemError, remark, .. })
+                    if remark.contains("> not exist")
+                        && self.awaits_start(address, reset).await? =>
+                {
+                    return Ok(OffsetReset::Stored(self.reset_stored(reset, brokers).await?));
+                }
                 moved => rows.extend(moved?),
             }
         }
         Ok(OffsetReset::Told(rows))
+    }
+
+    /// Whether the group of `reset` exists on the broker at `address`, and has no members.
+    async fn awaits_start(&self, address: &str, Reset { group, .. }: &Reset) -> Result<bool> {
+        let groups = self.group_table_at(address).await?.subscription_group_table;
+        Ok(groups.contains_key(group) && self.members_at(group, address).await?.is_none())
     }
 
     /// Moves a group on the broker at `address`.

@@ -127,7 +127,7 @@ impl QueueRest {
         let consumer = &source.consumer;
         let (min, mut to) =
             tokio::try_join!(consumer.min_offset(&queue), consumer.max_offset(&queue))?;
-        source.admin.warn_if_slave_responded(consumer, &queue);
+        source.admin.report_slave_response(consumer, &queue);
         let mut from = min.max(origin.lowest).max(QueueOffset(0));
         if from < to
             && let Some(at) = &origin.position
@@ -239,7 +239,7 @@ impl QueueRest {
         }
         pulled.messages.retain(|message| message.queue_offset < self.to);
 
-        admin.warn_if_slave_responded(consumer, &self.queue);
+        admin.report_slave_response(consumer, &self.queue);
         if offset < pulled.min_offset {
             let offsets = self.from..pulled.min_offset.min(self.to);
             admin.record_unread(Unread::Deleted { queue: &self.queue, offsets });

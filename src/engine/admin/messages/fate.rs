@@ -34,6 +34,8 @@ pub enum StepKind {
     Retried,
     /// The message became a dead letter of a consumer group.
     DeadLetter,
+    /// An operator has resent or discarded the dead letter.
+    Handled,
     /// The consumer group has consumed the message.
     Consumed,
     /// The consumer group has consumed the message or skipped it because of its filter.

@@ -13,8 +13,8 @@ use rmq_protocol::message::properties::property;
 use rmq_protocol::message::received::ReceivedMessage;
 use rmq_protocol::name_rules::{HALF_TOPIC, SCHEDULE_TOPIC, TIMER_TOPIC};
 use rmq_protocol::names::{
-    DEAD_LETTER_TOPIC_PREFIX, GroupName, RETRY_TOPIC_PREFIX, TopicName, dead_letter_topic,
-    pop_retry_topics, retry_topic,
+    DEAD_LETTER_TOPIC_PREFIX, GroupName, MessageQueue, RETRY_TOPIC_PREFIX, TopicName,
+    dead_letter_topic, pop_retry_topics, retry_topic,
 };
 use rmq_util::clock::TimestampMs;
 
@@ -185,10 +185,39 @@ impl Admin {
             if let Some(copy) =
                 copies.iter().rfind(|copy| step_of(copy).group.as_ref() == Some(&group))
             {
-                *verdict = self.verdict_after_failure(&group, copy, step_of(copy).step).await?;
+                let step = step_of(copy).step;
+                *verdict = self.verdict_after_failure(&group, copy, step).await?;
+                if step == StepKind::DeadLetter && self.is_handled(copy).await {
+                    steps.push(Step::state(Verdict::new(&group, StepKind::Handled, None)));
+                }
             }
         }
         Ok(MessageHistory { steps, verdicts })
+    }
+
+    /// Whether the dead `letter` is known to be resent or discarded.
+    async fn is_handled(&self, letter: &ReceivedMessage) -> bool {
+        let check = async || -> Result<bool> {
+            let brokers = self.for_auxiliary_query().view().await?.present();
+            let host = letter.store_host.to_string();
+            let Some(broker) = brokers.into_iter().find(|broker| broker.address == host) else {
+                return Ok(false);
+            };
+            let queue = MessageQueue {
+                topic: letter.topic.clone(),
+                broker_name: broker.name,
+                queue_id: letter.queue_id,
+            };
+            let ends =
+                (self.session.min_offset(&queue).await?, self.session.max_offset(&queue).await?);
+            Ok(self.handled_letters(&queue, ends).await?.contains(letter.queue_offset))
+        };
+        check().await.unwrap_or_else(|error| {
+            if !is_expected(&error) {
+                self.record_gap(&error);
+            }
+            false
+        })
     }
 
     /// The state in `group` of a message whose last `copy` for this group proves `step`.

@@ -26,8 +26,8 @@ pub enum Unread<'u> {
 
 #[doc(hidden)]
 impl Admin {
-    /// Reports `unread` as a warning. Only a search that has stopped at a limit is a gap, which
-    /// makes the result incomplete; for `rmq mqadmin` it is a warning too.
+    /// Reports `unread` as a gap, which makes the result incomplete. Deleted messages are only a warning,
+    /// because no reader can get them.
     pub fn record_unread(&self, unread: Unread<'_>) {
         match unread {
             Unread::Deleted { offsets, .. } if offsets.is_empty() => {}
@@ -41,9 +41,9 @@ impl Admin {
             Unread::Closed { messages: Some(0), .. } => {}
             Unread::Closed { topic, broker, messages } => {
                 let count = messages.map_or(String::new(), |count| format!(" (messages: {count})"));
-                self.warn(format!(
+                self.add_gap(Gap::because(&format!(
                     "queues of topic {topic} on {broker} are closed for reading, and left out{count}"
-                ));
+                )));
             }
             Unread::OnlyOnMaster { broker, is_registered } => {
                 let state = if is_registered {
@@ -51,7 +51,8 @@ impl Admin {
                 } else {
                     "has no master"
                 };
-                self.warn(format!("{broker} {state}; its slave can lack messages and offsets"));
+                let text = format!("{broker} {state}; its slave can lack messages and offsets");
+                self.add_gap_once(Gap::because(&text));
             }
             // The limit also counts for an auxiliary query, because its result is shown.
             Unread::BeyondLimit(text) => {
@@ -65,8 +66,8 @@ impl Admin {
         }
     }
 
-    /// Warns if a slave has responded in place of the master of `queue`. Returns whether it has.
-    pub fn warn_if_slave_responded(&self, consumer: &PullConsumer, queue: &MessageQueue) -> bool {
+    /// Records a gap if a slave has responded in place of the master of `queue`. Returns whether it has.
+    pub fn report_slave_response(&self, consumer: &PullConsumer, queue: &MessageQueue) -> bool {
         let session = consumer.session();
         let broker = &queue.broker_name;
         if !session.was_served_by_slave(broker) {
@@ -77,8 +78,8 @@ impl Admin {
         true
     }
 
-    /// Warns of the messages in those queues of `route` that cannot be read.
-    pub(crate) async fn warn_of_closed_queues(&self, topic: &TopicName, route: &TopicRoute) {
+    /// Reports the messages in those queues of `route` that cannot be read.
+    pub(crate) async fn report_closed_queues(&self, topic: &TopicName, route: &TopicRoute) {
         let mut closed = route.all_queues(topic);
         closed.retain(|queue| route.readable.binary_search(queue).is_err());
         let counts = for_many(closed, |queue| {

@@ -15,7 +15,7 @@ use rmq_protocol::headers::messages::query::QueryConsumeQueueHeader;
 use rmq_protocol::message::properties::property;
 use rmq_protocol::message::received::{ReceivedMessage, decode_records};
 use rmq_protocol::name_rules::{HALF_TOPIC, SCHEDULE_TOPIC};
-use rmq_protocol::names::{GroupName, MessageQueue, QueueId, QueueOffset, TopicName};
+use rmq_protocol::names::{GroupName, MessageQueue, QueueId, QueueOffset, TopicName, retry_topic};
 use rmq_protocol::request::codes::RequestCode;
 use rmq_util::clock::TimestampMs;
 
@@ -52,6 +52,22 @@ pub struct Delay {
 
 #[doc(hidden)]
 impl Admin {
+    /// Counts the messages that `group` has sent back and that are not due yet, until there are more than `enough`.
+    pub async fn waiting_retries(&self, group: &GroupName, enough: usize) -> Result<usize> {
+        let retries = retry_topic(group);
+        let mut count = 0;
+        for master in self.view_of_group(group).await?.masters().present() {
+            let cluster = ClusterHandle::of_broker(self.clone(), &master);
+            let mut backlog = cluster.backlog(&master.name).await?.of_levels();
+            while count <= enough
+                && let Some(messages) = backlog.next().await?
+            {
+                count += messages.iter().filter(|message| message.queue.topic == retries).count();
+            }
+        }
+        Ok(count)
+    }
+
     /// Returns the half message that the broker at `address` checks next.
     pub async fn half_messages(&self, address: &str) -> Option<Half> {
         let group = GroupName::from(CHECKING_GROUP);

@@ -100,7 +100,10 @@ impl Admin {
     /// Makes the gaps of an auxiliary query count, for example because its search has found
     /// nothing.
     pub fn adopt_gaps(&self, auxiliary: &Self) {
-        let summary = auxiliary.take_gaps();
+        self.add_gaps(auxiliary.take_gaps());
+    }
+
+    pub fn add_gaps(&self, summary: ResultSummary) {
         for master in &summary.absent {
             self.record_absent(master);
         }
@@ -133,6 +136,13 @@ impl Admin {
         match self.gap_log() {
             Some(log) => log.lock().gaps.push(gap),
             None => tracing::error!(error = %gap.failure.message, "a result is incomplete"),
+        }
+    }
+
+    /// Like [`Admin::add_gap`], for a gap that each pull of a long read can find again.
+    pub(crate) fn add_gap_once(&self, gap: Gap) {
+        if self.gap_log().is_none_or(|log| !log.lock().gaps.contains(&gap)) {
+            self.add_gap(gap);
         }
     }
 

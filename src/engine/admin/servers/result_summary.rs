@@ -22,7 +22,9 @@ pub struct ResultSummary {
     pub gaps: Vec<Gap>,
     /// The masters that may hold a part of the result, or have missed the change.
     pub absent: Vec<AbsentMaster>,
-    /// Warnings, for example about a closed queue. They do not affect the exit code.
+    /// What the user can do about the gaps, if that is known.
+    pub hint: Option<String>,
+    /// Warnings, for example about a change that cannot be read back. They do not affect the exit code.
     pub warnings: BTreeSet<String>,
     /// The brokers by their addresses, because the error of a connection has only the address.
     pub names: BTreeMap<String, BrokerName>,

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use super::order::QueueChange;
 use crate::servers::outcome::Outcome;
 use crate::servers::{BrokerAt, Target};
 use crate::view::{TopicCreated, TopicDeleted};
@@ -17,6 +18,7 @@ use rmq_protocol::frame::Request;
 use rmq_protocol::headers::route::DeleteTopicInNamesrvHeader;
 use rmq_protocol::headers::topics::{TopicHeader, UpdateTopicHeader};
 use rmq_protocol::name_rules::{AUTO_CREATE_TOPIC, check_topic};
+use rmq_protocol::names::is_group_topic;
 use rmq_protocol::names::{ClusterName, TopicName};
 use rmq_protocol::request::codes::RequestCode;
 use rmq_util::tasks::join_all;
@@ -242,6 +244,18 @@ impl Admin {
         let outcomes = self.change_servers(changes.collect()).await;
 
         let done = updates.iter().zip(&outcomes).filter(|(_, outcome)| outcome.is_done());
+        let resized = done.clone().filter_map(|(TopicUpdate { master, old, new, .. }, _)| {
+            let before = old.as_ref()?.write_queue_nums;
+            let after = Some(new.write_queues).filter(|after| *after != before)?;
+            Some(QueueChange {
+                topic: &new.topic,
+                broker: &master.name,
+                before,
+                after: Some(after),
+            })
+        });
+        self.follow_in_orders(resized.collect()).await;
+
         let done = done.map(|(update, _)| (update.new.clone(), update.master.address.clone()));
         let deadline = Instant::now() + ROUTE_TIMEOUT;
         let waits = for_many(Vec::from_iter(done), |(spec, address)| {
@@ -328,8 +342,19 @@ impl Admin {
             let request = Request::with_header(RequestCode::DeleteTopicInBroker, &header);
             changes.extend(masters.iter().map(|master| (master.clone(), vec![request.clone()])));
         }
-        let mut outcomes = self.change_servers(changes).await.into_iter();
+        let outcomes = self.change_servers(changes).await;
 
+        let places =
+            holders.iter().flat_map(|(topic, masters)| masters.iter().map(move |it| (topic, it)));
+        let mut deleted = Vec::new();
+        for ((topic, master), outcome) in places.zip(&outcomes) {
+            if outcome.is_done() && !is_group_topic(topic) {
+                deleted.push(QueueChange { topic, broker: &master.name, before: 0, after: None });
+            }
+        }
+        self.follow_in_orders(deleted).await;
+
+        let mut outcomes = outcomes.into_iter();
         let deletions = Vec::from_iter(holders.iter().map(|(topic, masters)| {
             let brokers = Vec::from_iter(outcomes.by_ref().take(masters.len()));
             (

@@ -4,6 +4,7 @@ mod all_traffic;
 pub mod change;
 pub mod kind;
 pub mod lite;
+mod order;
 pub mod reports;
 pub mod search;
 pub mod static_plan;

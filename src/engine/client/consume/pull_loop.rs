@@ -1,10 +1,9 @@
 //! Pulls the messages of one queue for a push consumer until the queue is released.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
 use super::delivery::orderly::OrderlyDelivery;
@@ -40,7 +39,7 @@ pub struct PullLoops {
     pub orderly: Option<Arc<OrderlyDelivery>>,
     pub rates: Arc<Rates>,
     /// Number of messages that were skipped because they cannot be decoded.
-    pub unreadable: AtomicU64,
+    pub unreadable: watch::Sender<u64>,
     pub refusals: Refusals,
 }
 
@@ -195,7 +194,6 @@ impl PullLoop {
 
     /// Records the result of a pull, and passes its messages on for delivery.
     fn accept(&mut self, result: PullResult) {
-        self.common.unreadable.fetch_add(result.unreadable, Ordering::Relaxed);
         self.broker_id = result.suggested_broker;
         let requested = std::mem::replace(&mut self.offset, result.next_offset);
         if result.status == PullStatus::OffsetIllegal {
@@ -223,6 +221,14 @@ impl PullLoop {
                     drop(self.common.to_application.send(waiting));
                 }
             }
+        }
+
+        if result.unreadable > 0 {
+            if self.common.config.keeps_unreadable {
+                // Nobody acknowledges this offset.
+                self.process.put(result.next_offset.plus(-1), 0);
+            }
+            self.common.unreadable.send_modify(|count| *count += result.unreadable);
         }
 
         // Lets the committed offset pass the messages that did not match the filter.

@@ -9,10 +9,9 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
 use super::broker_requests::BrokerRequests;
@@ -125,7 +124,7 @@ impl PushConsumer {
             to_application: to_application.clone(),
             orderly: config.orderly.then(|| Arc::new(orderly)),
             rates: rates.clone(),
-            unreadable: AtomicU64::new(0),
+            unreadable: watch::Sender::new(0),
             refusals: Refusals::default(),
         });
 
@@ -234,7 +233,17 @@ impl PushConsumer {
 
     /// Number of messages that were skipped because they cannot be decoded.
     pub fn unreadable(&self) -> u64 {
-        self.pull_loops.unreadable.load(Ordering::Relaxed)
+        *self.pull_loops.unreadable.borrow()
+    }
+
+    /// Changes with [`PushConsumer::unreadable`].
+    #[doc(hidden)]
+    pub fn watch_unreadable(&self) -> watch::Receiver<u64> {
+        let mut count = self.pull_loops.unreadable.subscribe();
+        if *count.borrow() > 0 {
+            count.mark_changed();
+        }
+        count
     }
 
     /// Why a broker does not let this member consume, if one refuses it now.

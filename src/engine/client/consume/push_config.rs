@@ -30,6 +30,9 @@ pub struct PushConfig {
     pub model: MessageModel,
     /// Whether offsets are committed.
     pub commit: bool,
+    /// Whether the committed offset stays before a message that cannot be decoded.
+    #[doc(hidden)]
+    pub keeps_unreadable: bool,
     /// Limits for messages that are pulled but not consumed yet.
     pub limits: FlowLimits,
     /// Maximum number of messages per pull (`pullBatchSize`).
@@ -72,6 +75,7 @@ impl PushConfig {
             start_at: StartAt::Last,
             model: MessageModel::Clustering,
             commit: true,
+            keeps_unreadable: false,
             limits: FlowLimits::default(),
             pull_batch: 32,
             orderly: false,

@@ -12,7 +12,9 @@ use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 
 use rmq_protocol::frame::Frame;
-use rmq_protocol::request::availability::{ABILITIES, Availability, Release, USE_NAME_SERVER};
+use rmq_protocol::request::availability::{
+    ABILITIES, Availability, RESET_TO_OFFSETS, Release, USE_NAME_SERVER,
+};
 use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_protocol::version::CURRENT_VERSION;
@@ -37,6 +39,8 @@ pub struct Abilities {
     release: Release,
     /// Whether a reset can name a queue and an offset. Other brokers ignore both, and reset all queues.
     pub resets_single_queues: bool,
+    /// Whether a reset can list the offsets to which online members move.
+    pub resets_to_offsets: bool,
     /// Whether the settings show that the accounts of ACL 1.0 are off.
     lacks_accounts: bool,
     /// Whether the settings show that the broker has no store for the users of ACL 2.0.
@@ -58,7 +62,8 @@ impl Abilities {
 
         // rmq reports `CURRENT_VERSION`, the version of Apache 4.9.7. A refusal has no further field, so it does
         // not distinguish these two. `syncBrokerMetadataPeriod` is a setting of Apache 5.
-        let kind = if matches!(response.fields().get(ABILITIES), Ok(Some(_))) {
+        let named = response.fields().get(ABILITIES).ok().flatten();
+        let kind = if named.is_some() {
             ServerKind::Rmq
         } else if response.response_code() == ResponseCode::RequestCodeNotSupported {
             ServerKind::Proxy
@@ -81,6 +86,8 @@ impl Abilities {
             kind,
             release,
             resets_single_queues: kind == ServerKind::Rmq || resets_itself,
+            resets_to_offsets: named
+                .is_some_and(|names| names.split(',').any(|name| name == RESET_TO_OFFSETS)),
             lacks_accounts: settings.get("aclEnable") == Some(&"false"),
             lacks_users: has_settings
                 && release >= Release::new(5, 3, 0)

@@ -17,6 +17,8 @@ pub const RELEASE_MESSAGES: &str = "release-messages";
 pub const REPORT_LIGHT_QUEUES: &str = "report-light-queues";
 /// The broker delivers a resent dead letter only to the lite group that it names.
 pub const RESEND_LITE: &str = "resend-lite";
+/// The broker moves the members of a group to the offsets in the body of a reset.
+pub const RESET_TO_OFFSETS: &str = "reset-to-offsets";
 
 /// The name server reports the masters that are absent.
 pub const REMEMBER_BROKERS: &str = "remember-brokers";

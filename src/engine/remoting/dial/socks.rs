@@ -5,6 +5,7 @@ use std::io;
 use std::str::FromStr;
 use std::time::Duration;
 
+use percent_encoding::percent_decode_str;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout_at};
 use tokio_socks::Error;
@@ -74,13 +75,19 @@ impl FromStr for SocksProxy {
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let text = text.trim();
         let schemes = ["socks5://", "socks5h://"];
-        let text = schemes.iter().find_map(|scheme| text.strip_prefix(scheme)).unwrap_or(text);
+        let in_url = schemes.iter().find_map(|scheme| text.strip_prefix(scheme));
+        let text = in_url.map_or(text, |rest| rest.trim_end_matches('/'));
         let Some((login, address)) = text.rsplit_once('@') else { return Self::new(text) };
         let (user, password) = login.split_once(':').ok_or("expected USER:PASSWORD@HOST:PORT")?;
         if password.starts_with("//") {
             return Err("only SOCKS5 proxies are supported");
         }
-        Self::new(address)?.with_login(user, password)
+        if in_url.is_none() {
+            return Self::new(address)?.with_login(user, password);
+        }
+        let decoded =
+            |part| percent_decode_str(part).decode_utf8().or(Err("the login is not UTF-8"));
+        Self::new(address)?.with_login(&decoded(user)?, &decoded(password)?)
     }
 }
 

@@ -24,7 +24,7 @@ pub use accept::{Accepted, Refusal, ServerTls};
 pub use dial::{ClientTls, Dialling};
 pub use expiry::EXPIRY_NOTICE_MS;
 pub use pem::certificates;
-pub use settings::{Files, Mode, Named, Secret, TlsSettings};
+pub use settings::{DEFAULT_FILE, Files, Mode, Named, Secret, TlsSettings};
 pub use trust::ServerTrust;
 
 /// First byte of every TLS connection: the type of a handshake record.

@@ -16,7 +16,7 @@ use rmq_util::properties::{self, Property};
 pub use rmq_util::config_keys::values::Secret;
 
 /// Default of `tls.config.file`. This file may be missing.
-const DEFAULT_FILE: &str = "/etc/rocketmq/tls.properties";
+pub const DEFAULT_FILE: &str = "/etc/rocketmq/tls.properties";
 
 named_value! {
     /// Which connections a server accepts (Apache's `TlsMode`).

@@ -238,7 +238,8 @@ pub fn user_folder(purpose: UserFolder) -> Option<PathBuf> {
 
     // Nodes run in other working directories, and must find the same state.
     let is_usable = |path: &PathBuf| path.is_absolute() || !matches!(purpose, UserFolder::State);
-    let named = path_in(variable).filter(is_usable);
+    // The XDG specification says to ignore a relative path.
+    let named = path_in(variable).filter(|path| path.is_absolute());
     let base = named.or_else(|| Some(home_folder().filter(is_usable)?.join(in_home)))?;
     Some(base.join("rmq"))
 }

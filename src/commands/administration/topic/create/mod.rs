@@ -117,7 +117,7 @@ impl TopicCreate {
             }
         }
 
-        let plan = self.settings.plan(&run.admin, updates).await?;
+        let plan = self.settings.plan(run, updates).await?;
         for (update, row) in updates.iter().zip(&plan.rows) {
             if update.old.is_some() && row.result != UNCHANGED && !self.update {
                 return Err(exists(&update.new.topic, row));

@@ -8,6 +8,7 @@ use rmq_admin::groups::offset::END_OF_QUEUES;
 use rmq_admin::groups::reset::{Mover, Reset};
 use rmq_admin::view::{OffsetReset, RollbackRow, TargetRow};
 use rmq_cli::error::{CommandError, CommandResult};
+use rmq_cli::java;
 use rmq_cli::output::changes::Conclude;
 use rmq_messages::java_text::is_local_time;
 use rmq_messages::java_text::{front, parse_time};
@@ -41,7 +42,12 @@ pub fn reset_to_time(call: &Call<'_>) -> CommandResult {
     let text = call.required('s')?;
     refuse_ambiguous_zone(text)?;
     let time = if text == "now" { Some(END_OF_QUEUES) } else { parse_time(text) };
-    let time = time.ok_or_else(|| {
+    let is_finer = |time: &TimestampMs| {
+        let now = TimestampMs::now().0;
+        [1000, 1_000_000].into_iter().any(|factor| (now / 2..now * 2).contains(&(time.0 / factor)))
+    };
+    // Microseconds or nanoseconds would skip all messages.
+    let time = time.filter(|time| !is_finer(time)).ok_or_else(|| {
         CommandError::usage(format!(
             "-s must be `now`, milliseconds or yyyy-MM-dd#HH:mm:ss:SSS, found `{text}`"
         ))
@@ -71,9 +77,14 @@ pub fn reset_to_time(call: &Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// Refuses a local time if Java reads `TZ` differently. Apache's tool and rmq would then reset the
+/// Refuses a local time if Java reads `TZ` differently, or does not know `user.timezone`. Apache's tool and rmq would then reset the
 /// group to different offsets, and one of them would skip messages.
 fn refuse_ambiguous_zone(time: &str) -> CommandResult {
+    if let Some(zone) = java::unknown_zone().filter(|_| is_local_time(time)) {
+        return Err(CommandError::usage(format!("`{time}` needs a time zone"))
+            .because(format!("Java knows no zone {zone}"))
+            .hint("set user.timezone to a name such as Asia/Shanghai, or to GMT+8"));
+    }
     match AmbiguousZone::of_environment() {
         Some(zone) if is_local_time(time) => {
             Err(CommandError::usage(format!("`{time}` needs a time zone")).because(&zone).hint(

@@ -73,8 +73,16 @@ async fn message_with_offset_id(admin: &Admin, id: &str) -> CommandResult<Receiv
             .because("an offset id is 32 or 56 hex digits: a broker's address and a place in its log")
             .hint("`rmq mqadmin queryMsgByUniqueKey -t TOPIC -i ID` finds a message by the id of its producer")
     })?;
-    let found = admin.message_at(host, offset).await?;
-    found.ok_or_else(|| CommandError::not_found(format!("{host} has no message at {offset}")))
+    // The id that a producer gives can have the length of an offset id.
+    let hint = "if this is the id that the producer has printed, add -t TOPIC";
+    match admin.message_at(host, offset).await {
+        Ok(Some(message)) => Ok(message),
+        Ok(None) => {
+            Err(CommandError::not_found(format!("{host} has no message at {offset}")).hint(hint))
+        }
+        Err(error) if error.is_refused() => Err(error.into()),
+        Err(error) => Err(CommandError::from(error).hint(hint)),
+    }
 }
 
 /// Returns the message with the offset id `id`, or the first message in the topic of `-t` to which its

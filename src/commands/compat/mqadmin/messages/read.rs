@@ -1,6 +1,7 @@
 //! mqadmin's commands that read the messages of a queue, or the entries of its consume queue.
 
 use std::collections::HashMap;
+use std::ops::Range;
 
 use encoding_rs::{Encoding, UTF_8};
 
@@ -221,6 +222,16 @@ impl Selection {
         }
         Ok(Self { topic, queue, offset: QueueOffset(offset.unwrap_or(0)), times, count })
     }
+
+    /// The first offset to read in `queue`, and the offset after the last message of the time range.
+    async fn offsets(
+        &self,
+        consumer: &PullConsumer,
+        queue: &MessageQueue,
+    ) -> CommandResult<(QueueOffset, QueueOffset)> {
+        let end = self.times.end.map(|end| TimestampMs(end.0.saturating_add(1)));
+        TimeRange { end, nearest: false, ..self.times }.offsets(consumer, queue).await
+    }
 }
 
 /// `consumeMessage`: prints messages of a topic, or of one of its queues.
@@ -243,18 +254,16 @@ async fn consume_all_queues(
         if left <= 0 {
             break;
         }
-        let (min, mut max) = selection.times.offsets(consumer, &queue).await?;
+        let (min, mut max) = selection.offsets(consumer, &queue).await?;
         if max.since(min) > left {
             call.line(format_args!(
                 "The older {left} message of the {} queue will be provided",
                 queue.queue_id
             ));
-            max = min.plus(left - 1);
-            left = 0;
-        } else {
-            left -= max.since(min) + 1;
+            max = min.plus(left);
         }
-        consume_range(call, consumer, &queue, min, max).await?;
+        left -= max.since(min).max(0);
+        consume_range(call, consumer, &queue, min..max).await?;
     }
     Ok(())
 }
@@ -265,7 +274,7 @@ async fn consume_one_queue(
     selection: &Selection,
     queue: &MessageQueue,
 ) -> CommandResult {
-    let (min, mut max) = selection.times.offsets(consumer, queue).await?;
+    let (min, mut max) = selection.offsets(consumer, queue).await?;
     if selection.offset > max {
         call.line(format_args!("{queue} no matched msg, offset={}", selection.offset));
         return Ok(());
@@ -273,25 +282,28 @@ async fn consume_one_queue(
     let min = min.max(selection.offset);
     if max.since(min) > selection.count {
         call.line(format_args!("The oldler {} message will be provided", selection.count));
-        max = min.plus(selection.count - 1);
+        max = min.plus(selection.count);
     }
-    consume_range(call, consumer, queue, min, max).await
+    consume_range(call, consumer, queue, min..max).await
 }
 
-/// Prints the messages of `queue` from offset `min` to offset `max`, inclusive.
+/// Prints the messages of `queue` at `offsets`, and a last line if the queue ends there.
 async fn consume_range(
     call: &Call<'_>,
     consumer: &PullConsumer,
     queue: &MessageQueue,
-    min: QueueOffset,
-    max: QueueOffset,
+    offsets: Range<QueueOffset>,
 ) -> CommandResult {
-    let mut offset = min;
-    while offset <= max {
-        let count = i32::try_from(max.since(offset) + 1).unwrap_or(i32::MAX);
-        let result = consumer.pull(queue, offset, count, &Filter::All, None).await?;
+    let mut offset = offsets.start;
+    while offset <= offsets.end {
+        let count = i32::try_from(offsets.end.since(offset).max(1)).unwrap_or(i32::MAX);
+        let mut result = consumer.pull(queue, offset, count, &Filter::All, None).await?;
         offset = result.next_offset;
         if result.status == PullStatus::Found {
+            result.messages.retain(|message| message.queue_offset < offsets.end);
+            if result.messages.is_empty() {
+                continue;
+            }
             call.line(format_args!("Consume ok"));
         }
         if !print_pull(call, queue, &result, Some(UTF_8)) {

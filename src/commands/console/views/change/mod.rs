@@ -11,8 +11,9 @@ use crate::data::cache::CommandOutput;
 use crate::data::page::ChangeCommand;
 use crate::data::sources::{BROKERS, PROGRESS};
 use crate::data::template::{Gap, ZONE, gaps, typed};
+use crate::journal::ConsoleChange;
 use crate::scene::Scene;
-use crate::ui::frame::{self, head};
+use crate::ui::frame::{self, dialog, head};
 use rmq_protocol::names::RETRY_TOPIC_PREFIX;
 use rmq_util::text::escaping::{one_line, printable};
 
@@ -22,25 +23,45 @@ const STAGE_FIELDS: [&str; 6] = ["edit", "preview", "confirmed", "token", "previ
 pub enum Stage {
     /// The form, with proposals for its fields.
     Form(BTreeMap<String, String>),
-    /// The command, and the results of its `--dry-run` or of a failed check.
-    Preview {
-        words: Vec<String>,
-        effect: Option<CommandOutput>,
-    },
+    /// The command, and the results of its `--dry-run`.
+    Preview { words: Vec<String>, effect: CommandOutput, token: String, renewal: Option<Renewal> },
     Done {
         words: Vec<String>,
         output: CommandOutput,
+        /// The address of the dialog that undoes the change.
+        undo: Option<String>,
+        /// Whether an earlier confirmation has made the change.
+        is_repeated: bool,
     },
+}
+
+/// Why a confirmation has led to another preview.
+#[derive(Clone, Copy)]
+pub enum Renewal {
+    Outdated,
+    /// The console does not know the preview, and so not whether it was carried out.
+    Expired,
+}
+
+/// The address of the dialog that undoes `change`: change 0 of its page in `pages/mod.rs`.
+pub fn undo_dialog(change: &ConsoleChange) -> Option<String> {
+    change.undo.as_ref().map(|_| dialog("/access", 0, &[("undo", &change.time.0.to_string())]))
 }
 
 pub fn page(s: &Scene, change: &'static ChangeCommand, stage: &Stage) -> Markup {
     let content = match stage {
         Stage::Form(proposals) => form(s, change, proposals),
-        Stage::Preview { words, effect } => preview(s, change, words, effect.as_ref()),
-        Stage::Done { words, output } => done(s, change, words, output),
+        Stage::Preview { words, effect, token, renewal } => html! {
+            @if let Some(renewal) = renewal { (renewal_notice(s, *renewal)) }
+            (preview(s, change, words, effect, token))
+        },
+        Stage::Done { words, output, undo, is_repeated } => html! {
+            @if *is_repeated { p.notice { (s.say("This was already confirmed. It was not run again.")) } }
+            (done(s, change, words, output, undo.as_deref()))
+        },
     };
     let cluster = s.viewer.cluster.context.as_ref().unwrap_or(&s.viewer.own_name);
-    let dialog = html! {
+    let card = html! {
         (head(s, "", ""))
         section.card #change {
             header {
@@ -50,15 +71,42 @@ pub fn page(s: &Scene, change: &'static ChangeCommand, stage: &Stage) -> Markup 
             (content)
         }
     };
-    frame::page(s, false, &dialog)
+    frame::page(s, false, &card)
 }
 
 /// The gaps that a form asks for.
 fn form_gaps<'c>(s: &'c Scene, change: &ChangeCommand) -> impl Iterator<Item = Gap> + use<'c> {
-    let path = &s.values.path;
-    gaps(change.command).filter(|gap| {
-        gap.flag_if_filled.is_none() && gap.name != "proto" && !path.contains_key(gap.name)
-    })
+    gaps(change.command).filter(|gap| gap.is_asked(s.values))
+}
+
+fn renewal_notice(s: &Scene, renewal: Renewal) -> Markup {
+    let text = match renewal {
+        Renewal::Outdated => {
+            "The cluster has changed since the preview, so nothing was changed. This is the new preview."
+        }
+        Renewal::Expired => {
+            "The preview has expired, and this is a new one. If you have confirmed before, check the recorded changes first."
+        }
+    };
+    html! { p.notice.warning role="alert" { (s.say(text)) } }
+}
+
+/// The script shows this notice if a form gets no response.
+fn lost_notice(text: &str) -> Markup {
+    html! { p.lost.notice.bad hidden role="alert" { (text) " " span {} } }
+}
+
+/// The values of the form, for the next stage.
+fn kept_fields(s: &Scene) -> Markup {
+    let kept = s.values.query.iter().filter(|(name, _)| !STAGE_FIELDS.contains(&name.as_str()));
+    html! { @for (name, value) in kept { input type="hidden" name=(name) value=(value); } }
+}
+
+fn back_button(s: &Scene, change: &ChangeCommand) -> Option<Markup> {
+    let has_form = form_gaps(s, change).any(|gap| !gap.is_list);
+    has_form.then(
+        || html! { button.button.first name="edit" value="1" formnovalidate { (s.say("Back")) } },
+    )
 }
 
 fn form(s: &Scene, change: &'static ChangeCommand, proposals: &BTreeMap<String, String>) -> Markup {
@@ -71,6 +119,7 @@ fn form(s: &Scene, change: &'static ChangeCommand, proposals: &BTreeMap<String, 
                 @let value = s.values.query.get(gap.name).or(proposals.get(gap.name));
                 (field(s, gap, value.map(String::as_str).or(gap.proposal).unwrap_or_default()))
             }
+            (lost_notice(s.say("The console has not answered. Nothing was changed.")))
             footer { a.button data-close href=(s.path()) { (s.say("Cancel")) } button.button.primary { (s.say("Preview")) } }
         }
     }
@@ -90,6 +139,9 @@ fn label(s: &Scene, gap: Gap) -> (&'static str, &'static str) {
         "retries" => ("Retries", ""),
         "tag" => ("Tag", ""),
         "keys" => ("Keys", ""),
+        "key" => ("Key", ""),
+        "text" => ("Text in the body", ""),
+        "from" => ("From", ""),
         "properties" => ("Properties", "One name=value on each line"),
         "delay" => ("Delay", "90s, 10m, 2h"),
         "message-group" => ("Message group", "For ordered messages"),
@@ -174,52 +226,70 @@ fn field(s: &Scene, gap: Gap, value: &str) -> Markup {
 }
 
 /// The stage that shows the `effect` of the command `words`, with the form that confirms it.
-/// `effect` is `None` if the command has no dry run and its checks have passed.
 fn preview(
     s: &Scene,
     change: &'static ChangeCommand,
     words: &[String],
-    effect: Option<&CommandOutput>,
+    effect: &CommandOutput,
+    token: &str,
 ) -> Markup {
-    let is_valid = effect.is_none_or(|effect| effect.error.is_none());
-    let kept = s.values.query.iter().filter(|(name, _)| !STAGE_FIELDS.contains(&name.as_str()));
-    let has_form = form_gaps(s, change).any(|gap| !gap.is_list);
+    let is_valid = effect.error.is_none();
+    let demand = if change.has_undo {
+        "Type “{0}” to confirm."
+    } else {
+        "This cannot be undone. Type “{0}” to confirm."
+    };
     html! {
-        @match effect {
-            Some(effect) => (outcome(s, effect)),
-            None => p { (s.say("This command sends one message:")) },
-        }
+        (outcome(s, effect))
         pre.typed tabindex="0" { (printable(&typed(words))) }
         form.fields data-dialog method="post" action=(s.path()) {
-            @for (name, value) in kept { input type="hidden" name=(name) value=(value); }
+            (kept_fields(s))
             // The change is rejected if the browser has switched to another context since this
             // preview.
             input type="hidden" name="previewed-in" value=[&s.viewer.cluster.context];
-            // With this token, the browser asks for the progress of the running change.
-            input type="hidden" name="token" value=(rand::random::<u128>());
+            input type="hidden" name="token" value=(token);
             @if is_valid && change.is_final {
                 label {
-                    (s.fill("This cannot be undone. Type “{0}” to confirm.", &[&s.page.confirmation(change, s.values)]))
+                    (s.fill(demand, &[&s.page.confirmation(change, s.values)]))
                     input name="confirmed" required autocomplete="off";
                 }
             }
             div.progress hidden { progress aria-label=(s.say("Progress")) {} output {} }
+            (lost_notice(s.say("The console has not answered, so the change may have been made. Confirm again to see its result; it is not made twice.")))
             footer {
                 @if is_valid { button.button.primary.danger[change.is_final] { (s.say(change.heading)) } }
-                @if has_form { button.button.first name="edit" value="1" formnovalidate { (s.say("Back")) } }
+                (back_button(s, change).unwrap_or_default())
                 a.button.first data-close href=(s.path()) { (s.say("Cancel")) }
             }
         }
     }
 }
 
-fn done(s: &Scene, change: &ChangeCommand, words: &[String], output: &CommandOutput) -> Markup {
+fn done(
+    s: &Scene,
+    change: &ChangeCommand,
+    words: &[String],
+    output: &CommandOutput,
+    undo: Option<&str>,
+) -> Markup {
+    let has_failed = output.error.is_some();
     // After a deletion, the page of the subject would be a 404, so "Close" leads to the parent page.
-    let parent = if output.error.is_none() { change.parent } else { None };
+    let parent = change.parent.filter(|_| !has_failed);
+    let again = || html! { button.button.first name="preview" value="1" { (s.say("Preview")) } };
     html! {
-        @if output.error.is_none() { p.notice.good role="status" { strong { (s.say("Done")) } } }
+        @if !has_failed { p.notice.good role="status" { strong { (s.say("Done")) } } }
         (outcome(s, output))
         pre.typed tabindex="0" { (printable(&typed(words))) }
-        footer { a.button.primary data-close data-changed data-leave[parent.is_some()] href=(parent.map_or(s.path(), str::to_owned)) { (s.say("Close")) } }
+        form.fields data-dialog method="post" action=(s.path()) {
+            @if has_failed {
+                (kept_fields(s))
+                (lost_notice(s.say("The console has not answered. Nothing was changed.")))
+            }
+            footer {
+                a.button.primary data-close data-changed data-leave[parent.is_some()] href=(parent.map_or(s.path(), str::to_owned)) { (s.say("Close")) }
+                @if has_failed { (back_button(s, change).unwrap_or_else(again)) }
+                @if let Some(undo) = undo { a.button.first data-dialog href=(undo) { (s.say("Undo")) } }
+            }
+        }
     }
 }

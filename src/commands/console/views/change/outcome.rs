@@ -3,6 +3,7 @@
 use maud::{Markup, html};
 
 use crate::data::cache::CommandOutput;
+use crate::data::sources::BROKERS;
 use crate::scene::Scene;
 use crate::ui::numbers::{DASH, count};
 use crate::ui::parts::{Tone, badge, message_page, notes, problem};
@@ -45,8 +46,15 @@ fn result(s: &Scene, result: &str, error: Option<&str>) -> Markup {
 }
 
 fn servers(s: &Scene, rows: Vec<&ChangeRow>) -> Markup {
+    // The nodes of a broker have the same name.
+    let nodes = s.load(BROKERS);
+    let server = |row: &ChangeRow| {
+        let node = nodes.rows().iter().find(|node| node.address == row.address);
+        let member = node.and_then(|node| node.group.as_ref()).map(|group| &group.member);
+        html! { (row.server) @if let Some(member) = member { " " (member) } small.below.dim { (row.address) } }
+    };
     Table::new(s, rows)
-        .text("Server", "server", |row| &row.server)
+        .column("Server", server)
         .column("Before", |row| s.translate(row.before.as_deref().unwrap_or(DASH)))
         .column("After", |row| s.translate(row.after.as_deref().unwrap_or(DASH)))
         .column("Result", |row| result(s, row.result, row.error.as_deref()))

@@ -1,6 +1,6 @@
 //! Decides what a backup changes in the backups that it continues.
 //!
-//! Each backup has all offsets and delayed messages of its topics, and supersedes the earlier ones.
+//! Each backup has all offsets, delayed messages and open transactions of its topics, and supersedes the earlier ones.
 //! A backup can cover less than an earlier one: fewer topics, fewer masters, or only what a proxy
 //! shows. For the rest, the earlier backup stays in force.
 

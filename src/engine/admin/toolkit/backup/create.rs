@@ -15,7 +15,7 @@ use bytes::{Bytes, BytesMut};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
-use super::format::{Block, Encoder};
+use super::format::{Block, Encoder, Hold};
 use super::{Header, Span, Summary};
 use crate::for_all;
 use crate::toolkit::copy::Meter;
@@ -26,6 +26,7 @@ use crate::toolkit::copy::origin::LogId;
 use crate::toolkit::transfer::cluster_handle::ClusterHandle;
 use crate::toolkit::transfer::error::{CopyError, Result};
 use crate::toolkit::transfer::reading::{Walk, records};
+use crate::toolkit::transfer::unsettled::OpenHalves;
 use crate::toolkit::transfer::waiting::{Backlog, Waiting};
 use rmq_client::consume::pull::first_offset_since;
 use rmq_client::error::ClientError;
@@ -62,6 +63,8 @@ pub struct Snapshot {
     cluster: ClusterHandle,
     header: Header,
     backlogs: Vec<Backlog>,
+    /// For each broker; empty if no transaction is open.
+    halves: Vec<OpenHalves>,
     pub unsettled: Unsettled,
     from: Option<TimestampMs>,
     until: Option<TimestampMs>,
@@ -94,8 +97,14 @@ impl Snapshot {
             cluster.admin.warn(warning);
         }
 
-        let unsettled = cluster.unsettled(&catalog).await?;
+        let mut unsettled = cluster.unsettled(&catalog).await?;
         let brokers = cluster.brokers();
+        let mut halves = Vec::new();
+        if !unsettled.hides_transactions && std::mem::take(&mut unsettled.transactions) > 0 {
+            for broker in &brokers {
+                halves.push(cluster.open_halves(broker).await?);
+            }
+        }
         let backlogs = join_all(brokers.iter().map(|broker| cluster.backlog(broker))).await;
         let backlogs = backlogs.into_iter().collect::<Result<_, _>>()?;
         // A broker adds a stored message to its queue later. The ends must include such messages.
@@ -134,7 +143,7 @@ impl Snapshot {
             catalog,
             spans,
         };
-        Ok(Self { cluster, header, backlogs, unsettled, from, until })
+        Ok(Self { cluster, header, backlogs, halves, unsettled, from, until })
     }
 
     /// Reads the messages and writes the backup. `meter` counts the messages. After an error, or if
@@ -149,8 +158,9 @@ impl Snapshot {
         // `None` says that the backup is complete.
         let (blocks, mut received) = mpsc::channel::<Option<Block>>(BLOCKS_AHEAD);
         let header = self.header.clone();
+        let has_transactions = !self.halves.is_empty();
         let mut writing = spawn_blocking(move || {
-            let mut encoder = Encoder::new(out, header)?;
+            let mut encoder = Encoder::new(out, header, has_transactions)?;
             loop {
                 match received.blocking_recv().ok_or(io::ErrorKind::Interrupted)? {
                     Some(block) => encoder.write(&block)?,
@@ -238,10 +248,23 @@ impl Snapshot {
         for (number, backlog) in self.backlogs.iter_mut().enumerate() {
             while let Some(mut messages) = backlog.next().await? {
                 messages.retain(is_wanted);
-                drop(blocks.send(Some(Block::Delayed(number, messages))).await);
+                drop(blocks.send(Some(Block::Held(Hold::Delay, number, messages))).await);
             }
         }
         self.read_delivered_later(blocks).await?;
+
+        // Each check stores a half message again, so the time of its send counts.
+        let is_wanted = |Waiting { queue, due: sent, .. }: &Waiting| {
+            self.header.catalog.topics.contains_key(&queue.topic)
+                && Some(*sent) >= self.from
+                && self.until.is_none_or(|until| *sent < until)
+        };
+        for (number, halves) in self.halves.iter_mut().enumerate() {
+            while let Some(mut messages) = halves.next().await? {
+                messages.retain(is_wanted);
+                drop(blocks.send(Some(Block::Held(Hold::Transaction, number, messages))).await);
+            }
+        }
         Ok(purged)
     }
 
@@ -272,7 +295,7 @@ impl Snapshot {
                         messages.push(as_waiting(queue, record)?);
                     }
                     if !messages.is_empty() {
-                        drop(blocks.send(Some(Block::Delayed(number, messages))).await);
+                        drop(blocks.send(Some(Block::Held(Hold::Delay, number, messages))).await);
                     }
                 }
             }

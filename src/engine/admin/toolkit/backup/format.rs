@@ -15,8 +15,10 @@ use rmq_protocol::message::record::Record;
 use rmq_util::clock::TimestampMs;
 
 const MAGIC: &[u8; 6] = b"RMQBAK";
-/// The version of the format.
-pub const VERSION: u16 = 1;
+/// The newest version of the format. A backup without open transactions has [`FIRST_VERSION`], which every
+/// release reads.
+pub const VERSION: u16 = 2;
+const FIRST_VERSION: u16 = 1;
 /// Kind, two lengths and the checksum.
 const HEAD_LEN: usize = 13;
 /// Maximum number of bytes in a block, compressed or not.
@@ -28,26 +30,38 @@ const HEADER: u8 = 1;
 const MESSAGES: u8 = 2;
 const DELAYED: u8 = 3;
 const TRAILER: u8 = 4;
+const HALVES: u8 = 5;
 
 /// A block between the header and the trailer.
 pub enum Block {
     /// Records of the span with this number, in order.
     Messages(usize, Bytes),
-    /// Delayed messages of the broker with this number.
-    Delayed(usize, Vec<Waiting>),
+    /// Messages that the broker with this number holds back.
+    Held(Hold, usize, Vec<Waiting>),
+}
+
+/// Why a message is not in its queue yet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Hold {
+    Delay,
+    Transaction,
 }
 
 impl Trailer {
     fn new(header: &Header) -> Self {
-        Self { counts: vec![Count::default(); header.spans.len()], delayed: 0 }
+        Self { counts: vec![Count::default(); header.spans.len()], ..Self::default() }
     }
 
     /// Counts the messages of `block`, and checks that they are in order.
     fn add(&mut self, block: &Block) -> Result<(), String> {
         let (span, mut bytes) = match block {
             Block::Messages(span, bytes) => (*span, &bytes[..]),
-            Block::Delayed(_, messages) => {
-                self.delayed += messages.len() as u64;
+            Block::Held(hold, _, messages) => {
+                let count = match hold {
+                    Hold::Delay => &mut self.delayed,
+                    Hold::Transaction => &mut self.transactions,
+                };
+                *count += messages.len() as u64;
                 return Ok(());
             }
         };
@@ -81,8 +95,9 @@ pub(super) struct Encoder<W> {
 }
 
 impl<W: Write> Encoder<W> {
-    pub(super) fn new(mut out: W, header: Header) -> io::Result<Self> {
-        let start = [&MAGIC[..], &VERSION.to_be_bytes()].concat();
+    pub(super) fn new(mut out: W, header: Header, has_transactions: bool) -> io::Result<Self> {
+        let version = if has_transactions { VERSION } else { FIRST_VERSION };
+        let start = [&MAGIC[..], &version.to_be_bytes()].concat();
         out.write_all(&start)?;
         let json = serde_json::to_vec(&header)?;
         let summary = Summary { trailer: Trailer::new(&header), header, len: start.len() as u64 };
@@ -97,13 +112,13 @@ impl<W: Write> Encoder<W> {
             Block::Messages(span, records) => {
                 self.put(MESSAGES, &[&(*span as u32).to_be_bytes()[..], records].concat())
             }
-            Block::Delayed(broker, messages) => {
+            Block::Held(hold, broker, messages) => {
                 let mut plain = (*broker as u32).to_be_bytes().to_vec();
                 for message in messages {
                     plain.extend_from_slice(&message.due.0.to_be_bytes());
                     plain.extend_from_slice(&message.record);
                 }
-                self.put(DELAYED, &plain)
+                self.put(if *hold == Hold::Delay { DELAYED } else { HALVES }, &plain)
             }
         }
     }
@@ -154,10 +169,10 @@ impl<R: Read> Decoder<R> {
         })?;
 
         match start.strip_prefix(MAGIC).map(|mut version| version.get_u16()) {
-            Some(VERSION) => {}
+            Some(FIRST_VERSION..=VERSION) => {}
             Some(found) => {
                 let problem =
-                    format!("the format has version {found}, and this rmq reads {VERSION}");
+                    format!("the format has version {found}, and this rmq reads up to {VERSION}");
                 return Err(decoder.damaged(problem));
             }
             None => return Err(decoder.damaged("this is no file of `rmq backup create`")),
@@ -203,7 +218,8 @@ impl<R: Read> Decoder<R> {
         let number = plain.try_get_u32().map_err(|error| self.damaged(error))? as usize;
         let block = match kind {
             MESSAGES => Some(Block::Messages(number, plain)),
-            DELAYED => self.delayed(number, plain).map(|messages| Block::Delayed(number, messages)),
+            DELAYED => self.held(Hold::Delay, number, plain),
+            HALVES => self.held(Hold::Transaction, number, plain),
             _ => None,
         };
         let block = block.ok_or_else(|| self.damaged("a block is invalid"))?;
@@ -211,15 +227,15 @@ impl<R: Read> Decoder<R> {
         Ok(Some(block))
     }
 
-    fn delayed(&self, broker: usize, mut plain: Bytes) -> Option<Vec<Waiting>> {
-        let broker = self.summary.header.brokers.get(broker)?;
+    fn held(&self, hold: Hold, number: usize, mut plain: Bytes) -> Option<Block> {
+        let broker = self.summary.header.brokers.get(number)?;
         let mut messages = Vec::new();
         while !plain.is_empty() {
             let due = TimestampMs(plain.try_get_i64().ok()?);
             let len = Record::decode(&plain).ok()?.encoded_len();
             messages.push(Waiting::new(broker, plain.split_to(len.min(plain.len())), due)?);
         }
-        Some(messages)
+        Some(Block::Held(hold, number, messages))
     }
 
     /// Returns the kind and the content of the next block.
@@ -302,7 +318,7 @@ mod tests {
         let to = QueueOffset(2);
         let header =
             Header { spans: vec![Span { queue, log, from, to, after: None }], ..Header::default() };
-        let mut encoder = Encoder::new(&mut file, header).expect("memory");
+        let mut encoder = Encoder::new(&mut file, header, false).expect("memory");
         let mut ends = [encoder.summary.len as usize; 3];
         for offset in 0..2 {
             encoder.write(&block(offset)).expect("memory");

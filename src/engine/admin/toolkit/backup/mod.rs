@@ -64,6 +64,9 @@ pub struct Trailer {
     pub counts: Vec<Count>,
     /// Number of delayed messages.
     pub delayed: u64,
+    /// Number of open transactions.
+    #[serde(default)]
+    pub transactions: u64,
 }
 
 /// The messages of a span.

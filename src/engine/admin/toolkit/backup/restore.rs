@@ -8,11 +8,12 @@ use tokio::sync::mpsc;
 use tokio::task::{JoinHandle, JoinSet};
 
 use super::create::{BLOCKS_AHEAD, QUEUES_AT_ONCE};
-use super::format::{Block, Decoder};
+use super::format::{Block, Decoder, Hold};
 use super::{Header, Span};
 use crate::for_all;
 use crate::toolkit::copy::Meter;
 use crate::toolkit::copy::catalog::Catalog;
+use crate::toolkit::copy::halves::Halves;
 use crate::toolkit::copy::merge::key_of;
 use crate::toolkit::copy::names::Names;
 use crate::toolkit::copy::offsets::{Carried, Consumed, Copied};
@@ -48,6 +49,8 @@ pub struct Restored {
     /// Messages that the target already had.
     pub present: u64,
     pub delayed: u64,
+    /// Half messages that were sent.
+    pub transactions: u64,
     /// Delayed messages that are due later than the target can delay them.
     pub too_late: u64,
     pub carried: Carried,
@@ -88,7 +91,7 @@ impl Chain {
         });
     }
 
-    /// Sends the delayed messages of an earlier `file` that no later file covers, if it has any.
+    /// Sends the delayed and half messages of an earlier `file` that no later file covers, if it has any.
     /// Must follow the last file, so that no delivery gets between the copies in a queue.
     pub async fn send_delayed(
         &mut self,
@@ -99,21 +102,53 @@ impl Chain {
         else {
             return Ok(Restored::default());
         };
-        let mut timers = Timers::new(target, placement, names);
+        let mut held = HeldMessages::new(target, placement, names);
         let (mut blocks, reading) = read(file, (), |(), _| ());
         while let Some(block) = blocks.recv().await {
-            if let Block::Delayed(_, mut messages) = block {
+            if let Block::Held(hold, _, mut messages) = block {
                 messages.retain(|message| unsent.contains(&destination(message)));
-                timers.send(&messages, &mut self.writers).await?;
+                held.send(hold, &messages, &mut self.writers).await?;
             }
         }
         reading.await.map_err(io::Error::other)??;
-        Ok(Restored { delayed: timers.sent, too_late: timers.too_late, ..Restored::default() })
+        Ok(held.restored())
     }
 
     /// Returns the queues with restored retries that gRPC and POP consumers do not receive.
     pub async fn stranded_retries(&self, target: &ClusterHandle) -> Result<Vec<RetryQueue>> {
         target.with_stranded_retries(self.unfit_retry_queues.clone()).await
+    }
+}
+
+/// Sends the messages that a broker is to hold back.
+struct HeldMessages<'h> {
+    timers: Timers<'h>,
+    halves: Halves<'h>,
+}
+
+impl<'h> HeldMessages<'h> {
+    fn new(target: &'h ClusterHandle, placement: &'h Placement, names: &'h Names) -> Self {
+        Self {
+            timers: Timers::new(target, placement, names),
+            halves: Halves::new(target, placement, names),
+        }
+    }
+
+    async fn send(
+        &mut self,
+        hold: Hold,
+        messages: &[Waiting],
+        writers: &mut BTreeMap<MessageQueue, Writer>,
+    ) -> Result<()> {
+        match hold {
+            Hold::Delay => self.timers.send(messages, writers).await,
+            Hold::Transaction => self.halves.send(messages, writers).await,
+        }
+    }
+
+    fn restored(self) -> Restored {
+        let Timers { sent: delayed, too_late, .. } = self.timers;
+        Restored { delayed, too_late, transactions: self.halves.sent, ..Restored::default() }
     }
 }
 
@@ -239,7 +274,7 @@ impl Restore {
     ) -> Result<()> {
         let (mut blocks, reading) = read(file, (), |(), _| ());
         while let Some(block) = blocks.recv().await {
-            if let Block::Delayed(_, messages) = block {
+            if let Block::Held(_, _, messages) = block {
                 self.left_out.extend(take_topics(&mut self.empty_left_out, &messages));
             }
         }
@@ -299,15 +334,15 @@ impl Restore {
         let placed = |at: usize| self.placement.queues[&self.spans[at].queue].clone();
         chain.writers.extend(writes.idle.into_iter().map(|(at, writer)| (placed(at), writer)));
 
-        let mut timers = Timers::new(&self.target, &self.placement, &self.names);
+        let mut held = HeldMessages::new(&self.target, &self.placement, &self.names);
         let mut unsent = BTreeSet::new();
         while let Some(current) = block {
-            let Block::Delayed(_, messages) = current else {
+            let Block::Held(hold, _, messages) = current else {
                 return Err(io::Error::other("its blocks are not in order").into());
             };
             self.left_out.extend(take_topics(&mut self.empty_left_out, &messages));
             if is_last {
-                timers.send(&messages, &mut chain.writers).await?;
+                held.send(hold, &messages, &mut chain.writers).await?;
             } else {
                 unsent.extend(messages.iter().map(destination));
             }
@@ -323,7 +358,7 @@ impl Restore {
             Carried::default()
         };
 
-        let Timers { sent: delayed, too_late, .. } = timers;
+        let held = held.restored();
         let Self { names, placement, left_out, .. } = self;
         chain.unfit_retry_queues.extend(placement.unfit_retry_queues.iter().cloned());
         if !unsent.is_empty() {
@@ -334,8 +369,7 @@ impl Restore {
         let messages = writes.sent;
         let present = writes.read - writes.sent;
         let disordered = order.disordered;
-        let restored =
-            Restored { messages, present, delayed, too_late, carried, disordered, left_out };
+        let restored = Restored { messages, present, carried, disordered, left_out, ..held };
         Ok((restored, watcher))
     }
 

@@ -7,7 +7,7 @@ use std::ops::Range;
 use super::fingerprint::{Fingerprint, Identity};
 use super::sorter::{PAGE_LEN, Sorter, Tape};
 use crate::toolkit::backup::Header;
-use crate::toolkit::backup::format::Block;
+use crate::toolkit::backup::format::{Block, Hold};
 use crate::toolkit::copy::catalog::Catalog;
 use crate::toolkit::transfer::cluster_handle::ClusterHandle;
 use crate::toolkit::transfer::error::Result;
@@ -85,7 +85,9 @@ impl Recording {
                     self.fingerprints.push(message.by_place());
                 }
             }
-            Block::Delayed(_, messages) => self.add_delayed(messages),
+            Block::Held(Hold::Delay, _, messages) => self.add_delayed(messages),
+            // Its producer can decide a transaction at any moment, so it is not compared.
+            Block::Held(Hold::Transaction, ..) => {}
         }
     }
 

@@ -55,6 +55,8 @@ pub struct GroupOffset {
 pub struct Unsettled {
     /// Their transactions are open.
     pub transactions: i64,
+    /// Whether this account or release cannot read some of these.
+    pub hides_transactions: bool,
     /// Apache 5 has moved the offsets of their groups past them.
     pub unacknowledged: i64,
     /// Descriptions of broker state that no request can read.
@@ -77,8 +79,10 @@ impl ClusterHandle {
         // Transactions whose topic cannot be read have the empty name, and always count.
         let is_copied = |t: &str| t.is_empty() || catalog.topics.contains_key(t);
         for broker in self.brokers() {
-            let open = self.open_transactions(&broker).await?.into_iter();
+            let open = self.open_transactions(&broker).await?;
+            all.hides_transactions |= open.contains_key("");
             all.transactions += open
+                .into_iter()
                 .filter(|(topic, _)| is_copied(topic))
                 .map(|(_, transactions)| transactions.count)
                 .sum::<i64>();

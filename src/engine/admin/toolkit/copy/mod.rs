@@ -9,6 +9,7 @@
 pub(super) mod alignment;
 pub mod catalog;
 mod creation;
+pub(crate) mod halves;
 mod index;
 pub(super) mod merge;
 pub mod names;

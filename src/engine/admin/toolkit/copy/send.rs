@@ -81,6 +81,8 @@ fn body_flags(record: &Record<'_>) -> i32 {
 pub(crate) enum Content<'c> {
     /// The properties of the only message.
     Single(&'c str),
+    /// The properties of the only message, which begins a transaction.
+    Half(&'c str),
     /// The encoded messages.
     Batch(BatchBody),
     /// Encoded messages with a delay of their own each. Only brokers of rmq accept them.
@@ -105,8 +107,10 @@ pub(crate) fn batch_len<'a, 'r: 'a>(mut records: impl Iterator<Item = &'a Record
 /// number of retries of `first`, which apply to all messages of a batch.
 pub(crate) fn request(queue: &MessageQueue, first: &Record<'_>, content: Content<'_>) -> Request {
     let mut marks = String::new();
+    let transaction =
+        if matches!(content, Content::Half(_)) { sys_flag::TRANSACTION_PREPARED } else { 0 };
     let (code, properties, body) = match content {
-        Content::Single(properties) => {
+        Content::Single(properties) | Content::Half(properties) => {
             (RequestCode::SendMessageV2, properties, first.body.to_vec())
         }
         Content::Batch(body) => (RequestCode::SendBatchMessage, "", body.into_bytes()),
@@ -124,7 +128,7 @@ pub(crate) fn request(queue: &MessageQueue, first: &Record<'_>, content: Content
         default_topic: Cow::Borrowed(AUTO_CREATE_TOPIC),
         default_topic_queue_nums: 1,
         queue_id: queue.queue_id,
-        sys_flag: body_flags(first),
+        sys_flag: body_flags(first) | transaction,
         born_timestamp: first.born_timestamp,
         flag: first.flag,
         properties: Some(Cow::Borrowed(properties)),

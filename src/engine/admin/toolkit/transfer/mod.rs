@@ -10,5 +10,5 @@ mod purged;
 pub(crate) mod reading;
 pub mod tables;
 mod uncommitted;
-mod unsettled;
+pub(crate) mod unsettled;
 pub mod waiting;

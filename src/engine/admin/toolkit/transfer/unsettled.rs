@@ -7,11 +7,11 @@ use std::ops::Range;
 
 use super::cluster_handle::ClusterHandle;
 use super::reading::{Walk, records};
+use super::waiting::Waiting;
 use crate::messages::waiting::CHECKING_GROUP;
-use rmq_client::error::Result;
+use rmq_client::error::{ClientError, Result};
 use rmq_protocol::bodies::five::pop_records::{Ledger, REVIVE_GROUP};
 use rmq_protocol::bodies::topic_config::MAX_QUEUES;
-use rmq_protocol::message::properties::{property, property_value};
 use rmq_protocol::name_rules::{HALF_TOPIC, OP_HALF_TOPIC, REVIVE_TOPIC_PREFIX};
 use rmq_protocol::names::{BrokerName, GroupName, MessageQueue, QueueId, QueueOffset, TopicName};
 use rmq_util::clock::TimestampMs;
@@ -33,9 +33,37 @@ pub struct Open {
 }
 
 /// A range of offsets in a queue.
+#[derive(Clone)]
 struct QueueRange {
     queue: MessageQueue,
     offsets: Range<QueueOffset>,
+}
+
+/// The half messages that were undecided on a broker at one moment. Reads them from the broker part by part.
+pub(crate) struct OpenHalves {
+    cluster: ClusterHandle,
+    queue: MessageQueue,
+    /// Start and end of each run of undecided messages.
+    runs: BTreeMap<QueueOffset, QueueOffset>,
+}
+
+impl OpenHalves {
+    /// Returns the next messages, or `None` after the last ones. `due` is the time of their send.
+    pub(crate) async fn next(&mut self) -> Result<Option<Vec<Waiting>>> {
+        while let Some((from, to)) = self.runs.pop_first() {
+            let mut walk = Walk::new(&self.cluster, &self.queue, from..to);
+            let Some(chunk) = walk.next().await? else { continue };
+            let next = records(&chunk).last().map_or(to, |(last, _)| last.queue_offset.plus(1));
+            if from < next && next < to {
+                self.runs.insert(next, to);
+            }
+            let halves = records(&chunk).filter_map(|(half, bytes)| {
+                Waiting::new(&self.queue.broker_name, chunk.slice_ref(bytes), half.born_timestamp)
+            });
+            return Ok(Some(halves.collect()));
+        }
+        Ok(None)
+    }
 }
 
 impl ClusterHandle {
@@ -45,6 +73,36 @@ impl ClusterHandle {
         &self,
         broker: &BrokerName,
     ) -> Result<BTreeMap<TopicName, Open>> {
+        let [halves, decisions] = self.unchecked_transactions(broker).await?;
+        let count_by_topic = async {
+            let mut by_topic = BTreeMap::<TopicName, Open>::new();
+            let mut undecided = self.undecided(&halves, &decisions).await?;
+            while let Some(part) = undecided.next().await? {
+                for half in part {
+                    let open = by_topic.entry(half.queue.topic).or_default();
+                    open.count += 1;
+                    open.oldest = open.oldest.into_iter().chain([half.due]).min();
+                }
+            }
+            Ok::<_, ClientError>(by_topic)
+        };
+        match count_by_topic.await {
+            Err(error) if error.is_beyond_account_or_version() => {
+                let count = halves.offsets.end.since(halves.offsets.start);
+                Ok([(TopicName::from(""), Open { count, oldest: None })].into())
+            }
+            open => open,
+        }
+    }
+
+    /// Records which transactions are open on `broker` now.
+    pub(crate) async fn open_halves(&self, broker: &BrokerName) -> Result<OpenHalves> {
+        let [halves, decisions] = self.unchecked_transactions(broker).await?;
+        self.undecided(&halves, &decisions).await
+    }
+
+    /// The half messages that the transaction check has not passed yet, and the decisions about them.
+    async fn unchecked_transactions(&self, broker: &BrokerName) -> Result<[QueueRange; 2]> {
         let committed = self.committed(broker).await?;
         // The part of an internal queue that the transaction check has not passed yet.
         let unchecked = async |topic: &'static str| -> Result<QueueRange> {
@@ -60,33 +118,24 @@ impl ClusterHandle {
             let offsets = *checked.clamp(&min, &max)..max;
             Ok(QueueRange { queue, offsets })
         };
-        let halves = &unchecked(HALF_TOPIC).await?;
-        let Range { start: from, end } = &halves.offsets;
-        if from == end {
-            return Ok(BTreeMap::new());
+        let halves = unchecked(HALF_TOPIC).await?;
+        if halves.offsets.is_empty() {
+            return Ok([halves.clone(), halves]);
         }
-        // The messages of `OP_HALF_TOPIC` mark half messages as committed or rolled back.
-        match async { self.undecided(halves, &unchecked(OP_HALF_TOPIC).await?).await }.await {
-            Err(error) if error.is_beyond_account_or_version() => {
-                Ok([(TopicName::from(""), Open { count: end.since(*from), oldest: None })]
-                    .into_iter()
-                    .collect())
-            }
-            open => open,
-        }
+        Ok([halves, unchecked(OP_HALF_TOPIC).await?])
     }
 
-    /// Counts the half messages that no record in `decisions` marks as finished.
-    async fn undecided(
-        &self,
-        halves: &QueueRange,
-        decisions: &QueueRange,
-    ) -> Result<BTreeMap<TopicName, Open>> {
-        // An earlier decision can name an offset from before the queue restarted at offset 0.
+    /// Finds the half messages that no record in `decisions` marks as committed or rolled back.
+    async fn undecided(&self, halves: &QueueRange, decisions: &QueueRange) -> Result<OpenHalves> {
         let QueueRange { queue, offsets } = halves;
+        let with_runs = |runs| OpenHalves { cluster: self.clone(), queue: queue.clone(), runs };
+        if offsets.is_empty() {
+            return Ok(with_runs(BTreeMap::new()));
+        }
+
+        // An earlier decision can name an offset from before the queue restarted at offset 0.
         let first = self.record_at(queue, offsets.start).await?;
         let first = records(&first).next().map(|(half, _)| half.physical_offset);
-        // Start and end of each run of undecided messages.
         let mut runs = BTreeMap::from([(offsets.start, offsets.end)]);
         let mut walk = Walk::new(self, &decisions.queue, decisions.offsets.clone());
         while let Some(chunk) = walk.next().await? {
@@ -108,19 +157,7 @@ impl ClusterHandle {
             }
         }
 
-        let mut by_topic = BTreeMap::<TopicName, Open>::new();
-        for (from, to) in runs {
-            let mut walk = Walk::new(self, queue, from..to);
-            while let Some(chunk) = walk.next().await? {
-                for (half, _) in records(&chunk) {
-                    let topic = property_value(half.properties, property::REAL_TOPIC);
-                    let open = by_topic.entry(topic.unwrap_or_default().into()).or_default();
-                    open.count += 1;
-                    open.oldest = open.oldest.into_iter().chain([half.born_timestamp]).min();
-                }
-            }
-        }
-        Ok(by_topic)
+        Ok(with_runs(runs))
     }
 
     /// Counts the unacknowledged messages that the offsets of their groups have passed. Only Apache 5

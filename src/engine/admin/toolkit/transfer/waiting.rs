@@ -37,7 +37,7 @@ pub(crate) struct DelaySettings {
     pub(crate) has_timers: bool,
 }
 
-/// A delayed message.
+/// A delayed message, or the half message of a transaction.
 #[derive(Clone, Debug)]
 pub struct Waiting {
     /// The record in the internal topic.
@@ -249,6 +249,12 @@ impl Backlog {
             count += messages.len() as i64;
         }
         Ok(count)
+    }
+
+    /// Selects the messages with a delay level.
+    pub(crate) fn of_levels(mut self) -> Self {
+        self.parts.retain(|part| part.delay.is_some());
+        self
     }
 
     /// Selects the POP state records of Apache 5, which wait like timer messages.

@@ -16,7 +16,7 @@ use rmq_protocol::frame::{Frame, Response};
 use rmq_protocol::headers::admin::GetBrokerConfigResponseHeader;
 use rmq_protocol::headers::rmq_only::AT_NEXT_START;
 use rmq_protocol::request::availability::{
-    ABILITIES, RELEASE_MESSAGES, REPORT_LIGHT_QUEUES, RESEND_LITE, with_abilities,
+    ABILITIES, RELEASE_MESSAGES, REPORT_LIGHT_QUEUES, RESEND_LITE, RESET_TO_OFFSETS, with_abilities,
 };
 use rmq_protocol::request::ext::Header;
 use rmq_protocol::request::responses::ResponseCode;
@@ -31,7 +31,7 @@ pub fn get(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Response {
     let fields = with_abilities(
         GetBrokerConfigResponseHeader { version }.to_list(),
         wants_abilities,
-        &[RELEASE_MESSAGES, REPORT_LIGHT_QUEUES, RESEND_LITE],
+        &[RELEASE_MESSAGES, REPORT_LIGHT_QUEUES, RESEND_LITE, RESET_TO_OFFSETS],
     );
     Response::with_body(broker.live_config.to_text()).and_fields(fields)
 }

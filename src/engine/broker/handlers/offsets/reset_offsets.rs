@@ -3,7 +3,7 @@
 //! INVOKE_BROKER_TO_GET_CONSUMER_STATUS (223), the broker uses request 221 to ask the members for
 //! their current offsets (`remoting.md` 2.2). A master also moves the group itself, because members
 //! that acknowledge each message keep no offsets. The tools of RocketMQ 5 expect the broker alone to
-//! move the group, whether or not it is online.
+//! move the group, whether or not it is online. The commands of rmq list the new offsets in the body.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -59,8 +59,13 @@ pub fn reset(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Re
         return reset_in_broker(broker, &header, queue, offset.filter(|offset| offset.0 != -1));
     }
 
-    let offset_table = targets(broker, &header)?;
-    if broker.consumers.members(&header.group).is_empty() {
+    let is_listed = !request.body().is_empty();
+    let offset_table = if is_listed {
+        listed_targets(broker, &header, request)?
+    } else {
+        targets(broker, &header)?
+    };
+    if !is_listed && broker.consumers.members(&header.group).is_empty() {
         let remark = format!(
             "Consumer not online, so can not reset offset, Group: {} Topic: {} Timestamp: {}",
             header.group, header.topic, header.timestamp
@@ -204,6 +209,39 @@ fn target_in(
         None if timestamp.0 < 0 => Ok(max),
         None => Ok(store.first_stored_since((topic, queue), *timestamp)?),
     }
+}
+
+/// Checks the offsets in the body of `request`. An offset that is deleted meanwhile becomes the first one.
+fn listed_targets(
+    broker: &Broker,
+    header: &ResetOffsetHeader,
+    request: &Frame,
+) -> Result<QueueMap<QueueOffset>, Response> {
+    let refuse = |remark: String| Response::refuse(ResponseCode::SystemError, remark);
+    let listed =
+        ResetOffsetBody::decode(request.body()).map_err(|error| refuse(error.to_string()))?;
+    let config = broker.config();
+    if config.is_slave() {
+        return Err(refuse("offsets are reset on the master".to_owned()));
+    }
+    let topic = &header.topic;
+    if broker.groups.get(&header.group).is_none() {
+        return Err(refuse(format!("Group {} does not exist", header.group)));
+    }
+    let count =
+        broker.topics.get(topic).map_or(0, |it| it.read_queue_nums.max(it.write_queue_nums));
+
+    let mut offsets = QueueMap::default();
+    for (MessageQueue { queue_id, .. }, offset) in listed.offset_table {
+        if !(0..count).contains(&queue_id.0) {
+            return Err(refuse(format!("the topic {topic} has no queue {queue_id}")));
+        }
+        let offset = offset.max(broker.store.min_offset(topic, queue_id));
+        let target = target_in(&broker.store, header, queue_id, Some(offset))?;
+        let broker_name = config.broker_name.as_str().into();
+        offsets.insert(MessageQueue { broker_name, queue_id, topic: topic.clone() }, target);
+    }
+    Ok(offsets)
 }
 
 /// The offset from which the group must continue, for each queue: the one at the requested time.

@@ -30,7 +30,7 @@ use rmq_store::{Arrivals, Store};
 use rmq_util::clock::TimestampMs;
 
 /// Longest delay: a year.
-const LONGEST_DELAY_MS: i64 = 366 * 24 * 60 * 60 * 1000;
+const LONGEST_DELAY_MS: i64 = rmq_protocol::delay_level::LONGEST_DELAY.as_millis() as i64;
 /// Share of the disk from which new timer messages are refused. Cleaning cannot free their space.
 const DISK_PERCENT: u64 = 40;
 /// Shortest time over which rates are computed.

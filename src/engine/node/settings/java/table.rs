@@ -78,9 +78,8 @@ pub static SETTINGS: &[Setting] = &[
     // TLS
     property("tls.enable tls.test.mode.enable tls.config.file tls.server.mode tls.server.need.client.auth tls.server.keyPath tls.server.keyPassword tls.server.certPath tls.server.authClient tls.server.trustCertPath tls.client.keyPath tls.client.keyPassword tls.client.certPath tls.client.authServer tls.client.trustCertPath", SERVERS, SameKey),
     property("tls.enable tls.client.authServer tls.client.trustCertPath", &[Tool], Honoured("Encrypts the connections, and says which servers are trusted.")),
-    property("tls.test.mode.enable tls.client.certPath tls.client.keyPath", &[Tool], Honoured("The tool presents this certificate, unless tls.test.mode.enable is true.")),
-    property("tls.client.keyPassword", &[Tool], warning("put the password into RMQ_CERT_KEY_PASSWORD")),
-    property("tls.config.file", &[Tool], warning("pass its settings as properties, or save them with `rmq context add --ca FILE`")),
+    property("tls.test.mode.enable tls.client.certPath tls.client.keyPath tls.client.keyPassword", &[Tool], Honoured("The tool presents this certificate, unless tls.test.mode.enable is true.")),
+    property("tls.config.file", &[Tool], Honoured("The keys in this file override the properties above, except tls.enable.")),
     property("tls.protocols tls.ciphers", ALL, warning("rmq always offers TLS 1.2 and 1.3, with forward secrecy and authenticated encryption; remove the property")),
 
     // Connections

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::bodies::impl_body;
 use crate::names::{GroupName, TopicName};
+use rmq_util::clock::TimestampMs;
 
 /// The space of a topic on one broker.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, schemars::JsonSchema)]
@@ -33,6 +34,8 @@ pub struct PurgeEffect {
     /// Delayed messages, open transactions and retries that the purge removes.
     pub waiting: i64,
     pub unread: Vec<Unread>,
+    /// The time on the clock of the broker. Version 0.1.4 does not report it.
+    pub time: Option<TimestampMs>,
 }
 
 /// The purged messages that a group has not finished.

@@ -275,6 +275,7 @@ fn effect(broker: &Broker, purge: &Purge, waiting: &HiddenCounts, due: &DueRetri
         purged: purged.sum(),
         waiting: waiting.0.values().chain(due.values()).sum(),
         unread,
+        time: Some(store.now()),
     }
 }
 
