@@ -6,14 +6,14 @@ metadata:
   name: rmq-broker
   labels:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     app.kubernetes.io/version: "0.2.0"
 spec:
   maxUnavailable: 1
   selector:
     matchLabels:
       app.kubernetes.io/name: rmq
-      app.kubernetes.io/instance: rmq
+      app.kubernetes.io/instance: "rmq"
       app.kubernetes.io/component: broker
 
 ---
@@ -23,14 +23,14 @@ metadata:
   name: rmq-namesrv
   labels:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     app.kubernetes.io/version: "0.2.0"
 spec:
   maxUnavailable: 1
   selector:
     matchLabels:
       app.kubernetes.io/name: rmq
-      app.kubernetes.io/instance: rmq
+      app.kubernetes.io/instance: "rmq"
       app.kubernetes.io/component: namesrv
 
 ---
@@ -41,7 +41,7 @@ metadata:
   name: rmq-broker
   labels:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: broker
     monitor: "true"
@@ -50,7 +50,7 @@ spec:
   publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     app.kubernetes.io/component: broker
   ports:
     - {name: client, port: 10911, targetPort: client}
@@ -61,14 +61,14 @@ metadata:
   name: rmq-broker-0
   labels:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: broker
 spec:
   publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     statefulset.kubernetes.io/pod-name: rmq-broker-0
   ports:
     - {name: client, port: 10911, targetPort: 10911}
@@ -81,14 +81,14 @@ metadata:
   name: rmq-broker-1
   labels:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: broker
 spec:
   publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     statefulset.kubernetes.io/pod-name: rmq-broker-1
   ports:
     - {name: client, port: 10911, targetPort: 10911}
@@ -101,14 +101,14 @@ metadata:
   name: rmq-broker-2
   labels:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: broker
 spec:
   publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     statefulset.kubernetes.io/pod-name: rmq-broker-2
   ports:
     - {name: client, port: 10911, targetPort: 10911}
@@ -121,14 +121,14 @@ metadata:
   name: rmq-broker-3
   labels:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: broker
 spec:
   publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     statefulset.kubernetes.io/pod-name: rmq-broker-3
   ports:
     - {name: client, port: 10911, targetPort: 10911}
@@ -141,14 +141,14 @@ metadata:
   name: rmq-broker-4
   labels:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: broker
 spec:
   publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     statefulset.kubernetes.io/pod-name: rmq-broker-4
   ports:
     - {name: client, port: 10911, targetPort: 10911}
@@ -161,13 +161,13 @@ metadata:
   name: rmq-console
   labels:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: console
 spec:
   selector:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     app.kubernetes.io/component: console
   ports:
     - {name: http, port: 8080, targetPort: http}
@@ -179,14 +179,14 @@ metadata:
   name: rmq-namesrv
   labels:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: namesrv
     monitor: "true"
 spec:
   selector:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     app.kubernetes.io/component: namesrv
   ports:
     - {name: client, port: 9876, targetPort: client}
@@ -197,14 +197,14 @@ metadata:
   name: rmq-namesrv-0
   labels:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: namesrv
 spec:
   publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     statefulset.kubernetes.io/pod-name: rmq-namesrv-0
   ports:
     - {name: client, port: 9876, targetPort: 9876}
@@ -215,14 +215,14 @@ metadata:
   name: rmq-namesrv-1
   labels:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: namesrv
 spec:
   publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     statefulset.kubernetes.io/pod-name: rmq-namesrv-1
   ports:
     - {name: client, port: 9876, targetPort: 9876}
@@ -233,7 +233,7 @@ metadata:
   name: rmq-console
   labels:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: console
 spec:
@@ -242,13 +242,13 @@ spec:
   selector:
     matchLabels:
       app.kubernetes.io/name: rmq
-      app.kubernetes.io/instance: rmq
+      app.kubernetes.io/instance: "rmq"
       app.kubernetes.io/component: console
   template:
     metadata:
       labels:
         app.kubernetes.io/name: rmq
-        app.kubernetes.io/instance: rmq
+        app.kubernetes.io/instance: "rmq"
         app.kubernetes.io/component: console
     spec:
       automountServiceAccountToken: false
@@ -309,7 +309,7 @@ metadata:
   name: rmq-broker
   labels:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: broker
 spec:
@@ -319,13 +319,13 @@ spec:
   selector:
     matchLabels:
       app.kubernetes.io/name: rmq
-      app.kubernetes.io/instance: rmq
+      app.kubernetes.io/instance: "rmq"
       set: rmq-broker
   template:
     metadata:
       labels:
         app.kubernetes.io/name: rmq
-        app.kubernetes.io/instance: rmq
+        app.kubernetes.io/instance: "rmq"
         app.kubernetes.io/component: broker
         set: rmq-broker
     spec:
@@ -428,7 +428,7 @@ spec:
         name: store
         labels:
           app.kubernetes.io/name: rmq
-          app.kubernetes.io/instance: rmq
+          app.kubernetes.io/instance: "rmq"
       spec:
         accessModes: [ReadWriteOnce]
         resources: {requests: {storage: 20Gi}}
@@ -439,7 +439,7 @@ metadata:
   name: rmq-namesrv
   labels:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: namesrv
 spec:
@@ -449,13 +449,13 @@ spec:
   selector:
     matchLabels:
       app.kubernetes.io/name: rmq
-      app.kubernetes.io/instance: rmq
+      app.kubernetes.io/instance: "rmq"
       app.kubernetes.io/component: namesrv
   template:
     metadata:
       labels:
         app.kubernetes.io/name: rmq
-        app.kubernetes.io/instance: rmq
+        app.kubernetes.io/instance: "rmq"
         app.kubernetes.io/component: namesrv
     spec:
       automountServiceAccountToken: false
@@ -477,7 +477,7 @@ spec:
                 labelSelector:
                   matchLabels:
                     app.kubernetes.io/name: rmq
-                    app.kubernetes.io/instance: rmq
+                    app.kubernetes.io/instance: "rmq"
                     app.kubernetes.io/component: namesrv
       containers:
         - name: namesrv
@@ -529,7 +529,7 @@ spec:
         name: store
         labels:
           app.kubernetes.io/name: rmq
-          app.kubernetes.io/instance: rmq
+          app.kubernetes.io/instance: "rmq"
       spec:
         accessModes: [ReadWriteOnce]
         resources: {requests: {storage: 1Gi}}

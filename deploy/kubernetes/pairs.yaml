@@ -6,14 +6,14 @@ metadata:
   name: rmq-broker-0
   labels:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     app.kubernetes.io/version: "0.2.0"
 spec:
   maxUnavailable: 1
   selector:
     matchLabels:
       app.kubernetes.io/name: rmq
-      app.kubernetes.io/instance: rmq
+      app.kubernetes.io/instance: "rmq"
       set: rmq-broker-0
 
 ---
@@ -23,14 +23,14 @@ metadata:
   name: rmq-namesrv
   labels:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     app.kubernetes.io/version: "0.2.0"
 spec:
   maxUnavailable: 1
   selector:
     matchLabels:
       app.kubernetes.io/name: rmq
-      app.kubernetes.io/instance: rmq
+      app.kubernetes.io/instance: "rmq"
       app.kubernetes.io/component: namesrv
 
 ---
@@ -41,7 +41,7 @@ metadata:
   name: rmq-broker
   labels:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: broker
     monitor: "true"
@@ -50,7 +50,7 @@ spec:
   publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     app.kubernetes.io/component: broker
   ports:
     - {name: client, port: 10911, targetPort: client}
@@ -62,13 +62,13 @@ metadata:
   name: rmq-broker-0
   labels:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: broker
 spec:
   selector:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     set: rmq-broker-0
   ports:
     - {name: client, port: 10911, targetPort: group}
@@ -80,14 +80,14 @@ metadata:
   name: rmq-broker-0-0
   labels:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: broker
 spec:
   publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     statefulset.kubernetes.io/pod-name: rmq-broker-0-0
   ports:
     - {name: client, port: 10911, targetPort: 10911}
@@ -100,14 +100,14 @@ metadata:
   name: rmq-broker-0-1
   labels:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: broker
 spec:
   publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     statefulset.kubernetes.io/pod-name: rmq-broker-0-1
   ports:
     - {name: client, port: 10911, targetPort: 10911}
@@ -120,13 +120,13 @@ metadata:
   name: rmq-console
   labels:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: console
 spec:
   selector:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     app.kubernetes.io/component: console
   ports:
     - {name: http, port: 8080, targetPort: http}
@@ -138,14 +138,14 @@ metadata:
   name: rmq-namesrv
   labels:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: namesrv
     monitor: "true"
 spec:
   selector:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     app.kubernetes.io/component: namesrv
   ports:
     - {name: client, port: 9876, targetPort: client}
@@ -156,14 +156,14 @@ metadata:
   name: rmq-namesrv-0
   labels:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: namesrv
 spec:
   publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     statefulset.kubernetes.io/pod-name: rmq-namesrv-0
   ports:
     - {name: client, port: 9876, targetPort: 9876}
@@ -175,14 +175,14 @@ metadata:
   name: rmq-namesrv-1
   labels:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: namesrv
 spec:
   publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     statefulset.kubernetes.io/pod-name: rmq-namesrv-1
   ports:
     - {name: client, port: 9876, targetPort: 9876}
@@ -194,7 +194,7 @@ metadata:
   name: rmq-console
   labels:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: console
 spec:
@@ -203,13 +203,13 @@ spec:
   selector:
     matchLabels:
       app.kubernetes.io/name: rmq
-      app.kubernetes.io/instance: rmq
+      app.kubernetes.io/instance: "rmq"
       app.kubernetes.io/component: console
   template:
     metadata:
       labels:
         app.kubernetes.io/name: rmq
-        app.kubernetes.io/instance: rmq
+        app.kubernetes.io/instance: "rmq"
         app.kubernetes.io/component: console
     spec:
       automountServiceAccountToken: false
@@ -270,24 +270,23 @@ metadata:
   name: rmq-broker-0
   labels:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: broker
 spec:
   serviceName: rmq-broker
   replicas: 2
   podManagementPolicy: Parallel
-  minReadySeconds: 30 # until DNS caches have the new address of the pod, and the other members reach it
   selector:
     matchLabels:
       app.kubernetes.io/name: rmq
-      app.kubernetes.io/instance: rmq
+      app.kubernetes.io/instance: "rmq"
       set: rmq-broker-0
   template:
     metadata:
       labels:
         app.kubernetes.io/name: rmq
-        app.kubernetes.io/instance: rmq
+        app.kubernetes.io/instance: "rmq"
         app.kubernetes.io/component: broker
         set: rmq-broker-0
     spec:
@@ -402,6 +401,7 @@ spec:
             failureThreshold: 6
           readinessProbe:
             httpGet: {"path":"/readyz","port":"client"}
+            initialDelaySeconds: 30
             periodSeconds: 2
             timeoutSeconds: 2
           resources:
@@ -421,7 +421,7 @@ spec:
         name: store
         labels:
           app.kubernetes.io/name: rmq
-          app.kubernetes.io/instance: rmq
+          app.kubernetes.io/instance: "rmq"
       spec:
         accessModes: [ReadWriteOnce]
         resources: {requests: {storage: 20Gi}}
@@ -432,7 +432,7 @@ metadata:
   name: rmq-namesrv
   labels:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: namesrv
 spec:
@@ -442,13 +442,13 @@ spec:
   selector:
     matchLabels:
       app.kubernetes.io/name: rmq
-      app.kubernetes.io/instance: rmq
+      app.kubernetes.io/instance: "rmq"
       app.kubernetes.io/component: namesrv
   template:
     metadata:
       labels:
         app.kubernetes.io/name: rmq
-        app.kubernetes.io/instance: rmq
+        app.kubernetes.io/instance: "rmq"
         app.kubernetes.io/component: namesrv
     spec:
       automountServiceAccountToken: false
@@ -470,7 +470,7 @@ spec:
                 labelSelector:
                   matchLabels:
                     app.kubernetes.io/name: rmq
-                    app.kubernetes.io/instance: rmq
+                    app.kubernetes.io/instance: "rmq"
                     app.kubernetes.io/component: namesrv
             - weight: 100
               podAffinityTerm:
@@ -478,7 +478,7 @@ spec:
                 labelSelector:
                   matchLabels:
                     app.kubernetes.io/name: rmq
-                    app.kubernetes.io/instance: rmq
+                    app.kubernetes.io/instance: "rmq"
                     app.kubernetes.io/component: broker
       containers:
         - name: namesrv
@@ -535,7 +535,7 @@ spec:
         name: store
         labels:
           app.kubernetes.io/name: rmq
-          app.kubernetes.io/instance: rmq
+          app.kubernetes.io/instance: "rmq"
       spec:
         accessModes: [ReadWriteOnce]
         resources: {requests: {storage: 1Gi}}

@@ -6,14 +6,14 @@ metadata:
   name: rmq-broker
   labels:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     app.kubernetes.io/version: "0.2.0"
 spec:
   maxUnavailable: 1
   selector:
     matchLabels:
       app.kubernetes.io/name: rmq
-      app.kubernetes.io/instance: rmq
+      app.kubernetes.io/instance: "rmq"
       app.kubernetes.io/component: broker
 
 ---
@@ -23,14 +23,14 @@ metadata:
   name: rmq-namesrv
   labels:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     app.kubernetes.io/version: "0.2.0"
 spec:
   maxUnavailable: 1
   selector:
     matchLabels:
       app.kubernetes.io/name: rmq
-      app.kubernetes.io/instance: rmq
+      app.kubernetes.io/instance: "rmq"
       app.kubernetes.io/component: namesrv
 
 ---
@@ -41,7 +41,7 @@ metadata:
   name: rmq-broker
   labels:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: broker
     monitor: "true"
@@ -50,7 +50,7 @@ spec:
   publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     app.kubernetes.io/component: broker
   ports:
     - {name: client, port: 10911, targetPort: client}
@@ -61,14 +61,14 @@ metadata:
   name: rmq-broker-0
   labels:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: broker
 spec:
   publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     statefulset.kubernetes.io/pod-name: rmq-broker-0
   ports:
     - {name: client, port: 10911, targetPort: 10911}
@@ -81,14 +81,14 @@ metadata:
   name: rmq-broker-1
   labels:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: broker
 spec:
   publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     statefulset.kubernetes.io/pod-name: rmq-broker-1
   ports:
     - {name: client, port: 10911, targetPort: 10911}
@@ -101,14 +101,14 @@ metadata:
   name: rmq-broker-2
   labels:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: broker
 spec:
   publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     statefulset.kubernetes.io/pod-name: rmq-broker-2
   ports:
     - {name: client, port: 10911, targetPort: 10911}
@@ -121,14 +121,14 @@ metadata:
   name: rmq-broker-3
   labels:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: broker
 spec:
   publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     statefulset.kubernetes.io/pod-name: rmq-broker-3
   ports:
     - {name: client, port: 10911, targetPort: 10911}
@@ -141,14 +141,14 @@ metadata:
   name: rmq-broker-4
   labels:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: broker
 spec:
   publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     statefulset.kubernetes.io/pod-name: rmq-broker-4
   ports:
     - {name: client, port: 10911, targetPort: 10911}
@@ -161,14 +161,14 @@ metadata:
   name: rmq-broker-slave1-0
   labels:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: broker
 spec:
   publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     statefulset.kubernetes.io/pod-name: rmq-broker-slave1-0
   ports:
     - {name: client, port: 10911, targetPort: 10911}
@@ -181,14 +181,14 @@ metadata:
   name: rmq-broker-slave1-1
   labels:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: broker
 spec:
   publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     statefulset.kubernetes.io/pod-name: rmq-broker-slave1-1
   ports:
     - {name: client, port: 10911, targetPort: 10911}
@@ -201,14 +201,14 @@ metadata:
   name: rmq-broker-slave1-2
   labels:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: broker
 spec:
   publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     statefulset.kubernetes.io/pod-name: rmq-broker-slave1-2
   ports:
     - {name: client, port: 10911, targetPort: 10911}
@@ -221,14 +221,14 @@ metadata:
   name: rmq-broker-slave1-3
   labels:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: broker
 spec:
   publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     statefulset.kubernetes.io/pod-name: rmq-broker-slave1-3
   ports:
     - {name: client, port: 10911, targetPort: 10911}
@@ -241,14 +241,14 @@ metadata:
   name: rmq-broker-slave1-4
   labels:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: broker
 spec:
   publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     statefulset.kubernetes.io/pod-name: rmq-broker-slave1-4
   ports:
     - {name: client, port: 10911, targetPort: 10911}
@@ -261,13 +261,13 @@ metadata:
   name: rmq-console
   labels:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: console
 spec:
   selector:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     app.kubernetes.io/component: console
   ports:
     - {name: http, port: 8080, targetPort: http}
@@ -279,14 +279,14 @@ metadata:
   name: rmq-namesrv
   labels:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: namesrv
     monitor: "true"
 spec:
   selector:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     app.kubernetes.io/component: namesrv
   ports:
     - {name: client, port: 9876, targetPort: client}
@@ -297,14 +297,14 @@ metadata:
   name: rmq-namesrv-0
   labels:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: namesrv
 spec:
   publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     statefulset.kubernetes.io/pod-name: rmq-namesrv-0
   ports:
     - {name: client, port: 9876, targetPort: 9876}
@@ -315,14 +315,14 @@ metadata:
   name: rmq-namesrv-1
   labels:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: namesrv
 spec:
   publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     statefulset.kubernetes.io/pod-name: rmq-namesrv-1
   ports:
     - {name: client, port: 9876, targetPort: 9876}
@@ -333,7 +333,7 @@ metadata:
   name: rmq-console
   labels:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: console
 spec:
@@ -342,13 +342,13 @@ spec:
   selector:
     matchLabels:
       app.kubernetes.io/name: rmq
-      app.kubernetes.io/instance: rmq
+      app.kubernetes.io/instance: "rmq"
       app.kubernetes.io/component: console
   template:
     metadata:
       labels:
         app.kubernetes.io/name: rmq
-        app.kubernetes.io/instance: rmq
+        app.kubernetes.io/instance: "rmq"
         app.kubernetes.io/component: console
     spec:
       automountServiceAccountToken: false
@@ -409,7 +409,7 @@ metadata:
   name: rmq-broker
   labels:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: broker
 spec:
@@ -419,13 +419,13 @@ spec:
   selector:
     matchLabels:
       app.kubernetes.io/name: rmq
-      app.kubernetes.io/instance: rmq
+      app.kubernetes.io/instance: "rmq"
       set: rmq-broker
   template:
     metadata:
       labels:
         app.kubernetes.io/name: rmq
-        app.kubernetes.io/instance: rmq
+        app.kubernetes.io/instance: "rmq"
         app.kubernetes.io/component: broker
         set: rmq-broker
     spec:
@@ -528,7 +528,7 @@ spec:
         name: store
         labels:
           app.kubernetes.io/name: rmq
-          app.kubernetes.io/instance: rmq
+          app.kubernetes.io/instance: "rmq"
       spec:
         accessModes: [ReadWriteOnce]
         resources: {requests: {storage: 20Gi}}
@@ -539,7 +539,7 @@ metadata:
   name: rmq-broker-slave1
   labels:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: broker
 spec:
@@ -551,13 +551,13 @@ spec:
   selector:
     matchLabels:
       app.kubernetes.io/name: rmq
-      app.kubernetes.io/instance: rmq
+      app.kubernetes.io/instance: "rmq"
       set: rmq-broker-slave1
   template:
     metadata:
       labels:
         app.kubernetes.io/name: rmq
-        app.kubernetes.io/instance: rmq
+        app.kubernetes.io/instance: "rmq"
         app.kubernetes.io/component: broker
         set: rmq-broker-slave1
     spec:
@@ -664,7 +664,7 @@ spec:
         name: store
         labels:
           app.kubernetes.io/name: rmq
-          app.kubernetes.io/instance: rmq
+          app.kubernetes.io/instance: "rmq"
       spec:
         accessModes: [ReadWriteOnce]
         resources: {requests: {storage: 20Gi}}
@@ -675,7 +675,7 @@ metadata:
   name: rmq-namesrv
   labels:
     app.kubernetes.io/name: rmq
-    app.kubernetes.io/instance: rmq
+    app.kubernetes.io/instance: "rmq"
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/component: namesrv
 spec:
@@ -685,13 +685,13 @@ spec:
   selector:
     matchLabels:
       app.kubernetes.io/name: rmq
-      app.kubernetes.io/instance: rmq
+      app.kubernetes.io/instance: "rmq"
       app.kubernetes.io/component: namesrv
   template:
     metadata:
       labels:
         app.kubernetes.io/name: rmq
-        app.kubernetes.io/instance: rmq
+        app.kubernetes.io/instance: "rmq"
         app.kubernetes.io/component: namesrv
     spec:
       automountServiceAccountToken: false
@@ -713,7 +713,7 @@ spec:
                 labelSelector:
                   matchLabels:
                     app.kubernetes.io/name: rmq
-                    app.kubernetes.io/instance: rmq
+                    app.kubernetes.io/instance: "rmq"
                     app.kubernetes.io/component: namesrv
       containers:
         - name: namesrv
@@ -765,7 +765,7 @@ spec:
         name: store
         labels:
           app.kubernetes.io/name: rmq
-          app.kubernetes.io/instance: rmq
+          app.kubernetes.io/instance: "rmq"
       spec:
         accessModes: [ReadWriteOnce]
         resources: {requests: {storage: 1Gi}}

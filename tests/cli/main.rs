@@ -23,6 +23,7 @@
 
 mod absent_masters;
 mod apache_releases;
+mod as_typed;
 mod cluster_selection;
 mod commands;
 mod common;
@@ -48,6 +49,7 @@ mod support;
 mod terminal;
 mod tls;
 mod watch;
+mod whole_results;
 mod world;
 
 use world::World;

@@ -12,6 +12,7 @@ use super::access::User;
 use super::data::cache::CommandOutput;
 use super::data::command;
 use super::data::page::{ChangeCommand, Page, UNDO};
+use super::data::rights;
 use super::data::template::{Values, filled, gaps, typed};
 use super::journal::{self, ConsoleChange};
 use super::previews::{Ending, Preview};
@@ -81,7 +82,7 @@ impl ConsoleState {
         response
     }
 
-    /// Checks that the subject of the change exists, and runs its command with `--dry-run`. Fails if the result
+    /// Checks the subject of the change and the rights of the user, and runs its command with `--dry-run`. Fails if the result
     /// is not that of an earlier run for the same `preview`.
     async fn effect(&self, filled: &Filled, preview: &Arc<Preview>) -> CommandOutput {
         let Filled { change, values, viewer, .. } = filled;
@@ -89,6 +90,15 @@ impl ConsoleState {
             && subject.result.is_none()
         {
             return subject;
+        }
+
+        if let Some(code) = change.needs.filter(|_| viewer.user.is_account) {
+            let (user, values) = (viewer.user.clone(), values.clone());
+            if let Ok(Err(refusal)) =
+                spawn_blocking(move || rights::check(&user, code, &values)).await
+            {
+                return CommandOutput::failed(refusal);
+            }
         }
 
         let mut words = filled.words.clone();

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use crate::table::COMMANDS;
 use rmq_console::api::panels;
 use rmq_console::data::command::parsed;
-use rmq_console::data::sources::SOURCES;
+use rmq_console::data::page::UNDO;
+use rmq_console::data::sources::{SOURCES, download_command};
 use rmq_console::data::template::{filled, gaps};
 use rmq_console::pages::PAGES;
 
@@ -48,13 +49,14 @@ fn check(command: &'static str, preview: &str, is_view: bool) {
 #[test]
 fn every_command_of_a_page_is_valid() {
     SOURCES.iter().for_each(|source| check(source.command, "", true));
+    SOURCES.iter().for_each(|source| check(download_command(source), "", true));
     for (_, page) in PAGES {
         assert!(!panels::of_page(page).is_empty(), "{}", page.path);
         for panel in panels::of_page(page).iter().filter(|panel| !panel.is_chart) {
             check(panel.command, "", true);
         }
-        for change in page.changes {
-            check(change.command, if change.has_preview { "--dry-run" } else { "" }, false);
+        for change in page.changes.iter().filter(|change| change.command != UNDO) {
+            check(change.command, "--dry-run", false);
         }
     }
 }

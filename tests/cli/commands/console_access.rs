@@ -238,6 +238,14 @@ fn the_console_of_a_secure_cluster_gives_nobody_more_than_their_account() {
     // The name server would obey the certificate of the console.
     let shop = anonymous.sign_in("name=shop&secret=shop-secret");
     let stop_sends = "change=1";
+    for dialog in ["/brokers/broker-a?change=1", "/topics/Orders?change=1&queues=2"] {
+        let preview = shop.ask("GET", dialog, "");
+        assert!(
+            preview.contains("may not make this change") && !preview.contains("button primary"),
+            "{preview}"
+        );
+    }
+    assert!(shop.ask("GET", "/topics/Orders?change=0&body=x", "").contains("Would send 1 message"));
     let refused = shop.ask("POST", "/brokers/broker-a", stop_sends);
     assert!(refused.contains("has no permission"), "{refused}");
     as_owner("produce Orders hello");

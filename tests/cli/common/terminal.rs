@@ -15,6 +15,18 @@ use crate::world::{World, assert_ends};
 /// question, nothing is typed.
 #[track_caller]
 pub fn on_terminal(world: &World, line: &str, question: &str, answer: &str) -> i32 {
+    on_terminal_with(world, line, question, answer, || ())
+}
+
+/// Like [`on_terminal`], and runs `meanwhile` between the question and the answer.
+#[track_caller]
+pub fn on_terminal_with(
+    world: &World,
+    line: &str,
+    question: &str,
+    answer: &str,
+    meanwhile: impl FnOnce(),
+) -> i32 {
     let terminal = openpty(None, None).unwrap();
     let mut command = world.command(&words(line));
     command.env("TERM", "xterm").stdin(terminal.slave.try_clone().unwrap());
@@ -30,6 +42,7 @@ pub fn on_terminal(world: &World, line: &str, question: &str, answer: &str) -> i
         shown.extend(bytes.try_iter());
         String::from_utf8_lossy(&shown).contains(question)
     });
+    meanwhile();
     keyboard.write_all(answer.as_bytes()).unwrap();
     eventually(&format!("`{line}` ends"), || process.0.try_wait().unwrap()).code().unwrap()
 }

@@ -87,9 +87,6 @@ spec:
   # Kubernetes cannot order the updates of two StatefulSets, and a slave must serve while its master is replaced.
   updateStrategy: {type: OnDelete, rollingUpdate: null}
   {{- end }}
-  {{- if $hasGroups }}
-  minReadySeconds: 30 # until DNS caches have the new address of the pod, and the other members reach it
-  {{- end }}
   selector:
     matchLabels:
       {{- include "rmq.selector" $ | nindent 6 }}
@@ -130,7 +127,8 @@ spec:
             {{- if $hasGroups }}
             - {name: group, containerPort: 10913}
             {{- end }}
-          {{- include "rmq.probes" (dict "root" $ "config" $config) | nindent 10 }}
+          {{- /* An update waits until DNS caches have the new address of a member. Before Kubernetes 1.34, it ignores minReadySeconds for parallel pods. */}}
+          {{- include "rmq.probes" (dict "root" $ "config" $config "delay" (and $hasGroups 30)) | nindent 10 }}
           resources:
             {{- toYaml $.Values.brokers.resources | nindent 12 }}
           volumeMounts:

@@ -9,6 +9,7 @@ pub mod history;
 pub mod monitor;
 pub mod nodes;
 pub mod page;
+pub mod rights;
 pub mod source;
 pub mod sources;
 pub mod template;

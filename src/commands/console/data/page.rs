@@ -2,6 +2,7 @@
 
 use super::source::AnySource;
 use super::template::Values;
+use rmq_protocol::request::codes::RequestCode;
 
 /// A page.
 pub struct Page {
@@ -28,6 +29,8 @@ pub struct ChangeCommand {
     /// The source that fetches the object of the change. If that is a message, it prefills the form.
     /// If the object is missing, the preview fails.
     pub filled_by: Option<AnySource>,
+    /// A request that an account must be allowed to send.
+    pub needs: Option<RequestCode>,
 }
 
 pub const fn page(
@@ -46,6 +49,7 @@ pub const fn change(heading: &'static str, command: &'static str) -> ChangeComma
         has_undo: false,
         parent: None,
         filled_by: None,
+        needs: None,
     }
 }
 
@@ -85,6 +89,10 @@ impl ChangeCommand {
     /// For a change that removes what the page shows. The page `parent` follows.
     pub const fn leading_to(self, parent: &'static str) -> Self {
         Self { parent: Some(parent), ..self }
+    }
+
+    pub const fn needing(self, request: RequestCode) -> Self {
+        Self { needs: Some(request), ..self }
     }
 
     /// For a change whose form `source` fills.

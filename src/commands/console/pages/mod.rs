@@ -8,31 +8,32 @@ use super::data::sources;
 use super::views::{
     Content, access, brokers, group, lists, message, overview, search, topic, undelivered,
 };
+use rmq_protocol::request::codes::RequestCode as R;
 
 #[rustfmt::skip]
 pub const PAGES: &[(Content, Page)] = &[
     (overview::page, page("/", "Overview", &[])),
     (brokers::list, page("/brokers", "Brokers", &[
-        change("Forget a vanished broker", "broker forget -- {broker}"),
+        change("Forget a vanished broker", "broker forget -- {broker}").needing(R::ForgetBroker),
     ])),
     (brokers::page, page("/brokers/{broker}", "Broker", &[
-        change("Change a setting",       "broker config set --broker={broker} -- {setting}"),
-        change("Stop sends",             "broker wipe-write -- {broker}"),
-        change("Allow sends",            "broker add-write -- {broker}"),
-        change("Transfer the leader",    "cluster transfer-leader --to={member?} -- {broker}"),
-        change("Drain the broker",       "broker drain -- {broker}"),
+        change("Change a setting",       "broker config set --broker={broker} -- {setting}").needing(R::UpdateBrokerConfig),
+        change("Stop sends",             "broker wipe-write -- {broker}").needing(R::WipeWritePermOfBroker),
+        change("Allow sends",            "broker add-write -- {broker}").needing(R::AddWritePermOfBroker),
+        change("Transfer the leader",    "cluster transfer-leader --to={member?} -- {broker}").needing(R::TransferLeader),
+        change("Drain the broker",       "broker drain -- {broker}").needing(R::UpdateBrokerConfig),
     ])),
     (lists::topics, page("/topics", "Topics", &[
-        change("Create a topic",         "topic create --queues={queues=8} -- {topic}"),
+        change("Create a topic",         "topic create --queues={queues=8} -- {topic}").needing(R::UpdateAndCreateTopic),
     ])),
     (topic::page, page("/topics/{topic}", "Topic", &[
-        change("Send a message",         "produce --tag={tag?} --key={keys?} --property={properties?} --delay={delay?} --message-group={message-group?} --lite={lite-topic?} -- {topic} {body}")
+        change("Send a message",         "produce --tag={tag?} --key={keys?} --property={properties?} --delay={delay?} --message-group={message-group?} --lite={lite-topic?} -- {topic} {body}").needing(R::SendMessage)
             .filled_by(sources::ROUTE.any),
-        change("Change the queues",      "topic update --queues={queues} -- {topic}"),
-        change("Delete the topic",       "topic delete -- {topic}").named().leading_to("/topics"),
-        change("Set the retention",      "topic retention -- {topic} {retention}").named(),
-        change("Set rate limits",        "limit set --send-messages={send-messages?} --send-bytes={send-bytes?} --receive-messages={receive-messages?} --receive-bytes={receive-bytes?} -- topic {topic}"),
-        change("Purge messages",         "topic purge --before={until?} -- {topic}").named(),
+        change("Change the queues",      "topic update --queues={queues} -- {topic}").needing(R::UpdateAndCreateTopic),
+        change("Delete the topic",       "topic delete -- {topic}").needing(R::DeleteTopicInBroker).named().leading_to("/topics"),
+        change("Set the retention",      "topic retention -- {topic} {retention}").needing(R::SetPolicy).named(),
+        change("Set rate limits",        "limit set --send-messages={send-messages?} --send-bytes={send-bytes?} --receive-messages={receive-messages?} --receive-bytes={receive-bytes?} -- topic {topic}").needing(R::SetPolicy),
+        change("Purge messages",         "topic purge --before={until?} -- {topic}").needing(R::PurgeTopic).named(),
     ])),
     (message::page, page("/topics/{topic}/messages/{id}", "Message", &[
         change("Send it again",          "message resend --topic={topic} --to={to?} -- {id}"),
@@ -40,20 +41,20 @@ pub const PAGES: &[(Content, Page)] = &[
             .filled_by(sources::MESSAGE.any),
     ])),
     (lists::groups, page("/groups", "Consumer groups", &[
-        change("Create a group",         "group create --retries={retries=16} -- {group}"),
+        change("Create a group",         "group create --retries={retries=16} -- {group}").needing(R::UpdateAndCreateSubscriptionGroup),
     ])),
     (group::page, page("/groups/{group}", "Consumer group", &[
-        change("Reset offsets",          "offset reset --to={time=1h} --all-topics{!topic} -- {group} {topic?}").named_with_undo(),
-        change("Skip the lag",           "offset reset --to=last -- {group} {topic}").named_with_undo(),
+        change("Reset offsets",          "offset reset --to={time=1h} --all-topics{!topic} -- {group} {topic?}").needing(R::UpdateConsumerOffset).named_with_undo(),
+        change("Skip the lag",           "offset reset --to=last -- {group} {topic}").needing(R::UpdateConsumerOffset).named_with_undo(),
         change("Copy the offsets to another group", "offset clone -- {group} {to} {topic}"),
         change("Resend all dead letters", "dlq resend --all -- {group}"),
         change("Resend one dead letter", "dlq resend --id={id} -- {group}"),
-        change("Delete the group",       "group delete --offsets -- {group}").named().leading_to("/groups"),
-        change("Acknowledge the losses", "group acknowledge -- {group}"),
-        change("Move to the dead letters", "group unblock --topic={topic} --broker={broker} --queue={queue} --offset={offset} -- {group}"),
-        change("Keep unread messages",   "group keep --topic={topic?} -- {group}"),
-        change("Let unread messages expire", "group keep --off -- {group}").named(),
-        change("Set rate limits",        "limit set --receive-messages={receive-messages?} --receive-bytes={receive-bytes?} -- group {group}"),
+        change("Delete the group",       "group delete --offsets -- {group}").needing(R::DeleteSubscriptionGroup).named().leading_to("/groups"),
+        change("Acknowledge the losses", "group acknowledge -- {group}").needing(R::AcknowledgeLosses),
+        change("Move to the dead letters", "group unblock --topic={topic} --broker={broker} --queue={queue} --offset={offset} -- {group}").needing(R::UnblockQueue),
+        change("Keep unread messages",   "group keep --topic={topic?} -- {group}").needing(R::SetPolicy),
+        change("Let unread messages expire", "group keep --off -- {group}").needing(R::SetPolicy).named(),
+        change("Set rate limits",        "limit set --receive-messages={receive-messages?} --receive-bytes={receive-bytes?} -- group {group}").needing(R::SetPolicy),
     ])),
     (undelivered::groups, page("/dead-letters", "Dead letters", &[])),
     (undelivered::letters, page("/dead-letters/{group}", "Dead letters", &[
@@ -71,7 +72,7 @@ pub const PAGES: &[(Content, Page)] = &[
     ])),
     (access::account, page("/access/{account}", "Account", &[
         change("Change a permission for a topic", "acl set --topic={permission} -- {account}"),
-        change("Set rate limits",        "limit set --send-messages={send-messages?} --send-bytes={send-bytes?} --receive-messages={receive-messages?} --receive-bytes={receive-bytes?} -- account {account}"),
+        change("Set rate limits",        "limit set --send-messages={send-messages?} --send-bytes={send-bytes?} --receive-messages={receive-messages?} --receive-bytes={receive-bytes?} -- account {account}").needing(R::SetPolicy),
     ])),
     (search::explanations, page("/explain", "Explain", &[])),
     (search::found, page(FIND, "Search", &[])),

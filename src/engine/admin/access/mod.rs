@@ -19,6 +19,7 @@ use rmq_protocol::headers::acl::{
     AclInfoResponseHeader, DeleteAclConfigHeader, UpdateAclConfigHeader,
     UpdateGlobalWhiteAddrsHeader,
 };
+use rmq_protocol::headers::rmq_only::CheckRightsResponseHeader;
 use rmq_protocol::names::BrokerName;
 use rmq_protocol::request::codes::RequestCode;
 
@@ -88,6 +89,34 @@ impl Admin {
             Ok(()) | Err(ClientError::Broker { .. }) => Ok(true),
             Err(error) => Err(error),
         }
+    }
+
+    /// Returns the reason, if all masters would refuse `request` to this account. `broker` selects one master.
+    /// Only rmq's brokers tell that.
+    #[doc(hidden)]
+    pub async fn refusal_of(
+        &self,
+        mut request: Request,
+        broker: Option<&str>,
+    ) -> Result<Option<String>> {
+        request.fields.set("requestCode", request.code.code().to_string());
+        request.code = RequestCode::CheckRights;
+
+        let mut masters = self.for_auxiliary_query().view().await?.masters().present();
+        masters.retain(|master| {
+            broker.is_none_or(|name| *master.name == *name || master.address == name)
+        });
+        let mut refusal = None;
+        for master in masters {
+            let response = self.session().ask(&master.address, master.named(), &request).await;
+            let header =
+                response.ok().and_then(|frame| frame.header::<CheckRightsResponseHeader>().ok());
+            refusal = header.and_then(|header| header.refusal);
+            if refusal.is_none() {
+                break;
+            }
+        }
+        Ok(refusal)
     }
 
     async fn ask_any_broker(&self, request: &Request) -> Result<()> {

@@ -36,6 +36,21 @@ header! {
 }
 
 header! {
+    /// CHECK_RIGHTS (51140). The other fields and the body are those of the request in question.
+    CheckRightsHeader {
+        request_code: i32 = "requestCode",
+    }
+}
+
+header! {
+    /// The response to CHECK_RIGHTS (51140).
+    CheckRightsResponseHeader {
+        /// Why the broker would refuse the request.
+        refusal: Option<String> = "refusal",
+    }
+}
+
+header! {
     /// SURVEY_KEY (51139).
     KeySearchHeader {
         /// A key or the unique id of a message.

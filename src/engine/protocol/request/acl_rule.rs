@@ -81,6 +81,7 @@ const OPEN: &[RequestCode] = &[
     RequestCode::SurveyQueues,
     RequestCode::SurveyTraffic,
     RequestCode::SurveyKey,
+    RequestCode::CheckRights,
     RequestCode::PreviewPurge,
     RequestCode::GetEpochs,
     RequestCode::GetBrokerLiteInfo,

@@ -13,6 +13,7 @@ pub(super) mod lite;
 pub mod progress;
 
 pub(super) mod replication;
+pub mod rights;
 pub mod runtime;
 
 pub mod stats;

@@ -213,8 +213,16 @@ pub fn prepare(
     // can be another topic with the same folder, which the remark then names.
     if announcer.topics.get(&header.topic).is_none() {
         let topic = TopicName::from(&*header.topic);
+        let (default_topic, queues) = (&header.default_topic, header.default_topic_queue_nums);
+        let may_create = announcer
+            .topics
+            .created_by_send(&config, &topic, default_topic, queues, false)
+            .is_some();
         let remark = match announcer.topics.folders().map(|mut folders| folders.claim(&topic)) {
             Some(Err(shared)) => shared.to_string(),
+            _ if may_create => format!(
+                "topic[{topic}] cannot be saved, maybe disk full; see the log of the broker"
+            ),
             _ => format!("topic[{topic}] not exist, apply first please!{FAQ}"),
         };
         let refusal = Response::refuse(ResponseCode::TopicNotExist, remark);
