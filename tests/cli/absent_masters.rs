@@ -29,7 +29,7 @@ fn a_slave_answers_for_its_master_but_takes_no_change() {
     world.ok("cluster health --brokers 4 --wait 90s");
     world.ok("stop broker-b");
     let read = world.run("consume Orders --exit-at-end");
-    assert_ends(&read, 0, "broker-b has no master");
+    assert_ends(&read, 4, "broker-b has no master");
     assert_eq!(read.stdout, b"x\n".repeat(16));
     assert_ends(
         &world.run("offset reset billing Orders --to first --yes"),

@@ -138,7 +138,7 @@ fn an_order_configuration_follows_its_topic() {
 #[test]
 fn the_copy_of_a_dead_letter_reaches_its_group_and_counts_as_handled() {
     let world = with_orders(2);
-    world.ok("consume Orders -g billing --from first --count 2 --reject dlq");
+    world.ok("consume Orders -g billing --from first --count 2 --reject dead-letter");
     until_stored(&world, "%DLQ%billing", 2);
     let letters = json(&world, "message browse %DLQ%billing --body old-1");
     let id = letters["messages"][0]["offsetMsgId"].as_str().unwrap();

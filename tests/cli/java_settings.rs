@@ -93,7 +93,7 @@ fn each_setting_of_a_broker_is_honoured_or_reported() {
         "without effect: -Xmx1g -Dfile.encoding=UTF-8\n",
         "-Drocketmq.acl.plain.file has no effect: rmq reads the accounts in",
         "write a ratio such as 0.85",
-        "Asia/Beijing means UTC",
+        "Asia/Beijing has no effect",
         "ROCKETMQ_ZONE has no effect",
     ] {
         assert_ends(&output, 0, report);

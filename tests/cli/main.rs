@@ -14,6 +14,7 @@
 //!   (`refused/`, after `refused/setup/` has created its topics)
 //! - a cluster with ACL 2.0: `users/`
 //! - a name server without brokers: `empty/`
+//! - a cluster that has no topics of users, and creates none: `missing/`
 //! - a cluster that the snapshot itself starts and stops: `life/`
 //! - servers and data that `prepared.rs` creates for each file: `prepared/`
 //!
@@ -146,6 +147,13 @@ fn refused() {
 fn empty() {
     let world = World::with_name_server();
     cases(&world).case("tests/cli/empty/*.trycmd").run();
+}
+
+#[test]
+fn missing() {
+    let world = World::without_cluster();
+    world.ok("up --set autoCreateTopicEnable=false --set traceTopicEnable=false");
+    cases(&world).case("tests/cli/missing/*.trycmd").run();
 }
 
 #[test]

@@ -73,9 +73,7 @@ fn a_read_that_leaves_out_closed_queues_is_partial() {
 #[test]
 fn sending_goes_on_without_the_promised_copy() {
     let world = World::without_cluster();
-    world.ok(
-        "up --topology 1m-1s-sync --topic Orders --set syncFlushTimeout=100 --set slaveTimeout=100",
-    );
+    world.ok("up --copies 2 --replication sync --topic Orders --set syncFlushTimeout=100");
     world.ok("freeze broker-a-s");
     assert_ends(&world.run("produce Orders x --count 3"), 4, "all messages are stored");
     world.ok("thaw broker-a-s");
@@ -95,7 +93,7 @@ fn without_brokers_a_topic_is_not_missing() {
 fn a_restore_opens_the_transactions_that_no_later_backup_has_decided() {
     let (source, target) = source_and_target();
     source.ok("topic create Payments --queues 1");
-    source.ok("produce Payments open --transaction unknown --group till");
+    let sent = json(&source, "produce Payments open --transaction unknown --group till");
     until("the transaction is open", || total(&source, "message waiting", "messages") == 1);
     assert_ends(&source.run("backup create 1.rmq -t Payments"), 0, "");
 
@@ -108,7 +106,7 @@ fn a_restore_opens_the_transactions_that_no_later_backup_has_decided() {
     until("the copy is open", || total(&target, "message waiting", "messages") == 1);
     assert_eq!(stored(&target, "Open"), 0);
 
-    let id = &json(&source, "message list RMQ_SYS_TRANS_HALF_TOPIC")[0]["offsetMsgId"];
+    let id = &sent[0]["offsetMsgId"];
     let place = i64::from_str_radix(&id.as_str().unwrap()[16..], 16).unwrap();
     let fields = format!(
         "producerGroup=till,tranStateTableOffset=0,commitLogOffset={place},commitOrRollback=8"

@@ -153,7 +153,7 @@ fn previews_name_losses_and_limits() {
     let cluster = RelayedCluster::start(&Setup::default());
     let console = Console::of(&cluster);
     for (address, text) in [
-        ("/topics/Orders?change=2", "billing loses 4 unread messages on broker-b"),
+        ("/topics/Orders?change=2", "billing loses 5 unread messages on broker-b"),
         ("/topics/Orders?change=3&retention=30d", "cannot be longer than fileReservedTime"),
         ("/topics/Orders?change=0&body=x&delay=400d", "delays a message by at most"),
         ("/brokers/broker-a?change=0&setting=fileReservedTime%3D-5", "must be"),

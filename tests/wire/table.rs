@@ -298,7 +298,7 @@ retell! {
     ReleaseMessages Long NoFields [Opaque] => NoFields [Opaque];
     SurveyQueues Long NoFields [Nothing] => NoFields [Opaque];
     SurveyTraffic Long NoFields [Nothing] => NoFields [Opaque];
-    CheckRights Long CheckRightsHeader [Opaque] => CheckRightsResponseHeader [Nothing];
+    CheckRights Long CheckRightsHeader [Opaque] => NoFields [Nothing];
     SurveyKey Long KeySearchHeader [Nothing] => NoFields [Opaque];
     NoteWaitingBroker Long NoFields [Opaque] => NoFields [Nothing];
     GetBrokerLiteInfo Long NoFields [Nothing] => NoFields [Opaque];

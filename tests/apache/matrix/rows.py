@@ -189,11 +189,13 @@ CHANGE_TOPICS = [
     changes("topic create $empty --queues 3 --update", check.topic_has("$empty", writeQueueNums=3), ADMIN),
     changes("topic update $empty --queues 3", check.route_has("$empty", readQueueNums=3), check.keeps_type, ADMIN, topic_type="FIFO"),
     changes("topic perm $empty r", check.topic_has("$empty", perm=4, readQueueNums=2), ADMIN),
-    changes("topic order $empty --set broker-a:2", check.key_value("ORDER_TOPIC_CONFIG", "$empty", "broker-a:2")),
+    changes("topic order $empty --set broker-a:2", check.key_value("ORDER_TOPIC_CONFIG", "$empty", "broker-a:2"),
+            after="namesrv-config set orderMessageEnable=true"),
     disrupts("topic delete $topic", check.removes("$topic"), ADMIN),
     changes(f"mqadmin updateTopic {CLUSTER} -t $new -r 3 -w 3", check.topic_has("$new", writeQueueNums=3), ADMIN),
     changes(f"mqadmin updateTopicPerm {CLUSTER} -t $empty -p 4", check.topic_has("$empty", perm=4, readQueueNums=2), ADMIN),
-    changes("mqadmin updateOrderConf -t $empty -m put -v broker-a:2", check.key_value("ORDER_TOPIC_CONFIG", "$empty", "broker-a:2")),
+    changes("mqadmin updateOrderConf -t $empty -m put -v broker-a:2", check.key_value("ORDER_TOPIC_CONFIG", "$empty", "broker-a:2"),
+            after="namesrv-config set orderMessageEnable=true"),
     disrupts(f"mqadmin deleteTopic {CLUSTER} -t $empty", check.removes("$empty"), ADMIN),
 ]
 

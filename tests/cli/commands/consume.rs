@@ -215,18 +215,19 @@ fn send_damaged(world: &World, topic: &str) {
 }
 
 #[test]
-fn a_skipped_message_is_reported_and_the_others_are_shown() {
+fn a_damaged_message_is_reported_and_stops_a_group() {
     let world = World::with_cluster();
     let produce = |body| world.rmq(&["produce", "Damaged", body, "--queue", "0"]);
     assert!(produce("before").status.success());
     send_damaged(&world, "Damaged");
     assert!(produce("after").status.success());
     let joined = ["--group", "g", "--from", "first", "--count", "2"];
-    for how in [&["--exit-at-end"][..], &joined] {
+    // A group must not commit past a message that it has not got.
+    for (how, expected) in [(&["--exit-at-end"][..], "before\nafter\n"), (&joined, "before\n")] {
         let read = world.rmq(&[&["consume", "Damaged"], how].concat());
         let shown = String::from_utf8_lossy(&read.stdout);
         let stderr = String::from_utf8_lossy(&read.stderr);
-        assert_eq!(shown, "before\nafter\n", "{stderr}");
+        assert_eq!(shown, expected, "{stderr}");
         assert!(stderr.contains("offset=1") && stderr.contains("Zlib"), "{stderr}");
         assert_eq!(read.status.code(), Some(1), "{stderr}");
     }

@@ -56,7 +56,7 @@ fn a_further_member_of_a_broadcasting_group_disturbs_nobody() {
     let _application = start_member(&world, &["--broadcast"]);
     let line = "consume Orders -g billing --broadcast --idle 1ms --tag";
     assert_eq!(stderr_of(&world, &format!("{line} paid||sent")), "");
-    assert!(stderr_of(&world, &format!("{line} refund")).contains("can skip"));
+    assert!(stderr_of(&world, &format!("{line} refund --yes")).contains("can skip"));
 }
 
 #[test]

@@ -33,8 +33,9 @@ fn members_behind_a_proxy_of_apache_are_shown_and_stop_a_change_of_offsets() {
     assert!(world.ok("group list -o jsonl").contains(r#""members":1,"#));
     let reset = "offset reset billing Orders --to @0 --yes";
     assert_ends(&world.run(reset), 1, "has 1 member online");
-    let reading = world.run("consume Orders --group billing --count 1");
-    assert_ends(&reading, 0, "has members online");
+    let reading = "consume Orders --group billing --count 1";
+    assert_ends(&world.run(reading), 2, "add --yes");
+    assert_ends(&world.run(&format!("{reading} --yes")), 0, "has members online");
 
     store_heartbeat(&world, "UNREGISTER");
     world.ok(reset);

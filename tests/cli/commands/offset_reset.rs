@@ -167,7 +167,7 @@ fn a_file_that_does_not_fit_is_reported_before_the_question() {
 }
 
 #[test]
-fn members_that_are_online_are_told_or_have_to_go() {
+fn online_members_move_exactly_to_the_new_offsets() {
     let world = World::with_cluster();
     let produced = ["produce", "Moves", "m%i", "--count", "3", "--queue", "0"];
     assert_code(&world.rmq(&produced), 0);
@@ -184,9 +184,14 @@ fn members_that_are_online_are_told_or_have_to_go() {
     assert_eq!(members[0]["subscriptions"]["Moves"], "*", "{listed}");
     assert_eq!(members[0]["messageModel"], "CLUSTERING");
 
-    let shifted = world.rmq(&["offset", "reset", "online", "Moves", "--shift-by", "1", "--yes"]);
-    assert_code(&shifted, 1);
-    assert!(text(&shifted.stderr).contains("`online` has 1 member online"));
+    out.read_line(&mut line).expect("a message");
+    out.read_line(&mut line).expect("a message");
+    world.ok("group lag online --wait 90s");
+    world.ok("offset reset online Moves --to-offsets broker-a:0@1 --yes");
+    while !line.ends_with("m3\nm2\nm3\n") {
+        assert_ne!(out.read_line(&mut line).expect("a message"), 0, "{line}");
+    }
+    assert_eq!(line.matches("m1").count(), 1, "{line}");
     let warned = world.rmq(&["group", "delete", "online", "--dry-run"]);
     assert!(text(&warned.stderr).contains("online has 1 member online"));
 

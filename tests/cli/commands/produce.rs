@@ -14,7 +14,6 @@ use crate::common::files::utf16;
 use crate::common::messages::{bodies, produce_numbered, until_stored};
 use crate::common::output::{assert_code, jsonl_rows, rows, text, values_at};
 use crate::common::processes::{Running, run_with_input};
-use crate::common::terminal::stderr_of;
 use crate::support::runs::sized;
 use crate::support::waiting::until_ok;
 use crate::world::{World, assert_ends};
@@ -287,22 +286,6 @@ fn a_table_has_a_limit_of_columns() {
     assert_ends(&produce(16_385), 1, "16385 columns; the limit is 16384");
     assert_ends(&produce(16_384), 0, "");
     assert_eq!(world.ok("consume Wide --count 1 --within 90s --select .body|length"), "16384\n");
-}
-
-#[test]
-fn a_single_message_whose_text_is_replaced_gets_a_warning() {
-    let world = World::with_cluster();
-    for (options, warning) in [
-        ("%iphone%", Some("in the body, %i becomes 1")),
-        ("100%%", Some("%% becomes %")),
-        ("x --property query=%iphone", Some("in keys and properties")),
-        ("100%", None),
-        ("order-%i --key %i --count 1", None),
-    ] {
-        let said = stderr_of(&world, &format!("produce Queries {options}"));
-        assert_eq!(said.contains("warning"), warning.is_some(), "{options}: {said}");
-        assert!(said.contains(warning.unwrap_or_default()), "{options}: {said}");
-    }
 }
 
 #[test]

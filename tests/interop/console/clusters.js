@@ -114,4 +114,4 @@ async function clusters(browser, base) {
   await passwords(browser);
 }
 
-module.exports = { clusters };
+module.exports = { clusters, local, withCluster };

@@ -6,7 +6,7 @@ const { HOSTILE, open, show, isSound } = require('./support');
 
 const LOOKS = {
   light: { colorScheme: 'light' },
-  'dark, Chinese, 400 px': { locale: 'zh-CN', colorScheme: 'dark', viewport: { width: 400, height: 800 } },
+  'dark, Chinese, 390 px': { locale: 'zh-CN', colorScheme: 'dark', viewport: { width: 390, height: 800 } },
 };
 
 /** Words that are the same in Chinese, and names in the data of the suite. */

@@ -5,6 +5,7 @@ const { chromium } = require('playwright-core');
 const { changing } = require('./changing');
 const { check, until, exitCode } = require('./check');
 const { clusters } = require('./clusters');
+const { mishaps } = require('./mishaps');
 const { pages } = require('./pages');
 const { reading } = require('./reading');
 const { HOSTILE, rmq, json, start, startConsole, stopAll } = require('./support');
@@ -37,7 +38,7 @@ async function main() {
     executablePath: process.env.BROWSER ?? '/usr/bin/chromium',
     args: ['--disable-quic', '--no-first-run', '--disable-background-networking', '--disable-component-update', '--disable-sync'],
   });
-  for (const part of [pages, reading, tasks, changing, clusters]) {
+  for (const part of [pages, reading, tasks, changing, mishaps, clusters]) {
     await part(browser, base, id);
     await Promise.all(browser.contexts().map(context => context.close()));
   }

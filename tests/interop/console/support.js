@@ -95,7 +95,7 @@ async function submit(page, fields) {
 /** Confirms the preview in the dialog. Returns the text of the result. */
 async function confirm(page, name) {
   await page.locator('dialog .typed').waitFor();
-  assert.deepStrictEqual(await page.locator('dialog [role=alert]').allInnerTexts(), []);
+  assert.deepStrictEqual(await page.locator('dialog [role=alert]:visible').allInnerTexts(), []);
   if (name) await page.locator('dialog [name=confirmed]').fill(name);
   await page.locator('dialog button.primary').click();
   await page.locator('dialog [data-changed]').waitFor();

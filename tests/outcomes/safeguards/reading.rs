@@ -63,7 +63,7 @@ fn a_slave_that_lacks_messages_does_not_pass_for_its_absent_master() {
     cluster.take_down("broker-b", Outage::Killed);
 
     let ending = cluster.run("consume Events --exit-at-end");
-    assert!(ending.is_success() && ending.mentions("its slave can lack messages"), "{ending}");
+    assert!(ending.code == Some(4) && ending.mentions("its slave can lack messages"), "{ending}");
     let ending = cluster.run("message by-offset Events broker-b 0 5");
     assert!(![Some(0), Some(3)].contains(&ending.code), "{ending}");
 }

@@ -156,6 +156,7 @@ fn topics() -> Vec<Case> {
             .sets("broker-a {topic,route} Solo *QueueNums", 3),
         rmq("topic perm Orders r -c Test").sets("broker-{a,b} {topic,route} Orders perm", 4),
         rmq("topic order Orders --set broker-a:2")
+            .after("namesrv-config set orderMessageEnable=true")
             .broker_b(Irrelevant)
             .sets("namesrv kv ORDER_TOPIC_CONFIG Orders", "broker-a:2")
             .may_change("broker-* topic Orders order"),

@@ -40,7 +40,8 @@ impl Question {
         if ending.code == Some(3) {
             return Err(format!("reported as not found: {ending}"));
         }
-        if !ending.is_success() {
+        let names_closed = ending.code == Some(4) && ending.stderr.contains("closed for reading");
+        if !ending.is_success() && !names_closed {
             return Err(format!("needless failure: {ending}"));
         }
         if let Some(text) = self.warnings.iter().find(|text| !ending.stderr.contains(*text)) {
@@ -51,7 +52,7 @@ impl Question {
         let expected = sorted(self.expected.clone());
         let lacks_only_closed =
             self.without_closed.clone().is_some_and(|open| sorted(open) == found);
-        if found == expected || (lacks_only_closed && ending.stderr.contains("closed")) {
+        if found == expected || (lacks_only_closed && names_closed) {
             return Ok(());
         }
         let missing = expected.iter().find(|fact| !found.contains(fact));

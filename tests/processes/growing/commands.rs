@@ -72,6 +72,7 @@ fn placed_and_ordered_topics_spread_only_on_request() {
         "topic create Everywhere --queues 1",
         "topic create Placed --queues 1 --broker a",
         "topic create Ordered --queues 1",
+        "namesrv-config set orderMessageEnable=true",
         "topic order Ordered --set a:1;b:1",
         "group create billing",
     ]);

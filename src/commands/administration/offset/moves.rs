@@ -279,14 +279,18 @@ impl Plan<'_> {
         for master in masters {
             take_offsets &= admin.abilities(&master.address).await?.resets_to_offsets;
         }
+
+        let group = self.group;
+        let headline =
+            format!("consumer group `{group}` has {} online", counted(members, "member"));
+        if take_offsets && admin.has_proxy_members(group).await {
+            let cause = "members behind a proxy of Apache would not learn of the new offsets";
+            return Err(CommandError::failed(headline).because(cause).hint("stop them first"));
+        }
         if take_offsets {
             return Ok(Members::TakeOffsets);
         }
-
         if !self.goal.is_some_and(Goal::can_be_told) {
-            let group = self.group;
-            let members = counted(members, "member");
-            let headline = format!("consumer group `{group}` has {members} online");
             return Err(CommandError::failed(headline)
                 .because("online members would overwrite the new offsets with their own")
                 .hint(

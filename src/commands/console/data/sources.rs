@@ -92,8 +92,10 @@ sources! {
         |cli, given| letters(cli, given);
     DELAYED: MessagePage, ON_DEMAND, browse!("--waiting --count={count?} -- {topic?}"),
         |cli, given| browse::fetch(cli, &MessageBrowse { waiting: true, ..filters(given)? });
-    MATCHES: usize, ON_DEMAND, browse!("--offset={offset?} --waiting{waiting!} --pending{pending!} --all -- {topic?}"),
-        |cli, given| matches(cli, given);
+    MATCHES: usize, ON_DEMAND, browse!("--offset={offset?} --pending{pending!} --all -- {topic}"),
+        |cli, given| count_all(cli, MessageBrowse { pending: given.optional("pending").is_some(), ..filters(given)? });
+    DELAYED_MATCHES: usize, ON_DEMAND, browse!("--waiting --all -- {topic?}"),
+        |cli, given| count_all(cli, MessageBrowse { waiting: true, ..filters(given)? });
     MESSAGE: MessageView, ON_DEMAND, "message get --no-track --topic={topic} -- {id}",
         |cli, given| get::fetch(cli, &named(given)?, false).map(|(found, queue, _)| Report::whole(MessageView::new(&found, &queue)));
     DECODED: MessagePage, ON_DEMAND, "message browse --broker={broker} --queue={queue} --offset={offset} --count=1 --proto={proto?} --type={type?} --encoding={encoding?} -- {topic}",
@@ -168,11 +170,8 @@ fn letters(cli: &Cli, given: &Given) -> CommandResult<Report<MessagePage>> {
 }
 
 /// The number of messages on all pages.
-fn matches(cli: &Cli, given: &Given) -> CommandResult<Report<usize>> {
-    let [waiting, pending] = ["waiting", "pending"].map(|name| given.optional(name).is_some());
-    let all =
-        browse::fetch(cli, &MessageBrowse { waiting, pending, all: true, ..filters(given)? })?;
-    Ok(all.map(|page| page.messages.len()))
+fn count_all(cli: &Cli, options: MessageBrowse) -> CommandResult<Report<usize>> {
+    Ok(browse::fetch(cli, &MessageBrowse { all: true, ..options })?.map(|page| page.messages.len()))
 }
 
 /// The fields of the filter bar.

@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 
-use crate::data::sources::{DELAYED, LETTERS, MATCHES, MESSAGES};
+use crate::data::sources::{DELAYED, DELAYED_MATCHES, LETTERS, MATCHES, MESSAGES};
 use crate::scene::{Data, Scene, address};
 use crate::ui::figure::Figure;
 use crate::ui::frame::dialog;
@@ -262,16 +262,15 @@ impl<'b> Browser<'b> {
         }
 
         let letters = format!("{DEAD_LETTER_TOPIC_PREFIX}{}", s.get("group"));
-        let flag = |is_set| if is_set { "1" } else { "" };
         let is_letter = self.kind == Kind::DeadLetters;
         let values = [
             ("topic", if is_letter { &letters } else { s.get("topic") }),
-            ("pending", flag(is_letter && s.get("handled").is_empty())),
-            ("waiting", flag(self.kind == Kind::Waiting)),
+            ("pending", if is_letter && s.get("handled").is_empty() { "1" } else { "" }),
             ("before", ""),
             ("after", ""),
         ];
-        let all = s.load_with(MATCHES, &values);
+        let all = s
+            .load_with(if self.kind == Kind::Waiting { DELAYED_MATCHES } else { MATCHES }, &values);
         let number = all.figure(all.get().map(|number| *number as i64)).counted();
         html! { @if all.is_late() { span data-counting { (s.say("Counting…")) } } @else { (number.within(s, "Matches: {0}")) } }
     }

@@ -550,10 +550,7 @@ impl Consume {
             started => started?,
         };
 
-        // Without an end, the command promises no complete result.
-        if !self.has_an_end() {
-            cli.out.only_warn_of_gaps();
-        }
+        self.print_warnings(cli);
 
         // The reader already has its start position, so no message is lost between the tail and the reader.
         let mut printed = Printed::default();
@@ -578,11 +575,7 @@ impl Consume {
                 () = expiry(self.idle, last_message_at) => break Ok(Ended::TimedOut),
             };
 
-            if self.has_an_end() {
-                cli.out.print_recorded_warnings();
-            } else {
-                cli.out.only_warn_of_gaps();
-            }
+            self.print_warnings(cli);
             let has_messages = matches!(&batch, Some(Ok(batch)) if !batch.messages.is_empty());
             match batch {
                 None => break Ok(Ended::Enough),
@@ -611,6 +604,15 @@ impl Consume {
         shown.skipped = consumer.unreadable();
         progress.store().await?;
         outcome
+    }
+
+    /// Without an end, the command promises no complete result, so its gaps are warnings too.
+    fn print_warnings(&self, cli: &Cli) {
+        if self.has_an_end() {
+            cli.out.print_recorded_warnings()
+        } else {
+            cli.out.only_warn_of_gaps()
+        }
     }
 }
 

@@ -19,8 +19,9 @@ const MAX_PROBLEM_LEN: usize = 120;
 /// Bytes of stack for the compiler. Without optimisation, it needs 8 KiB for each operator.
 const COMPILER_STACK: usize = 32 << 20;
 
-/// Replaces the functions of jaq that write JSON and delete paths.
+/// Replaces the functions of jaq that write JSON and delete paths. jaq defines `null` only later.
 const NATIVE: &str = "
+    def null: [][0];
     def tojson: _json;
     def tostring: _text;
     def delpaths($paths): _delete_paths($paths);

@@ -30,6 +30,11 @@ use rmq_util::text::escaping::quoted;
 #[derive(Debug, clap::Args)]
 #[command(group = clap::ArgGroup::new("which").required(true).multiple(true)
     .args(["ids", "all", "condition", "from", "until", "tag", "key", "body"]))]
+#[command(
+    mut_arg("tag", in_long_help),
+    mut_arg("key", in_long_help),
+    mut_arg("body", in_long_help)
+)]
 pub(super) struct Selection {
     /// Id of a message; can be repeated
     #[arg(long = "id", value_name = "ID", conflicts_with_all = ["all", "from", "until"])]
@@ -44,12 +49,16 @@ pub(super) struct Selection {
     #[arg(long, value_name = "TIME", value_parser = time)]
     until: Option<TimestampMs>,
     /// With --id: fail if the message was resent or discarded
-    #[arg(long, requires = "ids")]
+    #[arg(long, requires = "ids", hide_short_help = true)]
     pending: bool,
     #[command(flatten)]
     text: TextFilter,
     #[command(flatten)]
     filter: FilterArgs,
+}
+
+fn in_long_help(option: clap::Arg) -> clap::Arg {
+    option.hide_short_help(true)
 }
 
 /// The handled letters in the queues of a group's dead-letter topic.

@@ -7,7 +7,6 @@ use indicatif::HumanBytes;
 use serde::Serialize;
 
 use rmq_admin::toolkit::backup::Summary;
-use rmq_admin::toolkit::backup::format::VERSION;
 use rmq_cli::command::{Command, JsonForm};
 use rmq_cli::error::{CommandResult, Kind};
 use rmq_cli::invocation::Cli;
@@ -91,7 +90,7 @@ struct TopicRow {
 
 impl BackupView {
     pub(super) fn new(summary: &Summary) -> Self {
-        let Summary { header, trailer, len } = summary;
+        let Summary { version, header, trailer, len } = summary;
         let mut topics = BTreeMap::new();
         for (span, count) in header.spans.iter().zip(&trailer.counts) {
             let topic = span.queue.topic.clone();
@@ -113,7 +112,7 @@ impl BackupView {
         Self {
             id: header.id.clone(),
             previous: header.previous.clone(),
-            format: VERSION,
+            format: *version,
             created: header.created,
             bytes: *len,
             messages: topics.values().map(|row| row.messages).sum(),

@@ -19,9 +19,9 @@ use rmq_protocol::headers::acl::{
     AclInfoResponseHeader, DeleteAclConfigHeader, UpdateAclConfigHeader,
     UpdateGlobalWhiteAddrsHeader,
 };
-use rmq_protocol::headers::rmq_only::CheckRightsResponseHeader;
 use rmq_protocol::names::BrokerName;
 use rmq_protocol::request::codes::RequestCode;
+use rmq_protocol::request::responses::ResponseCode;
 
 /// A prepared change of an account or a user, for [`Admin::change_on`].
 pub type AccessChange = Request;
@@ -109,9 +109,12 @@ impl Admin {
         let mut refusal = None;
         for master in masters {
             let response = self.session().ask(&master.address, master.named(), &request).await;
-            let header =
-                response.ok().and_then(|frame| frame.header::<CheckRightsResponseHeader>().ok());
-            refusal = header.and_then(|header| header.refusal);
+            refusal = match response {
+                Err(ClientError::Broker { code: ResponseCode::NoPermission, remark, .. }) => {
+                    Some(remark)
+                }
+                _ => None,
+            };
             if refusal.is_none() {
                 break;
             }

@@ -154,6 +154,14 @@ impl Admin {
         Ok(online)
     }
 
+    /// Whether `group` has members behind a proxy of Apache. No broker can send them a request.
+    #[doc(hidden)]
+    pub async fn has_proxy_members(&self, group: &GroupName) -> bool {
+        let mut members = None;
+        self.proxy_members().await.add_to(group, &mut members);
+        members.is_some()
+    }
+
     /// If the heartbeats cannot be read, warns and returns the members that were found before.
     pub(crate) async fn proxy_members(&self) -> Arc<ProxyMembers> {
         let mut last = self.proxy_members.0.lock().await;

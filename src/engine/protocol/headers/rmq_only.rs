@@ -43,14 +43,6 @@ header! {
 }
 
 header! {
-    /// The response to CHECK_RIGHTS (51140).
-    CheckRightsResponseHeader {
-        /// Why the broker would refuse the request.
-        refusal: Option<String> = "refusal",
-    }
-}
-
-header! {
     /// SURVEY_KEY (51139).
     KeySearchHeader {
         /// A key or the unique id of a message.

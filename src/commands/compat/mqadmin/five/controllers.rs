@@ -5,7 +5,7 @@ use crate::mqadmin::brokers::print_config;
 use crate::mqadmin::call::Call;
 use rmq_admin::Admin;
 use rmq_admin::ResultSummary;
-use rmq_admin::servers::{BrokerAt, Target};
+use rmq_admin::servers::BrokerAt;
 use rmq_cli::error::{CommandError, CommandResult};
 use rmq_cli::output::changes::Conclude;
 use rmq_client::error::ClientError;
@@ -102,10 +102,10 @@ fn print_sync_state(call: &Call<'_>, name: &BrokerName, state: &SyncState) {
 
 /// Returns the brokers with the name of `-b`, or those of the cluster of `-c`.
 async fn named_brokers(call: &Call<'_>, admin: &Admin) -> CommandResult<Vec<BrokerAt>> {
-    match call.target()? {
-        cluster @ Target::Cluster(_) => Ok(admin.view_of(&cluster).await?.present()),
-        Target::Broker(name) => {
-            let brokers = admin.view().await?.named(&name).or_slaves().present();
+    match call.get('b') {
+        None => Ok(admin.view_of(&call.target()?).await?.present()),
+        Some(name) => {
+            let brokers = admin.view().await?.named(name).or_slaves().present();
             if brokers.is_empty() {
                 return Err(ClientError::NoBroker { broker: name.into() }.into());
             }

@@ -252,7 +252,11 @@ impl Snapshot {
             }
         }
         self.read_delivered_later(blocks).await?;
+        self.read_open_transactions(blocks).await?;
+        Ok(purged)
+    }
 
+    async fn read_open_transactions(&mut self, blocks: &mpsc::Sender<Option<Block>>) -> Result<()> {
         // Each check stores a half message again, so the time of its send counts.
         let is_wanted = |Waiting { queue, due: sent, .. }: &Waiting| {
             self.header.catalog.topics.contains_key(&queue.topic)
@@ -265,7 +269,7 @@ impl Snapshot {
                 drop(blocks.send(Some(Block::Held(Hold::Transaction, number, messages))).await);
             }
         }
-        Ok(purged)
+        Ok(())
     }
 
     /// Sends the messages that still waited at the time `until`, and were delivered since. They are

@@ -17,7 +17,7 @@ use rmq_util::clock::TimestampMs;
 const MAGIC: &[u8; 6] = b"RMQBAK";
 /// The newest version of the format. A backup without open transactions has [`FIRST_VERSION`], which every
 /// release reads.
-pub const VERSION: u16 = 2;
+const VERSION: u16 = 2;
 const FIRST_VERSION: u16 = 1;
 /// Kind, two lengths and the checksum.
 const HEAD_LEN: usize = 13;
@@ -100,7 +100,8 @@ impl<W: Write> Encoder<W> {
         let start = [&MAGIC[..], &version.to_be_bytes()].concat();
         out.write_all(&start)?;
         let json = serde_json::to_vec(&header)?;
-        let summary = Summary { trailer: Trailer::new(&header), header, len: start.len() as u64 };
+        let summary =
+            Summary { version, trailer: Trailer::new(&header), header, len: start.len() as u64 };
         let mut encoder = Self { out, checksum: 0, summary };
         encoder.put(HEADER, &json)?;
         Ok(encoder)
@@ -161,7 +162,8 @@ pub struct Decoder<R> {
 impl<R: Read> Decoder<R> {
     /// Reads the header.
     pub fn new(input: R) -> Result<Self> {
-        let summary = Summary { header: Header::default(), trailer: Trailer::default(), len: 0 };
+        let summary =
+            Summary { version: 0, header: Header::default(), trailer: Trailer::default(), len: 0 };
         let mut decoder = Self { input, checksum: 0, summary, at: 0 };
         let start = decoder.take(MAGIC.len() + 2).or_else(|error| match error {
             CopyError::Damaged { .. } => Ok(Vec::new()),
@@ -169,7 +171,7 @@ impl<R: Read> Decoder<R> {
         })?;
 
         match start.strip_prefix(MAGIC).map(|mut version| version.get_u16()) {
-            Some(FIRST_VERSION..=VERSION) => {}
+            Some(version @ FIRST_VERSION..=VERSION) => decoder.summary.version = version,
             Some(found) => {
                 let problem =
                     format!("the format has version {found}, and this rmq reads up to {VERSION}");

@@ -79,6 +79,8 @@ pub struct Count {
 /// What is known of a complete backup without its messages.
 #[derive(Clone, Debug)]
 pub struct Summary {
+    /// The version of the format.
+    pub version: u16,
     pub header: Header,
     pub trailer: Trailer,
     /// Length of the file in bytes.
