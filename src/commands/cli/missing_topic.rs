@@ -7,7 +7,7 @@ use rmq_protocol::names::TopicName;
 
 impl Cli {
     /// Returns a better error than `error`, if that is about a topic without a route in the cluster of this command.
-    pub(crate) fn explain_missing_topic(&self, error: CommandError) -> CommandError {
+    pub fn explain_missing_topic(&self, error: CommandError) -> CommandError {
         let Some(MissingTopic { name, name_servers }) = error.missing_topic.as_deref() else {
             return error;
         };

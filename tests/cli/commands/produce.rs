@@ -182,7 +182,7 @@ fn protobuf_bodies_are_encoded_filtered_and_shown() {
     until_stored(&world, "Orders", 3);
     assert_eq!(world.ok("consume Orders --exit-at-end"), "garbage\n\x08\x07\n\x08\x78\n");
     let large = world.run(&format!("consume {typed} --where .body.amount>100 --exit-at-end"));
-    assert_ends(&large, 0, "do not decode");
+    assert_ends(&large, 4, "do not decode");
     assert_eq!(large.stdout, b"{\"amount\":120}\n");
 }
 

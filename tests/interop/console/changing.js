@@ -53,7 +53,7 @@ async function brokers(page, on) {
   const canSend = () => Boolean(tried('produce', 'web-topic', 'x', '-o', 'name'));
   await check('change a setting, stop and resume sends', async () => {
     await on('/brokers/broker-a?tab=settings&find=fileReservedTime');
-    await page.getByRole('link', { name: 'Change', exact: true }).click();
+    await page.getByRole('row', { name: /^fileReservedTime/ }).getByRole('link', { name: 'Change' }).click();
     await submit(page, { setting: 'fileReservedTime=71' });
     await confirm(page);
     await page.getByRole('link', { name: 'Close' }).click();

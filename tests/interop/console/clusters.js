@@ -74,7 +74,7 @@ async function accounts(browser, namesrv) {
 
 async function passwords(browser) {
   // Whoever may use the account of a console can use the cluster, so that a login is necessary.
-  const text = await start(/not shown again/, 'console', '--port', '0', '--access-key', 'a', '--secret-key', 'b');
+  const text = await start(/^(?=[^]*not shown again)(?=[^]*http:\S+\n)/, 'console', '--port', '0', '--access-key', 'a', '--secret-key', 'b');
   const base = text.match(/http:\S+/)[0];
   const [, admin, viewer] = text.match(/as admin with (\S+), or as viewer, .* with (\S+)/);
   const page = await open(browser);

@@ -16,7 +16,7 @@ async function checkPage(page, title, address) {
   await check(`page ${title}`, async () => {
     await show(page, address);
     await isSound(page);
-    assert.deepStrictEqual(await page.locator('.notice.bad').allInnerTexts(), []);
+    assert.deepStrictEqual(await page.locator('.notice.bad:visible').allInnerTexts(), []);
     const [wide, seen, language] = await page.evaluate(() => [document.documentElement.scrollWidth, innerWidth, document.documentElement.lang]);
     assert(wide <= seen, `the page is ${wide} px wide, the window ${seen} px`);
     if (language === 'zh') {

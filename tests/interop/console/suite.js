@@ -27,7 +27,7 @@ async function fill() {
   rmq('produce', '%DLQ%web-tired', '{"id":%i,"customer":"Ada"}', '--count', '3');
   rmq('consume', 'web-topic', '--group', 'web-idle', '--from', 'first', '--count', '3');
   rmq('consume', 'web-orders', '--group', 'web-billing', '--from', 'first', '--count', '60');
-  await start(/./, 'consume', 'web-topic', '--group', 'web-group', '--from', 'first');
+  await start(/<script>/, 'consume', 'web-topic', '--group', 'web-group', '--from', 'first');
   return msgId;
 }
 

@@ -29,15 +29,18 @@ function tried(...args) {
 /** Starts a command that runs until the end of the suite. Returns its output up to a line that matches. */
 function start(pattern, ...args) {
   const cluster = args.includes('-n') ? [] : ['-n', NAMESRV_ADDR];
-  const child = spawn(RMQ, [...cluster, ...args], { stdio: ['ignore', 'pipe', 'inherit'] });
+  const child = spawn(RMQ, [...cluster, ...args], { stdio: ['ignore', 'pipe', 'pipe'] });
   children.push(child);
   return new Promise((resolve, reject) => {
     let text = '';
     child.on('exit', code => reject(new Error(`rmq ${args[0]} ended with ${code}: ${text}`)));
-    child.stdout.on('data', data => {
-      text += data;
-      if (pattern.test(text)) resolve(text);
-    });
+    child.stderr.pipe(process.stderr, { end: false });
+    for (const output of [child.stdout, child.stderr]) {
+      output.on('data', data => {
+        text += data;
+        if (pattern.test(text)) resolve(text);
+      });
+    }
   });
 }
 

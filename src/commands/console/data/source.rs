@@ -65,6 +65,7 @@ impl AnySource {
         let began = Instant::now();
         let cli = cli_of(&user, Format::Json, Asked::default());
         let fetched = (self.fetch)(&cli, &Given { user, cluster, values });
+        let fetched = fetched.map_err(|error| cli.explain_missing_topic(error));
         let has_gaps = !cli.out.gaps.lock().causes().is_empty();
         let output = CommandOutput {
             has_gaps,

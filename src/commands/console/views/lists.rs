@@ -20,7 +20,7 @@ fn list_page<T: 'static>(
     buttons: &[usize],
     list: impl FnOnce() -> Markup,
 ) -> Markup {
-    let total = html! { @if data.is_known() { (badge(Tone::Plain, Figure::new(Some(data.rows().len() as i64), data.has_all_servers()).counted())) } };
+    let total = html! { @if data.is_known() { (badge(Tone::Plain, data.sum(|_| 1).counted())) } };
     html! {
         (head(s, total, actions(s, buttons, &[])))
         section.card { (loaded(s, data, list)) (command(s, data)) }

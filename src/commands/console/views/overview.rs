@@ -13,6 +13,7 @@ use crate::ui::numbers::{percent, relative, sum};
 use crate::ui::parts::{Tone, badge, card, command, empty, link, loaded, results, stat_tile};
 use rmq_admin::groups::forecast::{GroupForecast, Pace};
 use rmq_admin::view::BrokerRow;
+use rmq_cli::error::Kind;
 use rmq_diagnosis::doctor::NOT_CHECKED;
 use rmq_doctor::finding::Finding;
 use rmq_doctor::rule::Severity;
@@ -67,6 +68,9 @@ fn state(s: &Scene, found: &Data<Vec<Finding>>, groups: &Data<Vec<GroupForecast>
 
     match (kinds(Severity::Error), kinds(Severity::Warning) + slow) {
         _ if found.is_late() => badge(Tone::Plain, s.say("Checking…")),
+        _ if found.error().is_some_and(|error| error.kind == Kind::Refused) => {
+            badge(Tone::Plain, s.say("Not permitted"))
+        }
         _ if !found.is_known() => badge(Tone::Bad, s.say("No answer")),
         (0, _)
             if found.rows().iter().any(|finding| finding.code == NOT_CHECKED)
