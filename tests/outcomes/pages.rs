@@ -37,7 +37,7 @@ fn figures(console: &Console, path: &str) -> BTreeMap<String, String> {
     let mut figures = BTreeMap::new();
     for tile in all_between(&html, "<div class=\"figure\">", "</strong>") {
         let (label, value) = tile.split_once("<strong").unwrap();
-        let label = without_tags(label).replace(" · Incomplete", "");
+        let label = without_tags(label);
         if COUNTS.contains(&label.as_str()) {
             figures.insert(format!("tile {label}"), without_tags(value));
         }

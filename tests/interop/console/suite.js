@@ -5,6 +5,7 @@ const { chromium } = require('playwright-core');
 const { changing } = require('./changing');
 const { check, until, exitCode } = require('./check');
 const { clusters } = require('./clusters');
+const { members } = require('./members');
 const { mishaps } = require('./mishaps');
 const { pages } = require('./pages');
 const { reading } = require('./reading');
@@ -38,7 +39,7 @@ async function main() {
     executablePath: process.env.BROWSER ?? '/usr/bin/chromium',
     args: ['--disable-quic', '--no-first-run', '--disable-background-networking', '--disable-component-update', '--disable-sync'],
   });
-  for (const part of [pages, reading, tasks, changing, mishaps, clusters]) {
+  for (const part of [pages, reading, tasks, changing, members, mishaps, clusters]) {
     await part(browser, base, id);
     await Promise.all(browser.contexts().map(context => context.close()));
   }

@@ -66,8 +66,9 @@ pub fn stat_tile(
 ) -> Markup {
     html! {
         div.figure {
-            span { (s.say(label)) @if let Figure::AtLeast(_) = value { " · " span.warning { (s.say("Incomplete")) } } }
+            span { (s.say(label)) }
             strong class=(tone.class()) { (value) }
+            @if let Figure::AtLeast(_) = value { small.warning { (s.say("Incomplete")) } }
             small { (remark) }
         }
     }
