@@ -4,11 +4,14 @@
 use crate::common::clusters::with_billing;
 use crate::common::disguise::{Disguise, header_field};
 use crate::common::output::{assert_code, text};
+use crate::common::processes::{Running, start_in_background};
 use crate::common::terminal::{on_terminal, stderr_of};
 use crate::support::node_process::NodeProcess;
 use crate::support::waiting::until;
 use crate::world::{World, assert_ends};
+use nix::sys::signal::Signal;
 use rmq_protocol::request::codes::RequestCode;
+use serde_json::Value;
 
 const QUESTION: &str = "Continue?";
 
@@ -212,4 +215,32 @@ fn a_look_at_the_messages_of_a_group_does_not_pull_as_that_group_from_apache_5()
     let mut groups = Vec::from_iter(pulls.iter().map(|pull| header_field(pull, "consumerGroup")));
     groups.dedup();
     assert_eq!(groups, ["TOOLS_CONSUMER"]);
+}
+
+#[test]
+fn a_member_follows_a_reset_and_shares_its_queues_while_its_output_blocks() {
+    let world = World::with_cluster();
+    world.ok("topic create Orders --queues 2");
+    world.ok("produce Orders old --size 2000 --count 600");
+    let mut slow =
+        Running::start(&world, &["consume", "Orders", "-g", "billing", "--from", "first"]);
+    assert!(slow.line().starts_with("old"));
+
+    world.ok("offset reset billing Orders --to last --yes");
+    let _other = start_in_background(&world, "consume Orders -g billing");
+    until("each member holds one queue", || {
+        let Ok(held) = world.tried("group running-info billing -o jsonl") else { return false };
+        let of_orders = held.lines().filter(|row| row.contains(r#""topic":"Orders""#));
+        let owners = Vec::from_iter(
+            of_orders.map(|row| serde_json::from_str::<Value>(row).unwrap()["clientId"].clone()),
+        );
+        matches!(&owners[..], [one, other] if one != other)
+    });
+
+    // Only what the pipe holds is older than the reset.
+    world.ok("produce Orders new --count 2");
+    let old =
+        std::iter::repeat_with(|| slow.line()).take_while(|line| line.starts_with("old")).count();
+    slow.end(Signal::SIGKILL);
+    assert!(old < 50, "{old}");
 }

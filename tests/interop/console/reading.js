@@ -122,7 +122,9 @@ async function reading(browser, base, id) {
   });
   await check('a chart has axes, ranges and values under the pointer, and each queue its member', async () => {
     await show(page, `${base}/groups/web-group?range=6h`);
-    await page.getByRole('cell', { name: json('group', 'clients', 'web-group')[0].clientId }).waitFor();
+    // Apache's brokers do not tell who pulls a queue.
+    const member = process.env.BROKER_KIND === 'rmq' ? json('group', 'clients', 'web-group')[0].clientId : '–';
+    await page.locator('td[data-label=Member]', { hasText: member }).waitFor();
     await page.locator('.chart').hover();
     assert.match(await page.locator('.pointer').innerText(), /^\d\d:\d\d:\d\d\nLag {2}\d/);
     assert.match((await page.locator('.chart text').allTextContents()).join(' '), /^0 \d.* \d\d:\d\d$/);

@@ -2,7 +2,7 @@ module sdk-go
 
 go 1.27
 
-require github.com/apache/rocketmq-clients/golang/v5 v5.1.3
+require github.com/apache/rocketmq-clients/golang/v5 v5.1.4
 
 require (
 	contrib.go.opencensus.io/exporter/ocagent v0.7.0 // indirect
