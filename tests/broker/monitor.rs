@@ -114,6 +114,17 @@ async fn figures_have_the_names_and_labels_of_rocketmq_5() {
     let (head, text) = get(&broker.address, "/metrics", "application/openmetrics-text").await;
     assert!(head.contains("application/openmetrics-text; version=1.0.0"), "{head}");
     assert!(text.ends_with("# EOF\n"), "{text}");
+    let histograms = text
+        .lines()
+        .filter(|line| {
+            line.contains("_count{")
+                && text.contains(&format!(
+                    "# TYPE {} histogram",
+                    line.split("_count{").next().unwrap()
+                ))
+        })
+        .count();
+    assert!(histograms > 0 && text.matches("le=\"+Inf\"").count() == histograms, "{text}");
     broker.broker.stop().await;
 }
 

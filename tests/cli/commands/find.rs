@@ -1,8 +1,8 @@
 //! Checks that `rmq find` and `rmq message timeline` lead from a key to its messages and their
 //! consumers.
 
-use crate::common::output::values_at;
-use crate::support::waiting::until;
+use crate::common::output::{rows, values_at};
+use crate::support::waiting::{eventually, until};
 use crate::world::{World, assert_ends};
 
 #[test]
@@ -31,4 +31,26 @@ fn an_id_finds_a_message_that_waits_or_is_a_dead_letter() {
         until("the message is indexed", || world.tried(&format!("message get {id}")).is_ok());
         assert_eq!(values_at(&world, &format!("find {id}"), "/id"), [id]);
     }
+}
+
+#[test]
+fn a_waiting_message_is_found_by_its_key() {
+    let world = World::with_cluster();
+    world.ok("topic create Orders");
+    for (key, how) in
+        [("level", "--delay-level 16"), ("timer", "--delay 17m"), ("half", "--transaction unknown")]
+    {
+        let id = world.ok(&format!("produce Orders x --key order-{key} {how} -o name"));
+        for command in ["find", "message timeline"] {
+            let line = format!("{command} order-{key} -o json");
+            until(&line, || world.tried(&line).is_ok_and(|found| found.contains(id.trim())));
+        }
+    }
+    let timer = eventually("the timer is counted", || {
+        rows(&world, "message waiting")
+            .into_iter()
+            .find(|row| row["cause"] == "timer" && !row["next"].is_null())
+    });
+    let listed = rows(&world, "message waiting --list");
+    assert_eq!(timer["next"], listed.iter().find(|row| row["level"].is_null()).unwrap()["due"]);
 }

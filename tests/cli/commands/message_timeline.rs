@@ -84,6 +84,11 @@ fn a_message_has_one_verdict_which_claims_only_what_the_broker_has_seen() {
         last_step["step"].clone()
     };
     assert_eq!(ids.each_ref().map(|id| verdict(id)), ["filtered", "consumed", "consumed"]);
+    assert!(
+        world
+            .ok(&format!("message timeline {}", ids[0].trim()))
+            .contains("its filter `payed` rejects the tag")
+    );
     world.ok("restart broker-a");
     eventually("the broker is back", || world.tried("topic status Orders").ok());
     assert_eq!(verdict(&ids[0]), "passed");

@@ -70,6 +70,7 @@ impl View for GroupForecast {
             Pace::UpToDate => "up to date".to_owned(),
             Pace::CatchingUp => "catching up".to_owned(),
             Pace::FallingBehind => "falling behind".to_owned(),
+            Pace::Blocked => "blocked".to_owned(),
             Pace::Offline => "offline".to_owned(),
             Pace::NotStarted => "not started".to_owned(),
             Pace::Unknown => "unknown".to_owned(),

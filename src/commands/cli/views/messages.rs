@@ -43,6 +43,8 @@ impl View for Verdict {
 }
 
 impl View for Step {
+    const SPARE: &'static [&'static str] = &["ADDRESS"];
+
     fn columns() -> Vec<Column<Self>> {
         vec![
             Column::text("TIME", |s: &Self| or_dash(s.time.map(local_time))),
@@ -50,7 +52,9 @@ impl View for Step {
             Column::text("GROUP", |s| or_dash(s.group.as_ref())),
             Column::number("RETRIES", |s| or_dash(s.attempts)),
             Column::text("ADDRESS", |s| or_dash(s.host.as_ref())),
-            Column::text("MESSAGE", |s| or_dash(s.message.as_ref().map(label))),
+            Column::text("MESSAGE", |s| {
+                or_dash(s.message.as_ref().map(label).or_else(|| rejection(s)))
+            }),
         ]
     }
 
@@ -76,6 +80,11 @@ impl View for Step {
         };
         name.to_owned()
     }
+}
+
+fn rejection(step: &Step) -> Option<String> {
+    let tense = if step.step == StepKind::Filtered { "its" } else { "its present" };
+    Some(format!("{tense} filter `{}` rejects the tag", step.rejecting_filter.as_ref()?))
 }
 
 fn label(SentMessage { msg_id, topic, tag }: &SentMessage) -> String {

@@ -114,7 +114,7 @@ fn stat_tiles(
 
     html! {
         div.figures {
-            (stat_tile(s, "Lag", Tone::Warning.when(tone == Tone::Warning), lag.counted(), behind.unwrap_or_default()))
+            (stat_tile(s, "Lag", Tone::Warning.when(tone >= Tone::Warning), lag.counted(), behind.unwrap_or_default()))
             (stat_tile(s, "Consumed", Tone::Plain, consumed, arriving.within(s, "{0} arrive")))
             (stat_tile(s, "Catches up", tone, Figure::Whole(pace), ""))
             (stat_tile(s, "Dead letters", Tone::Warning.when(pending.is_positive()), pending.counted(), review))

@@ -71,6 +71,7 @@ pub fn pace(s: &Scene, groups: &Fetched, group: &GroupForecast) -> (Tone, String
             (Tone::Plain, s.fill("In {0}", &[&period(s, group.catch_up_ms.unwrap_or_default())]))
         }
         Pace::FallingBehind => (Tone::Warning, s.say("Not at this rate").to_owned()),
+        Pace::Blocked => (Tone::Bad, s.say("Blocked").to_owned()),
         Pace::Offline => (Tone::Warning, s.say("No members").to_owned()),
         Pace::NotStarted => (Tone::Plain, s.say("Not started").to_owned()),
         Pace::Unknown => (Tone::Plain, DASH.to_owned()),
@@ -88,7 +89,7 @@ pub fn lag_table<'t>(
     groups: &'t Data<Vec<GroupForecast>>,
 ) -> Table<'t, GroupForecast> {
     let trend = |row: &GroupForecast| {
-        let tone = Tone::Warning.when(pace(s, groups, row).0 == Tone::Warning);
+        let tone = Tone::Warning.when(pace(s, groups, row).0 >= Tone::Warning);
         // The lag of a few seconds is noise.
         let minute = row.row.consume_tps * 60.0;
         sparkline(s, &format!("lag of {}", row.row.group), minute, tone)

@@ -183,6 +183,7 @@ fn timeline(s: &Scene, steps: &[Step]) -> Markup {
                 li class=(tone.class()) {
                     @if let Some(group) = &step.group { (link("/groups", group)) " · " }
                     span { (text) }
+                    @if let Some(filter) = &step.rejecting_filter { small { (s.fill("The filter “{0}” rejects its tag", &[&one_line(filter)])) } }
                     @if let Some(time) = step.time { small { (moment(time.0)) } }
                 }
             }

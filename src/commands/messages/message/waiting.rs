@@ -173,7 +173,10 @@ async fn waiting_on(admin: &Admin, broker: &BrokerAt) -> Result<Vec<WaitingRow>>
 
     let timers = admin.timers(&broker.address, &statistics).await?;
     if timers > 0 {
-        rows.push(row(Cause::Timer, timers, None));
+        // The time is that of a recalled message if the broker counts more than wait.
+        let number = |key| statistics.get(key)?.parse::<i64>().ok();
+        let next = number("timerNextDue").filter(|_| number("timerMessages") == Some(timers));
+        rows.push(row(Cause::Timer, timers, next.map(TimestampMs)));
     }
 
     let cluster = ClusterHandle::of_broker(admin.clone(), broker);

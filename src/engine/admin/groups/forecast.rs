@@ -9,7 +9,7 @@ use crate::impl_result_row;
 use crate::topics::tables::is_user_group;
 use crate::view::GroupRow;
 use rmq_client::error::Result;
-use rmq_protocol::bodies::snapshots::GroupStatus;
+use rmq_protocol::bodies::snapshots::{GroupStatus, StallCause};
 use rmq_protocol::light::is_light_queue;
 use rmq_protocol::names::{GroupName, RETRY_TOPIC_PREFIX, TopicName};
 
@@ -27,6 +27,8 @@ pub enum Pace {
     CatchingUp,
     /// The group consumes no faster than messages arrive.
     FallingBehind,
+    /// A queue stands still at one message. `rmq group describe` names it.
+    Blocked,
     /// The group has a lag and no members.
     Offline,
     /// The lag or the rates are not known.
@@ -116,6 +118,9 @@ impl GroupForecast {
 
         let (pace, catch_up_ms) = match in_tps {
             _ if row.members == 0 && row.diff_total > 0 => (Pace::Offline, None),
+            _ if state.blockers().iter().any(|blocker| blocks(blocker.cause)) => {
+                (Pace::Blocked, None)
+            }
             _ if row.error.is_some() => (Pace::Unknown, None),
             _ if !state.has_begun() => (Pace::NotStarted, None),
             _ if !is_behind => (Pace::UpToDate, None),
@@ -126,6 +131,11 @@ impl GroupForecast {
         let paused = state.status().is_paused();
         Self { internal: !is_user_group(&row.group), row, paused, pace, in_tps, catch_up_ms }
     }
+}
+
+/// Whether a queue that stands still for this `cause` needs help. The others go on by themselves.
+fn blocks(cause: StallCause) -> bool {
+    !matches!(cause, StallCause::Busy | StallCause::RateLimit | StallCause::NoCommit)
 }
 
 fn estimate(lag: i64, in_tps: f64, out_tps: f64) -> (Pace, Option<i64>) {

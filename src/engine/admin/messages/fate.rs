@@ -66,6 +66,8 @@ pub struct Verdict {
     /// Recent repeated deliveries of which the broker has stored no copy, with the number of earlier ones.
     #[serde(skip)]
     pub(super) retries: Vec<(TimestampMs, i32)>,
+    #[serde(skip)]
+    pub(super) rejecting_filter: Option<String>,
 }
 
 impl Verdict {
@@ -80,6 +82,7 @@ impl Verdict {
             track: MessageTrack { group: group.clone(), track, remark },
             state,
             retries: Vec::new(),
+            rejecting_filter: None,
         }
     }
 }
@@ -139,10 +142,14 @@ impl Admin {
         // Apache's track types are derived from the current filter.
         let subscription =
             online.as_ref().and_then(|online| online.subscription_table.get(&message.topic));
-        if state == StepKind::Passed
-            && subscription.is_some_and(|current| !takes(&current.tags_set, message.tags()))
+        if state == StepKind::Filtered {
+            verdict.rejecting_filter = fate.read_with;
+        } else if state == StepKind::Passed
+            && let Some(current) =
+                subscription.filter(|current| !takes(&current.tags_set, message.tags()))
         {
             verdict.track.track = TrackType::ConsumedButFiltered;
+            verdict.rejecting_filter = Some(current.sub_string.clone());
         }
         Ok(verdict)
     }

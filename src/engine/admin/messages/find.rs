@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 
+use crate::messages::by_id::{is_expected, waits_for};
 use crate::messages::message::{KeyLimit, KeyQuery};
 use crate::servers::{BrokerAt, one_of_each_name};
 use crate::view::{Found, FoundKind};
@@ -12,7 +13,7 @@ use rmq_protocol::headers::rmq_only::KeySearchHeader;
 use rmq_protocol::light::check_lite_name;
 use rmq_protocol::message::properties::property;
 use rmq_protocol::message::received::ReceivedMessage;
-use rmq_protocol::name_rules::is_system_topic;
+use rmq_protocol::name_rules::{HALF_TOPIC, SCHEDULE_TOPIC, TIMER_TOPIC, is_system_topic};
 use rmq_protocol::names::TopicName;
 use rmq_protocol::names::is_group_topic;
 use rmq_protocol::request::codes::RequestCode;
@@ -21,6 +22,8 @@ use rmq_util::tasks::join_all;
 
 /// Maximum number of messages with the same key from each topic.
 const MAX_PER_TOPIC: i32 = 32;
+/// The topics in which brokers hold messages back.
+const HOLDING_TOPICS: [&str; 3] = [SCHEDULE_TOPIC, TIMER_TOPIC, HALF_TOPIC];
 /// Digits of the shortest message id.
 const MIN_ID_LEN: usize = 32;
 
@@ -89,7 +92,9 @@ impl Admin {
 
             for message in messages {
                 let id = Some(message.message_id());
-                let topic = Some(message.topic.clone());
+                let topic = Some(
+                    waits_for(&message).map_or_else(|| message.topic.clone(), TopicName::from),
+                );
                 let found = Found { id, topic, ..Found::new(FoundKind::Message) };
                 let lite_topic = message.property(property::LITE_TOPIC).map(str::to_owned);
                 matches.push(Match { found, message: Some(message), lite_topic });
@@ -182,8 +187,18 @@ impl Admin {
             return Ok((vec![message], None));
         }
 
+        // A message that waits for its time or its transaction is in an internal topic.
+        let destinations = HashSet::<TopicName>::from_iter(topics.iter().cloned());
+        let has_several = topics.len() > 1;
+        topics.extend(
+            HOLDING_TOPICS
+                .map(TopicName::from)
+                .into_iter()
+                .filter(|topic| !destinations.contains(topic)),
+        );
+
         // Only the route of a topic tells whether an absent master affects the search.
-        if topics.len() > 1
+        if has_several
             && has_all_masters
             && let Some(with_key) = self.topics_with_key(nodes.clone(), text).await
         {
@@ -209,11 +224,19 @@ impl Admin {
                 let is_wanted = |message: &ReceivedMessage| {
                     message.message_id() == query.key || message.keys().any(|key| key == query.key)
                 };
-                admin.indexed_messages(&query, is_wanted).await
+                match admin.indexed_messages(&query, is_wanted).await {
+                    Err(error)
+                        if HOLDING_TOPICS.contains(&query.topic.as_str())
+                            && is_expected(&error) =>
+                    {
+                        Ok(Vec::new())
+                    }
+                    found => found,
+                }
             }
         });
 
-        let mut found = Vec::new();
+        let mut found = Vec::<ReceivedMessage>::new();
         let mut problem = None;
         for part in by_topic.await {
             match part {
@@ -223,6 +246,16 @@ impl Admin {
                 Err(error) => problem = Some(error),
             }
         }
+
+        // The internal copies stay after their delivery, and a broker can store several.
+        let (held, mut found): (Vec<ReceivedMessage>, Vec<_>) = found
+            .into_iter()
+            .partition(|message: &ReceivedMessage| !destinations.contains(&message.topic));
+        let mut ids = HashSet::<String>::from_iter(found.iter().map(ReceivedMessage::message_id));
+        found.extend(held.into_iter().filter(|message| {
+            waits_for(message).is_some_and(|topic| destinations.contains(topic))
+                && ids.insert(message.message_id())
+        }));
 
         // A message can also be in a dead-letter topic, wait for its delivery, or have an old address
         // of its broker in its id.

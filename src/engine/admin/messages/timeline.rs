@@ -34,6 +34,8 @@ pub struct Step {
     pub host: Option<String>,
     /// In the step `sent`: the message to which this step and the following ones belong.
     pub message: Option<SentMessage>,
+    /// The tags of the consumer group, if they do not select the message. In the step `passed`, the present ones.
+    pub rejecting_filter: Option<String>,
 }
 
 /// Tells the messages with the same key apart.
@@ -80,7 +82,7 @@ impl Step {
         let attempts = group.as_ref().map(|_| copy.reconsume_times);
         let time = Some(copy.store_timestamp);
         let host = Some(copy.store_host.to_string());
-        Self { step, time, group, attempts, host, message: None }
+        Self { step, time, group, attempts, host, message: None, rejecting_filter: None }
     }
 
     /// The deliveries that the broker has repeated without storing a copy.
@@ -92,12 +94,21 @@ impl Step {
             attempts: Some(*attempts),
             host: None,
             message: None,
+            rejecting_filter: None,
         })
     }
 
-    fn state(Verdict { track, state, .. }: Verdict) -> Self {
+    fn state(Verdict { track, state, rejecting_filter, .. }: Verdict) -> Self {
         let group = Some(track.group);
-        Self { step: state, time: None, group, attempts: None, host: None, message: None }
+        Self {
+            step: state,
+            time: None,
+            group,
+            attempts: None,
+            host: None,
+            message: None,
+            rejecting_filter,
+        }
     }
 }
 
@@ -170,6 +181,7 @@ impl Admin {
             attempts: None,
             host: Some(first.born_host.to_string()),
             message: Some(SentMessage { msg_id: id, topic: topic.clone(), tag }),
+            rejecting_filter: None,
         }];
 
         copies.extend(original.into_iter().chain([message.clone()]));

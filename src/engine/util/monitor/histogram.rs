@@ -23,9 +23,9 @@ impl Histogram {
         self.counts.iter().sum()
     }
 
-    /// Each bound with the number of values between the previous one and it. The last is [`f64::MAX`].
+    /// Each bound with the number of values between the previous one and it. The last is infinite.
     pub fn buckets(&self, bounds: &[f64]) -> Vec<(f64, u64)> {
-        bounds.iter().copied().take(MAX_BOUNDS).chain([f64::MAX]).zip(self.counts).collect()
+        bounds.iter().copied().take(MAX_BOUNDS).chain([f64::INFINITY]).zip(self.counts).collect()
     }
 }
 
@@ -40,7 +40,7 @@ mod tests {
         for (value, times) in [(1.0, 2), (1.5, 1), (11.0, 3)] {
             histogram.add(&bounds, value, times);
         }
-        assert_eq!(histogram.buckets(&bounds), [(1.0, 2), (10.0, 1), (f64::MAX, 3)]);
+        assert_eq!(histogram.buckets(&bounds), [(1.0, 2), (10.0, 1), (f64::INFINITY, 3)]);
         assert_eq!((histogram.count(), histogram.sum), (6, 36.5));
     }
 }

@@ -211,6 +211,9 @@ fn keys_of_version_5(broker: &Broker, table: &mut Table) {
 
     let pace = broker.timers.pace(&broker.store);
     table.put("timerReadBehind", pace.late_ms / 1000);
+    if let Some(due) = pace.next_due {
+        table.put("timerNextDue", due);
+    }
     table.put("timerOffsetBehind", pace.unread);
     table.put("timerEnqueueTps", java_double(pace.read_per_second));
     table.put("timerDequeueTps", java_double(pace.delivered_per_second));

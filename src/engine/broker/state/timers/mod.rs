@@ -67,6 +67,8 @@ struct Sample {
 /// How the delivery of timer messages keeps up.
 #[derive(Default)]
 pub(crate) struct Pace {
+    /// The due time of the next message, which may be a recalled one.
+    pub next_due: Option<TimestampMs>,
     /// How long the next message is overdue.
     pub late_ms: i64,
     /// Messages in the timer topic that the delivery has not read yet.
@@ -83,6 +85,7 @@ impl Timers {
         let read = last.read.since(first.read).max(0) as f64;
         let delivered = read + first.waiting as f64 - last.waiting as f64;
         Pace {
+            next_due: last.next_due,
             late_ms: last.next_due.map_or(0, |due| store.now().since(due).max(0)),
             unread: store.max_offset(TIMER_TOPIC, QUEUE).since(last.read).max(0),
             read_per_second: read / seconds,
