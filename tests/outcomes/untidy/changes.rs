@@ -122,7 +122,9 @@ fn deleted_messages_are_reported(cluster: &mut RelayedCluster, truth: &Truth) ->
             Handling::Forward
         });
         let is_reported = ending.stderr.contains("deleted") || ending.stderr.contains("purge");
-        if !ending.is_success() || !is_reported {
+        // Only a backup includes closed queues.
+        let is_partial = cluster.setup.has(FewerReadQueues) && !line.starts_with("backup");
+        if ending.code != Some(if is_partial { 4 } else { 0 }) || !is_reported {
             return Err(format!("`{line}` does not report the deleted messages: {ending}"));
         }
     }

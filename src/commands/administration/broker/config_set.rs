@@ -23,7 +23,7 @@ use rmq_client::session::abilities::ServerKind;
 use rmq_node::settings;
 use rmq_util::config_keys::apache;
 use rmq_util::config_keys::scope::belongs_to_node;
-use rmq_util::config_keys::{SetError, When};
+use rmq_util::config_keys::{SetError, Unit, When};
 
 /// Change the configuration of running brokers
 ///
@@ -68,6 +68,7 @@ impl BrokerConfigSet {
     async fn set(&self, run: &ChangeRun<'_>) -> CommandResult {
         let ChangeRun { cli, admin, .. } = run;
         check_distinct(&self.settings)?;
+        self.refuse_negative_hours()?;
         // Names the changes that are recorded for a master that is absent.
         run.record_for_absent_masters(self.keys().map(|key| Missed::Setting(key.to_owned())));
 
@@ -167,6 +168,19 @@ impl BrokerConfigSet {
         let key = self.keys().next().unwrap_or_default();
         let slaves = if self.slaves { Slaves::Included } else { Slaves::LeftOut };
         Ok(admin.setting_scope(masters, key, slaves).await?)
+    }
+
+    /// Brokers accept a negative retention, like Apache's, and then delete all messages.
+    fn refuse_negative_hours(&self) -> CommandResult {
+        for (key, value) in &self.settings {
+            let is_hours = settings::broker_key(key).is_some_and(|key| key.unit == Unit::Hours);
+            if is_hours && value.trim().parse::<i64>().is_ok_and(|hours| hours < 0) {
+                return Err(CommandError::usage(format!(
+                    "`{key}` must be 0 or more hours, found `{value}`"
+                )));
+            }
+        }
+        Ok(())
     }
 
     /// Fails if two of the `nodes` would get one port on one host, or two brokers one name.

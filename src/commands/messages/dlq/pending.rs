@@ -65,6 +65,8 @@ fn in_long_help(option: clap::Arg) -> clap::Arg {
 pub(crate) struct Marks {
     admin: Admin,
     queues: BTreeMap<MessageQueue, Handled>,
+    /// The queues in which this command has marked a letter.
+    changed: BTreeSet<MessageQueue>,
 }
 
 impl Marks {
@@ -80,7 +82,7 @@ impl Marks {
             Ok(queues)
         };
         let queues = load().await.map_err(|error| no_dead_letters(group, error.into()))?;
-        Ok(Self { admin: admin.clone(), queues })
+        Ok(Self { admin: admin.clone(), queues, changed: BTreeSet::new() })
     }
 
     pub(crate) fn is_pending(&self, queue: &MessageQueue, message: &ReceivedMessage) -> bool {
@@ -102,18 +104,22 @@ impl Marks {
     pub(super) fn add(&mut self, queue: &MessageQueue, message: &ReceivedMessage) {
         if let Some(handled) = self.queues.get_mut(queue) {
             handled.add(message.queue_offset, message.store_timestamp);
+            self.changed.insert(queue.clone());
         }
     }
 
     pub(super) fn add_all(&mut self, chosen: &SelectedLetters) {
         for (queue, letters) in &chosen.queues {
             self.queues.entry(queue.clone()).or_default().add_all(letters);
+            self.changed.insert(queue.clone());
         }
     }
 
     pub(super) async fn store(&mut self) -> CommandResult {
         const HEADLINE: &str = "some of the handled messages still count as pending";
-        for (queue, handled) in &mut self.queues {
+        for (queue, handled) in
+            self.queues.iter_mut().filter(|(queue, _)| self.changed.contains(queue))
+        {
             let stored = self.admin.store_handled(queue, handled).await.map_err(|error| {
                 let error = CommandError::from(error);
                 CommandError { headline: HEADLINE.into(), cause: Some(error.headline), ..error }

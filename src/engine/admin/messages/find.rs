@@ -187,26 +187,23 @@ impl Admin {
             return Ok((vec![message], None));
         }
 
-        // A message that waits for its time or its transaction is in an internal topic.
         let destinations = HashSet::<TopicName>::from_iter(topics.iter().cloned());
-        let has_several = topics.len() > 1;
-        topics.extend(
-            HOLDING_TOPICS
-                .map(TopicName::from)
-                .into_iter()
-                .filter(|topic| !destinations.contains(topic)),
-        );
 
         // Only the route of a topic tells whether an absent master affects the search.
-        if has_several
+        if topics.len() > 1
             && has_all_masters
             && let Some(with_key) = self.topics_with_key(nodes.clone(), text).await
         {
             topics.retain(|topic| with_key.contains(topic));
         }
 
+        let holding = HOLDING_TOPICS.map(TopicName::from).into_iter();
+        topics.extend(holding.filter(|topic| !destinations.contains(topic)));
+
         let by_topic = for_many(topics, |topic| {
-            let admin = self.clone();
+            // A broker that is absent counts only if it has one of the destinations, whose search reports it.
+            let is_holding = !destinations.contains(&topic);
+            let admin = if is_holding { self.for_auxiliary_query() } else { self.clone() };
             let key = text.to_owned();
             let begin = TimestampMs(0);
             let end = TimestampMs(i64::MAX);
@@ -225,10 +222,7 @@ impl Admin {
                     message.message_id() == query.key || message.keys().any(|key| key == query.key)
                 };
                 match admin.indexed_messages(&query, is_wanted).await {
-                    Err(error)
-                        if HOLDING_TOPICS.contains(&query.topic.as_str())
-                            && is_expected(&error) =>
-                    {
+                    Err(error) if is_holding && (is_expected(&error) || error.is_unreachable()) => {
                         Ok(Vec::new())
                     }
                     found => found,

@@ -211,9 +211,6 @@ fn keys_of_version_5(broker: &Broker, table: &mut Table) {
 
     let pace = broker.timers.pace(&broker.store);
     table.put("timerReadBehind", pace.late_ms / 1000);
-    if let Some(due) = pace.next_due {
-        table.put("timerNextDue", due);
-    }
     table.put("timerOffsetBehind", pace.unread);
     table.put("timerEnqueueTps", java_double(pace.read_per_second));
     table.put("timerDequeueTps", java_double(pace.delivered_per_second));
@@ -244,6 +241,9 @@ fn store(broker: &Broker, table: &mut Table) {
     let timers = broker.timers.waiting();
     if timers > 0 {
         table.put("timerMessages", timers);
+        if let Some(due) = broker.timers.pace(store).next_due {
+            table.put("timerNextDue", due);
+        }
     }
     if !store.rescued().is_empty() {
         table.put("rescuedFiles", store.rescued().names().len());
