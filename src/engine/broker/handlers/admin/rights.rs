@@ -21,6 +21,9 @@ pub fn check(
         request.header().map_err(|error| refuse(error.to_string()))?;
     let mut in_question = request.detached();
     in_question.code = request_code;
+    if !in_question.request_code().is_known() {
+        return Err(refuse(format!("there is no request with the code {request_code}")));
+    }
     acl.check_verified(&in_question, connection.peer().ip()).map_err(refuse)?;
     Ok(Response::success())
 }
