@@ -74,11 +74,12 @@ impl Collector {
             let statistics = cli.inquire(async |admin| {
                 admin.session().client.limit_to(budget);
                 let is_whole = || admin.take_gaps().causes().is_empty();
-                let rates = Some(admin.topic_rates().await?).filter(|_| is_whole());
+                let rates = admin.topic_rates().await?;
+                let rates = is_whole().then_some(rates);
                 let letters = dlq::list::rows(&admin, false).await?;
                 let total = letters.iter().map(|row| row.messages).fold(0, i64::saturating_add);
-                let dead_letters = Some(total)
-                    .filter(|_| is_whole() && ResultSummary::of(&letters).gaps.is_empty());
+                let has_all = is_whole() && ResultSummary::of(&letters).gaps.is_empty();
+                let dead_letters = has_all.then_some(total);
                 Ok(TopicStatistics { rates, dead_letters })
             });
             statistics.unwrap_or_default()

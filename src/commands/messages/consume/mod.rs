@@ -540,16 +540,14 @@ impl Consume {
 
         let start = async {
             let queues = self.queues(&admin, &consumer, &reading).await?;
-            let has_tail = self.tail.is_some();
-            let reader =
-                late_topics::read(&admin, &consumer, reading, queues.clone(), late, has_tail);
+            let (all, has_tail) = (queues.clone(), self.tail.is_some());
+            let reader = late_topics::read(&admin, &consumer, reading, all, late, has_tail);
             Ok((reader.await, queues))
         };
         let (mut reader, queues) = match stopping.or(start).await {
             Err(error) if error.kind == Kind::Interrupted => return Ok(Ended::Interrupted),
             started => started?,
         };
-
         self.print_warnings(cli);
 
         // The reader already has its start position, so no message is lost between the tail and the reader.

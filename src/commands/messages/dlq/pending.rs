@@ -30,11 +30,7 @@ use rmq_util::text::escaping::quoted;
 #[derive(Debug, clap::Args)]
 #[command(group = clap::ArgGroup::new("which").required(true).multiple(true)
     .args(["ids", "all", "condition", "from", "until", "tag", "key", "body"]))]
-#[command(
-    mut_arg("tag", in_long_help),
-    mut_arg("key", in_long_help),
-    mut_arg("body", in_long_help)
-)]
+#[command(mut_args = with_text_filter_in_long_help)]
 pub(super) struct Selection {
     /// Id of a message; can be repeated
     #[arg(long = "id", value_name = "ID", conflicts_with_all = ["all", "from", "until"])]
@@ -57,8 +53,9 @@ pub(super) struct Selection {
     filter: FilterArgs,
 }
 
-fn in_long_help(option: clap::Arg) -> clap::Arg {
-    option.hide_short_help(true)
+fn with_text_filter_in_long_help(option: clap::Arg) -> clap::Arg {
+    let is_text_filter = ["tag", "key", "body"].contains(&option.get_id().as_str());
+    if is_text_filter { option.hide_short_help(true) } else { option }
 }
 
 /// The handled letters in the queues of a group's dead-letter topic.

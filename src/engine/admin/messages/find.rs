@@ -205,8 +205,7 @@ impl Admin {
             let is_holding = !destinations.contains(&topic);
             let admin = if is_holding { self.for_auxiliary_query() } else { self.clone() };
             let key = text.to_owned();
-            let begin = TimestampMs(0);
-            let end = TimestampMs(i64::MAX);
+            let [begin, end] = [0, i64::MAX].map(TimestampMs);
             let query = KeyQuery {
                 topic,
                 key,
@@ -230,7 +229,7 @@ impl Admin {
             }
         });
 
-        let mut found = Vec::<ReceivedMessage>::new();
+        let mut found = Vec::new();
         let mut problem = None;
         for part in by_topic.await {
             match part {
@@ -241,15 +240,7 @@ impl Admin {
             }
         }
 
-        // The internal copies stay after their delivery, and a broker can store several.
-        let (held, mut found): (Vec<ReceivedMessage>, Vec<_>) = found
-            .into_iter()
-            .partition(|message: &ReceivedMessage| !destinations.contains(&message.topic));
-        let mut ids = HashSet::<String>::from_iter(found.iter().map(ReceivedMessage::message_id));
-        found.extend(held.into_iter().filter(|message| {
-            waits_for(message).is_some_and(|topic| destinations.contains(topic))
-                && ids.insert(message.message_id())
-        }));
+        let mut found = without_internal_copies(found, &destinations);
 
         // A message can also be in a dead-letter topic, wait for its delivery, or have an old address
         // of its broker in its id.
@@ -266,6 +257,21 @@ impl Admin {
         });
         Ok((found, problem))
     }
+}
+
+/// Keeps the messages in the `destinations`, and one copy of each that still waits for one of them.
+fn without_internal_copies(
+    found: Vec<ReceivedMessage>,
+    destinations: &HashSet<TopicName>,
+) -> Vec<ReceivedMessage> {
+    let (mut kept, held): (Vec<_>, Vec<_>) =
+        found.into_iter().partition(|message| destinations.contains(&message.topic));
+    let mut ids = HashSet::<String>::from_iter(kept.iter().map(ReceivedMessage::message_id));
+    kept.extend(held.into_iter().filter(|message| {
+        waits_for(message).is_some_and(|topic| destinations.contains(topic))
+            && ids.insert(message.message_id())
+    }));
+    kept
 }
 
 /// Whether `text` can be the id of a message. All clients write ids as long hexadecimal numbers.
