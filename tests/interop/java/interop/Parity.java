@@ -309,7 +309,7 @@ final class Parity extends Comparison {
 
     /** Commands that fail: Apache's prints nothing on stdout and ends with 0; ours says why and ends with another code. */
     private void wrong(String topic) {
-        for (String line : List.of("-i 1", "-b " + env.broker + " -o 1", "-c 0", "-s 4000000000000", "-s 2000000000 -e 1000000000")) complaint("consumeMessage -t " + topic + " " + line);
+        for (String line : List.of("-i 1", "-b " + env.broker + " -o 1", "-c 0", "-s 4000000000000", "-s 1600000000000 -e 1500000000000")) complaint("consumeMessage -t " + topic + " " + line);
         complaint("sendMessage -t " + topic + " -p x -i 0");
         for (String line : List.of("topicRoute -t " + topic + "_none", "queryMsgById" + (FIVE ? " -t " + topic : "") + " -i " + offsetIdAfterTheLog(), "queryMsgByKey -t " + topic + " -k nothing",
             "queryMsgByUniqueKey -t " + topic + " -i 7F0000010000000000000000000000000000000000000000000000", "topicStatus -t " + topic + "_none",
