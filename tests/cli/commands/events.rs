@@ -70,6 +70,15 @@ fn an_account_sees_its_own_topics_and_nobody_sees_secrets() {
 }
 
 #[test]
+fn a_broker_without_a_topic_of_the_account_is_no_gap() {
+    let world = World::with_users_on("2m-noslave");
+    world.ok("topic create Bills --broker broker-a");
+    world.ok("acl set billing --secret billing-secret --topic Bills=SUB");
+    let line = "events --access-key billing --secret-key billing-secret";
+    until("its topic is an event", || world.tried(line).is_ok_and(|text| text.contains("Bills")));
+}
+
+#[test]
 fn following_prints_each_event_once() {
     let world = World::with_cluster();
     world.ok("group create billing");

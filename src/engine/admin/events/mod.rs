@@ -14,8 +14,8 @@ use self::merging::merged;
 use self::polling::Seen;
 use crate::servers::BrokerAt;
 use crate::{Admin, Gap};
-use rmq_client::error::{Result, none_if_unsupported};
-use rmq_protocol::bodies::events::{Event, EventKind, EventList, MAX_EVENTS};
+use rmq_client::error::{ClientError, Result, none_if_unsupported};
+use rmq_protocol::bodies::events::{Event, EventKind, EventList, MAX_EVENTS, NO_TOPIC_OF_ACCOUNT};
 use rmq_protocol::frame::Request;
 use rmq_protocol::headers::rmq_only::EventsHeader;
 use rmq_protocol::names::{BrokerName, GroupName, TopicName};
@@ -93,7 +93,15 @@ impl EventReader {
             self.admin.record_gap(&"no broker is registered, and only brokers record events");
         }
         let nodes = view.present();
-        let responses = join_all(nodes.iter().map(|node| self.read_node(node))).await;
+        let mut responses = join_all(nodes.iter().map(|node| self.read_node(node))).await;
+        // A broker without a topic of the account has no events for it.
+        if responses.iter().any(Result::is_ok) {
+            for response in &mut responses {
+                if response.as_ref().is_err_and(has_no_topic_of_account) {
+                    *response = Ok((EventList::default(), Position::Recorded(self.query.from)));
+                }
+            }
+        }
 
         let mut events = self.departures(&nodes);
         // Before this time, the list would lack the events of a broker.
@@ -202,4 +210,8 @@ impl EventReader {
         });
         events
     }
+}
+
+fn has_no_topic_of_account(error: &ClientError) -> bool {
+    matches!(error, ClientError::Broker { remark, .. } if remark == NO_TOPIC_OF_ACCOUNT)
 }

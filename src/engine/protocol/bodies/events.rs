@@ -96,6 +96,9 @@ pub struct Event {
     pub address: Option<String>,
 }
 
+/// The remark with which a broker refuses SURVEY_EVENTS (51141) to an account that has nothing to do with it.
+pub const NO_TOPIC_OF_ACCOUNT: &str = "the account has no right to a topic of this broker";
+
 /// The body of the response to SURVEY_EVENTS (51141).
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]

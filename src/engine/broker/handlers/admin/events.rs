@@ -8,7 +8,7 @@ use crate::Broker;
 use crate::acl::Actions;
 use crate::operations::caller::Caller;
 use rmq_protocol::bodies::Body;
-use rmq_protocol::bodies::events::{Event, EventKind, MAX_EVENTS};
+use rmq_protocol::bodies::events::{Event, EventKind, MAX_EVENTS, NO_TOPIC_OF_ACCOUNT};
 use rmq_protocol::frame::{Frame, Response};
 use rmq_protocol::headers::rmq_only::EventsHeader;
 use rmq_protocol::name_rules::is_system_topic;
@@ -49,8 +49,7 @@ pub fn list(
         // A topic of the account can be deleted, so an event about it counts too.
         let is_own = |event: &Event| event.group.is_some() || !event.topics.is_empty();
         if !list.events.iter().any(is_own) && !knows_any_topic(broker, &caller) {
-            let remark = "the account has no right to a topic of this broker";
-            return Err(Response::refuse(ResponseCode::NoPermission, remark));
+            return Err(Response::refuse(ResponseCode::NoPermission, NO_TOPIC_OF_ACCOUNT));
         }
         for event in list.events.iter_mut().filter(|event| event.request.is_some()) {
             event.account = None;
