@@ -225,8 +225,15 @@ impl Admin {
         let sent = sending.await;
 
         let cluster = ClusterHandle::of_broker(self.clone(), broker);
-        cluster.until_dispatched(&broker.name).await?;
-        let left = self.not_reopened(broker, &closed).await?;
+        let checking = async {
+            cluster.until_dispatched(&broker.name).await?;
+            self.not_reopened(broker, &closed).await
+        };
+        let left = match checking.await {
+            Ok(left) => left,
+            // The failure of the send is the cause.
+            Err(error) => return Err(sent.err().unwrap_or(error).into()),
+        };
         let left_ids = BTreeSet::from_iter(left.iter().map(Transaction::id));
         let queue = given_up_queue(broker);
         let mut marks = self.handled_letters(&queue, cluster.ends(&queue).await?).await?;
@@ -261,7 +268,9 @@ impl Admin {
             // A producer may have decided it at once.
             let halves = self.copies_of(transaction, HALF_TOPIC.into()).await?;
             let is_later = |half: &ReceivedMessage| {
-                half.store_timestamp >= transaction.copy.stored
+                // A retry of the producer can have left the same id on another broker.
+                half.store_host == transaction.copy.store_host
+                    && half.store_timestamp >= transaction.copy.stored
                     && half.physical_offset > transaction.copy.physical_offset
             };
             if !halves.iter().any(is_later) && !self.is_delivered(transaction).await? {

@@ -68,6 +68,7 @@ struct StoredCopy {
     physical_offset: PhysicalOffset,
     offset_msg_id: String,
     stored: TimestampMs,
+    store_host: std::net::SocketAddr,
 }
 
 /// Tells transactions apart, and sorts them by their age.
@@ -99,6 +100,7 @@ impl Transaction {
                 physical_offset: half.physical_offset,
                 offset_msg_id: half.offset_message_id(),
                 stored: half.store_timestamp,
+                store_host: half.store_host,
             },
         }
     }
