@@ -242,7 +242,7 @@ impl Request {
             if self.is_wildcard {
                 return true;
             }
-            let Some(digest) = self.with_member(Member::take_offer) else { break };
+            let Some(digest) = self.with_member(Member::take_first_offer) else { break };
             if reading.backlog().deliverable(digest).is_some() {
                 self.with_member(|member| member.return_offer(digest));
                 return true;

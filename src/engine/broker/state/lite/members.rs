@@ -108,6 +108,11 @@ impl Member {
         Some(next)
     }
 
+    /// Like [`Member::take_offer`], without moving the position of the round.
+    pub fn take_first_offer(&mut self) -> Option<Digest> {
+        self.offered.pop_first()
+    }
+
     /// Offers a name again, without waking a request.
     pub fn return_offer(&mut self, digest: Digest) {
         if self.names.contains_key(&digest) {
