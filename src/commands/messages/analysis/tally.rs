@@ -9,7 +9,7 @@ use hdrhistogram::Histogram;
 use super::frequent::{Amount, Frequent};
 use super::report::{Analysis, LargeMessage, Producer, Ranking, Share, Sizes};
 use rmq_protocol::message::properties::{property, property_values};
-use rmq_protocol::message::received::ReceivedMessage;
+use rmq_protocol::message::received::{ReceivedMessage, split_keys};
 use rmq_protocol::names::{ClientId, GroupName, MessageQueue, TopicName};
 use rmq_util::clock::TimestampMs;
 
@@ -72,8 +72,7 @@ impl Tally {
         self.queues.add(queue, bytes);
         // One pass over the properties.
         let [keys, tag] = property_values(&message.properties, [property::KEYS, property::TAGS]);
-        let keys = keys.unwrap_or_default().split(' ').filter(|key| !key.is_empty());
-        keys.for_each(|key| self.keys.add(&*shortened(key), bytes));
+        split_keys(keys.unwrap_or_default()).for_each(|key| self.keys.add(&*shortened(key), bytes));
         tag.into_iter().for_each(|tag| self.tags.add(&*shortened(tag), bytes));
         for value in values {
             self.values.add(&*shortened(&String::from_utf8_lossy(value)), bytes);

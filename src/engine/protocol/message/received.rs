@@ -68,6 +68,12 @@ pub enum ReceiveError {
     },
 }
 
+/// The keys in a value of the property `KEYS`.
+#[doc(hidden)]
+pub fn split_keys(value: &str) -> impl Iterator<Item = &str> {
+    value.split(' ').filter(|key| !key.is_empty())
+}
+
 impl ReceivedMessage {
     /// The topic from which `group` first received this retry or dead letter.
     #[doc(hidden)]
@@ -135,7 +141,7 @@ impl ReceivedMessage {
 
     /// The business keys, one by one.
     pub fn keys(&self) -> impl Iterator<Item = &str> {
-        self.property(property::KEYS).unwrap_or_default().split(' ').filter(|key| !key.is_empty())
+        split_keys(self.property(property::KEYS).unwrap_or_default())
     }
 
     /// The message id that users see: the unique id from the producer or, without one, the offset
