@@ -39,6 +39,8 @@ use rmq_administration::export::{
     cluster::ExportCluster, configs::ExportConfigs, metadata::ExportMetadata,
     metrics::ExportMetrics,
 };
+use rmq_administration::fast_forward::FastForward;
+use rmq_administration::fault::{add::FaultAdd, clear::FaultClear, list::FaultList};
 use rmq_administration::find::Find;
 use rmq_administration::group::losses::{GroupAcknowledge, GroupLosses};
 use rmq_administration::group::unblock::GroupUnblock;
@@ -82,6 +84,8 @@ use rmq_messages::message::{
     recall::MessageRecall, resend::MessageResend, timeline::MessageTimeline, trace::MessageTrace,
     waiting::MessageWaiting,
 };
+use rmq_messages::remember::{ContextForget, ContextRemember};
+use rmq_messages::replay::Replay;
 use rmq_messages::transaction::deciding::{
     TransactionCommit, TransactionRecheck, TransactionRollback,
 };
@@ -111,6 +115,10 @@ const SECTIONS: &[(&str, &[Row])] = &[
         command::<Freeze>                  ("freeze",                   "").on(Scope::LocalCluster),
         command::<Thaw>                    ("thaw",                     "").on(Scope::LocalCluster),
         command::<Run>                     ("run",                      "").on(Scope::NewCluster),
+        command::<FaultAdd>                ("fault add",                ""),
+        view::<FaultList>                  ("fault list",               ""),
+        command::<FaultClear>              ("fault clear",              ""),
+        command::<FastForward>             ("fast-forward",             ""),
     ]),
     ("Servers", &[
         command::<Standalone>              ("standalone",               "").on(Scope::NewCluster),
@@ -141,6 +149,7 @@ const SECTIONS: &[(&str, &[Row])] = &[
     ("Messages", &[
         command::<Produce>                 ("produce",                  "sendMessage"),
         command::<Consume>                 ("consume",                  "consumeMessage").reading(),
+        command::<Replay>                  ("replay",                   ""),
         view::<MessageList>                ("message list",             "printMsg, printMsgByQueue"),
         view::<MessageGet>                 ("message get",              "queryMsgById, queryMsgByUniqueKey"),
         view::<MessageByKey>               ("message by-key",           "queryMsgByKey"),
@@ -257,6 +266,8 @@ const SECTIONS: &[(&str, &[Row])] = &[
         command::<ContextAdd>              ("context add",              ""),
         command::<ContextUse>              ("context use",              "").on(Scope::Offline),
         command::<ContextRemove>           ("context remove",           "").on(Scope::Offline),
+        command::<ContextRemember>         ("context remember",         ""),
+        command::<ContextForget>           ("context forget",           ""),
         command::<Completions>             ("completions",              "").on(Scope::Offline),
         command::<Man>                     ("man",                      "").on(Scope::Offline),
         command::<ShowHelp>                ("help",                     "").on(Scope::Offline),
@@ -278,6 +289,7 @@ const GROUPS: &[(&str, &str)] = &[
     ("context",        "Name clusters, and select the one that commands use"),
     ("dlq",            "List, export, resend and discard dead-letter messages"),
     ("export",         "Export a cluster file, or the metadata, settings and metrics of a cluster"),
+    ("fault",          "Make the brokers of a test misbehave"),
     ("group",          "Show the lag and members of consumer groups, and manage them"),
     ("kv",             "Manage the key-value configuration of the name servers"),
     ("limit",          "Limit the rates of topics, consumer groups and accounts"),

@@ -13,6 +13,8 @@ mod consumer_wait;
 pub mod context;
 pub mod events;
 pub mod export;
+pub mod fast_forward;
+pub mod fault;
 pub mod find;
 pub mod group;
 pub mod kv;

@@ -62,6 +62,9 @@ pub struct GlobalArgs {
     /// Answer all questions with yes
     #[arg(short, long, global = true)]
     pub yes: bool,
+    /// The programs that a console may run to decode bodies: those of its own command line.
+    #[arg(skip)]
+    pub decoders_of_console: Vec<String>,
 }
 
 impl GlobalArgs {

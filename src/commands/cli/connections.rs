@@ -64,10 +64,15 @@ impl Cli {
         })
     }
 
+    /// The address of the SOCKS proxy through which the cluster is reached, if there is one.
+    pub fn socks_proxy_name(&self) -> CommandResult<Option<String>> {
+        Ok(self.proxy_of_context(&self.name_servers()?)?.map(|proxy| proxy.to_string()))
+    }
+
     /// Identifies the cluster in file names. Clusters behind different proxies can have the same addresses.
     pub fn cluster_key(&self) -> CommandResult<String> {
         let namesrv = self.name_servers()?;
-        Ok(match self.proxy_of_context(&namesrv)? {
+        Ok(match self.socks_proxy_name()? {
             Some(proxy) => format!("{proxy} {namesrv}"),
             None => namesrv.to_string(),
         })

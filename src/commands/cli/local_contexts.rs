@@ -1,12 +1,15 @@
-//! Prevents the context of a stopped local cluster from reaching other servers that have taken its ports.
+//! Recognises local clusters. Prevents the context of a stopped one from reaching other servers that have taken its ports.
 
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
 use crate::contexts::Context;
 use crate::error::{CommandError, CommandResult, Kind};
+use crate::invocation::Cli;
+use rmq_client::session::config::share_a_name_server;
 use rmq_cluster::state::DEFAULT_NAME;
 use rmq_cluster::{Clusters, Place};
+use rmq_node::state_dir::THROWAWAY_VARIABLE;
 use rmq_util::text::escaping::quoted;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -43,6 +46,26 @@ pub(super) fn refuse_other_cluster(name: &str, context: &Context, is_named: bool
             "`rmq up --name {}` starts it; {option} selects the other one",
             quoted(name)
         )))
+}
+
+impl Cli {
+    /// Whether the command uses a cluster of `rmq up` or `rmq run`, through a context that is not protected.
+    pub fn uses_local_cluster(&self) -> CommandResult<bool> {
+        if self.context()?.is_some_and(|(_, context)| context.protected || context.socks.is_some())
+        {
+            return Ok(false);
+        }
+        let namesrv = self.name_servers()?.to_string();
+        let throwaway =
+            std::env::var_os(THROWAWAY_VARIABLE).map(|dir| Clusters::of_throwaway(dir.as_ref()));
+        let mut views = Clusters::from_env().all()?;
+        if let Some(clusters) = throwaway {
+            views.extend(clusters.all()?);
+        }
+        Ok(views
+            .iter()
+            .any(|view| !view.is_stopped() && share_a_name_server(&view.namesrv, &namesrv)))
+    }
 }
 
 fn is_listening(address: &str) -> bool {

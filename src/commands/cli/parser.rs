@@ -27,7 +27,7 @@ const FIRST_STEPS: &str = "Start here:
 const LAST_LINES: &str = "Commands take -n ADDRS for the name servers, and -o FORMAT, such as json.
 More: rmq help COMMAND, rmq help connections, rmq help output";
 /// Commands that the main help text names without their descriptions.
-const RARE: &str = "kill start stop restart freeze thaw namesrv-config ready shutdown limit client kv export compare bench store shims man help version";
+const RARE: &str = "kill start stop restart freeze thaw controller proxy namesrv-config ready shutdown limit client stats kv export compare bench store shims man help version";
 
 const ALLOW_PARTIAL: &str = "allow-partial";
 

@@ -130,6 +130,11 @@ impl TargetArgs {
         self.cluster.is_some() || self.broker.is_some()
     }
 
+    /// Whether `--broker` is given.
+    pub fn is_one_broker(&self) -> bool {
+        self.broker.is_some()
+    }
+
     /// Returns the value of `--broker` if it is an address.
     pub fn address(&self) -> Option<&str> {
         self.broker.as_deref().filter(|broker| broker.contains(':'))

@@ -4,7 +4,10 @@ use std::time::Duration;
 
 use super::times::{self, Tense};
 use rmq_protocol::delay_level::DelayLevels;
+use rmq_protocol::message::properties::property;
+use rmq_protocol::message::received::ReceivedMessage;
 use rmq_util::clock::TimestampMs;
+use rmq_util::text::escaping::printable;
 use rmq_util::time_zone;
 
 pub use rmq_util::text::counted;
@@ -165,6 +168,19 @@ pub fn body_start(text: Option<&str>, size: usize) -> String {
         start.replace_range(end.., "...");
     }
     start
+}
+
+/// Number of messages that a failed expectation shows.
+pub const SHOWN_MESSAGES: usize = 5;
+
+/// A line with the tag, the keys and the start of the body for each of `messages`.
+pub fn message_lines(messages: &[ReceivedMessage]) -> String {
+    let line = |message: &ReceivedMessage| {
+        let body = body_start(str::from_utf8(&message.body).ok(), message.body.len());
+        let keys = or_dash(message.property(property::KEYS));
+        printable(&format!("tag {}, keys {keys}: {body}", or_dash(message.tags()))).into_owned()
+    };
+    Vec::from_iter(messages.iter().map(line)).join("\n")
 }
 
 #[cfg(test)]

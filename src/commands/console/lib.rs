@@ -105,6 +105,9 @@ pub struct ConsoleArgs {
     /// .proto file with types, to show bodies as JSON
     #[arg(long, value_name = "FILE")]
     proto: Option<String>,
+    /// Program of `rmq context remember --decode-with` that the console may run; can be repeated
+    #[arg(long, value_name = "PROGRAM", hide_short_help = true)]
+    decode_with: Vec<String>,
 }
 
 impl ConsoleArgs {
@@ -117,7 +120,8 @@ impl ConsoleArgs {
         let config = cli.client_config()?;
 
         // The console stays with its cluster if the current context is changed or removed.
-        let mut global = cli.global.clone();
+        let mut global =
+            GlobalArgs { decoders_of_console: self.decode_with.clone(), ..cli.global.clone() };
         match cli.context()? {
             Some((name, _)) => global.context = Some(name),
             None => global.namesrv = Some(config.namesrv.to_string()),

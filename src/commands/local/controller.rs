@@ -65,6 +65,7 @@ impl Command for Controller {
             port: self.port,
             bind: self.bind,
             strict: self.strict_config,
+            allows_faults: false,
         };
 
         let loaded = options.load_controller()?;

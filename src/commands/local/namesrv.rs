@@ -37,6 +37,9 @@ pub struct Namesrv {
     /// Refuse to start if a key is unknown
     #[arg(long)]
     strict_config: bool,
+    /// Accept `rmq fault` and `rmq fast-forward`; for tests only
+    #[arg(long, hide_short_help = true)]
+    allow_faults: bool,
     /// Print the complete configuration and exit
     #[arg(short, long = "printConfigItem")]
     print: bool,
@@ -51,7 +54,8 @@ impl Namesrv {
         let bind = None;
         let settings = Vec::new();
         let strict_config = false;
-        Self { config, port, bind, settings, strict_config, print, defaults }
+        let allow_faults = false;
+        Self { config, port, bind, settings, strict_config, allow_faults, print, defaults }
     }
 
     /// Runs the name server until a signal stops it, or prints its configuration. Its web console shows
@@ -64,6 +68,7 @@ impl Namesrv {
             port: self.port,
             bind: self.bind,
             strict: self.strict_config,
+            allows_faults: self.allow_faults,
         };
 
         if self.print {

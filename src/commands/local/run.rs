@@ -7,7 +7,6 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
 
 use super::nodes::Which;
-use super::nodes::selection::throwaway_clusters;
 use super::up::layout::LayoutArgs;
 use super::up::{refuse_open, set_up};
 use rmq_administration::apply::SetupArgs;
@@ -17,7 +16,7 @@ use rmq_cli::error::{CommandError, CommandResult, Kind};
 use rmq_cli::invocation::Cli;
 use rmq_cli::stopping::Stopping;
 use rmq_cluster::state::UpOptions;
-use rmq_cluster::{ClusterError, Place, UpView};
+use rmq_cluster::{ClusterError, Clusters, Place, UpView};
 use rmq_node::NodeKind;
 use rmq_node::state_dir::THROWAWAY_VARIABLE;
 use rmq_util::platform;
@@ -76,7 +75,7 @@ impl Command for Run {
         let options = self.layout.at(Which::of(NAME).place())?;
         let dir = std::env::temp_dir().join(format!("{PREFIX}{:016x}", rand::random::<u64>()));
         let dir = std::path::absolute(&dir).unwrap_or(dir);
-        refuse_open(&cli.global, &throwaway_clusters(&dir).plan_for(&options)?)?;
+        refuse_open(&cli.global, &Clusters::of_throwaway(&dir).plan_for(&options)?)?;
 
         let failed = |error| {
             CommandError::failed(format!("creating {} failed", dir.display())).because(error)
@@ -178,7 +177,7 @@ async fn start(dir: &Path, mut options: UpOptions) -> CommandResult<(UpView, Tcp
         let Ok(claim) = TcpListener::bind((Ipv4Addr::LOCALHOST, first)) else { continue };
         options.namesrv_port = Some(first + 1);
         options.base_port = Some(first + 12);
-        match throwaway_clusters(dir).up(&options).await {
+        match Clusters::of_throwaway(dir).up(&options).await {
             Ok(view) => return Ok((view, claim)),
             // A file of --conf can fix a port.
             Err(error @ ClusterError::PortTaken { port, .. }) if port / BLOCK == first / BLOCK => {
@@ -198,7 +197,7 @@ async fn remove(dir: &Path) -> CommandResult {
     if !dir.exists() {
         return Ok(());
     }
-    match throwaway_clusters(dir).down(&Place::default(), false).await {
+    match Clusters::of_throwaway(dir).down(&Place::default(), false).await {
         Ok(_) | Err(ClusterError::NoCluster { .. }) => {}
         Err(error) => return Err(error.into()),
     }

@@ -42,6 +42,9 @@ pub struct Standalone {
     /// Refuse to start if a key is unknown or a value has no effect
     #[arg(long)]
     strict_config: bool,
+    /// Accept `rmq fault` and `rmq fast-forward`; for tests only
+    #[arg(long, hide_short_help = true)]
+    allow_faults: bool,
     /// Do not serve the web console
     #[arg(long)]
     no_console: bool,
@@ -58,6 +61,7 @@ impl Standalone {
             config: self.config,
             settings: self.settings,
             strict: self.strict_config,
+            allows_faults: self.allow_faults,
         };
 
         let prepared = options.prepare()?;

@@ -21,12 +21,13 @@ use rmq_cli::encoding::TextEncoding;
 use rmq_cli::error::{CommandError, CommandResult};
 use rmq_cli::lines::Lines;
 use rmq_cli::table::layout::LayoutArgs;
-use rmq_util::tasks::spawn_blocking;
 
 /// Most messages that wait for the command.
 const MAX_QUEUED: usize = 2048;
 /// No further message is read while the waiting bodies have this many bytes.
 const MAX_QUEUED_BYTES: usize = 8 << 20;
+/// Bytes of stack of the thread, which runs jq expressions.
+const STACK: usize = 8 << 20;
 /// With a rate, the thread catches up on delays up to this length, because a thread often sleeps too long.
 const MAX_CATCH_UP: Duration = Duration::from_millis(20);
 
@@ -64,6 +65,17 @@ impl From<Payload> for Source {
 }
 
 impl Source {
+    /// Gets each message from `next`, which is called with its number, and may block.
+    pub(crate) fn from_fn(
+        total: Option<u64>,
+        mut next: impl FnMut(u64) -> CommandResult<Option<Incoming>> + Send + 'static,
+    ) -> Self {
+        let next = move |number, _: &mut u64| {
+            if total.is_some_and(|total| number > total) { Ok(None) } else { next(number) }
+        };
+        Self { next: Box::new(next), total, interval: None }
+    }
+
     /// Reads `input`, which errors call `name`. Only plain lines can do without `encoding`.
     pub(crate) fn structured(
         format: InputFormat,
@@ -164,27 +176,15 @@ impl Input {
         Self::of(payload.into())
     }
 
-    pub(crate) fn of(mut source: Source) -> Self {
+    pub(crate) fn of(source: Source) -> Self {
         let shared = Arc::new(InputQueue::default());
-        let reader_shared = shared.clone();
-        spawn_blocking(move || {
-            let mut line = 0;
-            let mut due = Instant::now();
-            for number in 1.. {
-                let read = (source.next)(number, &mut line);
-                if let (Ok(Some(_)), Some(interval)) = (&read, source.interval) {
-                    if due.elapsed() > MAX_CATCH_UP {
-                        due = Instant::now();
-                    }
-                    reader_shared.pause_until(due);
-                    due += interval;
-                }
-                if !reader_shared.put(read) {
-                    return;
-                }
-            }
-        });
-
+        let queue = shared.clone();
+        if let Err(error) =
+            std::thread::Builder::new().stack_size(STACK).spawn(move || queue.fill(source))
+        {
+            shared
+                .put(Err(CommandError::io("starting the thread that reads the messages", &error)));
+        }
         Self { shared, taken: VecDeque::new() }
     }
 
@@ -229,6 +229,32 @@ impl Drop for Input {
 }
 
 impl InputQueue {
+    /// Reads `source` at its pace, until its end or until the command needs no more messages.
+    fn fill(&self, mut source: Source) {
+        let mut line = 0;
+        let mut due = Instant::now();
+        let mut first_read = None;
+        for number in 1.. {
+            let read = (source.next)(number, &mut line);
+            match (&read, source.interval) {
+                (Ok(Some(Incoming { after_first: Some(time), .. })), _) => {
+                    self.pause_until(*first_read.get_or_insert_with(Instant::now) + *time);
+                }
+                (Ok(Some(_)), Some(interval)) => {
+                    if due.elapsed() > MAX_CATCH_UP {
+                        due = Instant::now();
+                    }
+                    self.pause_until(due);
+                    due += interval;
+                }
+                _ => {}
+            }
+            if !self.put(read) {
+                return;
+            }
+        }
+    }
+
     /// Waits until `due`, or until the command needs no more messages.
     fn pause_until(&self, due: Instant) {
         self.has_capacity.wait_while_until(

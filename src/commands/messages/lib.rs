@@ -17,6 +17,8 @@ pub mod message_view;
 pub mod payload;
 pub mod produce;
 pub mod reading;
+pub mod remember;
+pub mod replay;
 pub mod send_view;
 pub mod sending;
 pub mod template;

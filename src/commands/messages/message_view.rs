@@ -55,10 +55,13 @@ pub struct MessageView {
     pub(crate) commit_log_offset: PhysicalOffset,
     /// Number of retries so far.
     pub reconsume_times: i32,
+    /// The text that people see in place of the body, because their context remembers its decoder.
+    #[serde(skip)]
+    pub(crate) displayed: Option<String>,
 }
 
 /// Returns the properties that the sender set, except tag and keys.
-fn user_properties(message: &ReceivedMessage) -> impl Iterator<Item = (&str, &str)> {
+pub(crate) fn user_properties(message: &ReceivedMessage) -> impl Iterator<Item = (&str, &str)> {
     let is_user_property =
         |name: &str| name != property::COPY_ORIGIN && !property::RESERVED.contains(&name);
     message.properties().filter(move |(name, _)| is_user_property(name))
@@ -89,6 +92,7 @@ impl MessageView {
             store_host: message.store_host.to_string(),
             commit_log_offset: message.physical_offset,
             reconsume_times: message.reconsume_times,
+            displayed: None,
         }
     }
 }
@@ -98,9 +102,9 @@ impl MessageView {
         self.properties.get(property::LITE_TOPIC).map(String::as_str)
     }
 
-    /// The body, if it is text in UTF-8.
+    /// The body for display, if it is text in UTF-8.
     pub fn text(&self) -> Option<&str> {
-        self.body.as_deref()
+        self.displayed.as_deref().or(self.body.as_deref())
     }
 
     pub(super) fn keys_text(&self) -> String {

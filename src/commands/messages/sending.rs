@@ -138,6 +138,7 @@ impl<'c> Sending<'c> {
     fn numbered(&mut self, incoming: Incoming) -> CommandResult<NumberedMessage> {
         self.taken += 1;
         let mut message = self.template.message(incoming.record, self.taken)?;
+        message.flag = incoming.flag;
         if let Some(sequence) = &self.sequence {
             let (property, name) = match sequence {
                 Sequence::MessageGroup(name) => (property::SHARDING_KEY, name),
@@ -206,13 +207,15 @@ impl<'c> Sending<'c> {
         if self.is_output_closed { Ok(()) } else { printed }
     }
 
+    /// Checks all messages instead of sending them, and returns their number.
+    pub(super) async fn count(&mut self) -> CommandResult<u64> {
+        while self.next().await?.is_some() {}
+        if self.stopped { Err(interrupted()) } else { Ok(self.taken) }
+    }
+
     /// Checks all messages for `topic` and says how many there are, instead of sending them.
     pub(super) async fn check(mut self, admin: &Admin, topic: &TopicName) -> CommandResult {
-        while self.next().await?.is_some() {}
-        if self.stopped {
-            return Err(interrupted());
-        }
-        let messages = counted(self.taken, "message");
+        let messages = counted(self.count().await?, "message");
         match admin.for_auxiliary_query().topic_route(topic).await {
             Ok(_) => self.cli.out.note(&format!("Would send {messages} to topic {topic}")),
             Err(ClientError::NoRoute { .. }) => self.cli.out.warn(&format!(

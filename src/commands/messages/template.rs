@@ -9,6 +9,7 @@ use rmq_client::error::ClientError;
 use rmq_client::produce::outgoing::Message;
 use rmq_client::produce::producer::QueueChoice;
 use rmq_protocol::message::properties::property;
+use rmq_protocol::message::received::split_keys;
 use rmq_protocol::names::{QueueId, TopicName};
 use rmq_util::clock::TimestampMs;
 
@@ -53,8 +54,7 @@ impl Template {
 
         let fixed: Vec<String> = self.keys.iter().map(|key| numbered(key, number)).collect();
         let read = record.keys.unwrap_or_default();
-        let read = read.split(' ').filter(|key| !key.is_empty());
-        let keys: Vec<&str> = fixed.iter().map(String::as_str).chain(read).collect();
+        let keys: Vec<&str> = fixed.iter().map(String::as_str).chain(split_keys(&read)).collect();
         if !keys.is_empty() {
             message = message.with_keys(keys);
         }

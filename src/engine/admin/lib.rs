@@ -14,6 +14,7 @@ pub(crate) mod change;
 pub mod cluster;
 pub mod events;
 pub mod export;
+pub mod faults;
 pub mod groups;
 pub mod health;
 pub mod members;

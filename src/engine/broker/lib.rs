@@ -70,6 +70,7 @@ use crate::stats::paces::Paces;
 use rmq_consensus::member::Member;
 use rmq_protocol::message::record::OffsetMessageIds;
 use rmq_protocol::names::QueueId;
+use rmq_remoting::faults::Faults;
 use rmq_remoting::gate::Gate;
 use rmq_remoting::http::HttpService;
 use rmq_remoting::limits::memory::MemoryBudget;
@@ -128,6 +129,8 @@ pub struct Broker {
     limiters: Limiters,
     /// The audit log of changes and refusals.
     audit: Arc<Audit>,
+    /// The faults that a test has added.
+    faults: Faults,
     tls: Arc<ServerTls>,
     gate: Arc<Gate>,
     held_groups: operations::namespaces::HeldGroups,
@@ -193,6 +196,11 @@ impl Broker {
     /// The current configuration.
     pub fn config(&self) -> Current<BrokerConfig> {
         self.live_config.current()
+    }
+
+    /// Accepts the faults and fast-forwards of tests from now on.
+    pub fn allow_faults(&self) {
+        self.faults.allow();
     }
 
     /// The member of a group that this broker is. Tests stop it to simulate a crash.

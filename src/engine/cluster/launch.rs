@@ -107,6 +107,10 @@ impl Clusters {
             .arg(node.kind.name())
             .arg("-c")
             .arg(&node.config)
+            .args(
+                matches!(node.kind, NodeKind::Broker | NodeKind::Namesrv)
+                    .then_some("--allow-faults"),
+            )
             .env(state_dir::RUN_DIR_VARIABLE, self.run_dir.path())
             // Inside `rmq run`, this variable would override the run directory above.
             .env_remove(state_dir::THROWAWAY_VARIABLE)

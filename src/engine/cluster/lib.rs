@@ -74,6 +74,11 @@ impl Clusters {
             timeout: Duration::from_secs(30),
         }
     }
+
+    /// Keeps the cluster of `rmq run` in `dir` apart from the other clusters and nodes of the user.
+    pub fn of_throwaway(dir: &std::path::Path) -> Self {
+        Self { home: dir.to_owned(), run_dir: RunDir::of_throwaway(dir), ..Self::from_env() }
+    }
 }
 
 /// Why an operation on a local cluster failed.

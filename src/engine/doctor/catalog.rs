@@ -4,7 +4,7 @@
 //! provides. Thresholds are defined next to the checks.
 
 use super::checks::{
-    absences, access, backlogs, brokers, damage, drift, groups, losses, masters, members,
+    absences, access, backlogs, brokers, damage, drift, faults, groups, losses, masters, members,
     name_servers, policies, replication, stalls, topics,
 };
 use super::facts::ClusterFacts;
@@ -155,6 +155,10 @@ pub static RULES: &[ClusterRule] = &[
         "A consumer group cannot move into its namespace",
         "Its consumers name a namespace, and their topic now exists there. The broker refuses them, because nobody would read the messages that the group still has under its plain name.",
         "Run a consumer of the group without the namespace until it has finished, or skip the messages with `rmq offset reset <GROUP> <TOPIC> --to last`"),
+    rule("faults-active", faults::active,
+        "A server misbehaves on purpose",
+        "Somebody has run `rmq fault add`. Only servers that are meant for tests accept it.",
+        "Run `rmq fault clear`"),
     rule("files-open", access::open_files,
         "Other users of a machine can read messages or passwords",
         "Apache RocketMQ or rmq 0.1 has created the files, or somebody has changed their permissions.",

@@ -58,6 +58,8 @@ pub struct ClusterFacts {
     pub certificates: Vec<(String, TimestampMs)>,
     /// The strangers that each name server has refused recently.
     pub refused_strangers: Vec<(String, Vec<String>)>,
+    /// The active faults of each name server.
+    pub active_faults: Vec<(String, Vec<String>)>,
     /// Why some facts could not be collected from servers that respond.
     pub gaps: BTreeSet<String>,
 }

@@ -130,6 +130,7 @@ async fn add_absences(admin: &Admin, facts: &mut ClusterFacts, seen: &[AbsentBro
         facts.retired.extend(state.retired);
         facts.shared_names.extend(state.shared_names);
         facts.waiting.extend(state.waiting.into_iter().map(|new| (new.address.clone(), new)));
+        facts.active_faults.push((address.clone(), state.active_faults));
         facts.refused_strangers.push((address.clone(), state.refused_strangers));
         facts.certificates.extend(state.certificate_expires.map(|time| (address, time)));
     }

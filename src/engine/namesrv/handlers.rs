@@ -245,6 +245,7 @@ pub(super) fn survey(server: &NameServer, _: &Arc<Connection>, _: &Frame) -> Res
             retired: server.absences.retired(),
             shared_names,
             waiting: server.pairs.waiting(Instant::now()),
+            active_faults: server.faults.active(),
             certificate_expires: ports.and_then(|ports| ports.tls.expires()),
             refused_strangers: ports.map(|ports| ports.gate.refused()).unwrap_or_default(),
             has_forgotten: server.absences.has_forgotten,

@@ -13,6 +13,7 @@ mod claims;
 pub mod config;
 mod elections;
 mod expiry;
+mod faults;
 mod handlers;
 mod http;
 pub mod kv;
@@ -52,6 +53,7 @@ use rmq_protocol::frame::{Frame, Response};
 use rmq_protocol::names::TopicName;
 use rmq_protocol::version::VERSION_5;
 use rmq_remoting::connection::{Connection, Router};
+use rmq_remoting::faults::Faults;
 use rmq_remoting::gate::Writers;
 use rmq_remoting::server::idle_limit;
 use rmq_remoting::server::{Admission, Ending, Server};
@@ -106,6 +108,7 @@ pub struct NameServer {
     waiting_routes: Arc<Semaphore>,
     pairs: pairs::Pairs,
     writers: Writers,
+    faults: Faults,
     ports: Ports,
     config: RunningConfig<NamesrvConfig>,
 
@@ -150,6 +153,7 @@ impl NameServer {
             waiting_routes: Arc::new(Semaphore::new(MAX_WAITING_ROUTES)),
             pairs: pairs::Pairs::default(),
             writers: config.writers(),
+            faults: Faults::default(),
             ports: Ports::default(),
             kv: KvConfig::load(config.kv_config_path.clone())?,
             config: RunningConfig::new(config),
@@ -165,6 +169,11 @@ impl NameServer {
     pub fn router(self: &Arc<Self>, accounts: Option<Accounts>) -> Arc<dyn Router> {
         let http = Arc::new(NamesrvHttp::new(self));
         Arc::new(NamesrvRouter { server: self.clone(), accounts, http })
+    }
+
+    /// Accepts the faults of tests from now on.
+    pub fn allow_faults(&self) {
+        self.faults.allow();
     }
 
     /// Removes silent brokers periodically, until the task is aborted.
@@ -281,6 +290,11 @@ impl NameServer {
 }
 
 impl Running {
+    /// See [`NameServer::allow_faults`].
+    pub fn allow_faults(&self) {
+        self.state.allow_faults();
+    }
+
     /// The address on which the name server listens.
     pub fn local_addr(&self) -> SocketAddr {
         self.servers[0].local_addr()

@@ -3,13 +3,14 @@
 use std::sync::Arc;
 
 use super::routes::ConnectionId;
-use super::{Accounts, NameServer, config, handlers, kv};
+use super::{Accounts, NameServer, config, faults, handlers, kv};
 use rmq_protocol::frame::{Frame, Response};
 use rmq_protocol::headers::route::GetRouteInfoHeader;
 use rmq_protocol::request::codes::{Execution, RequestCode, for_each_request};
 use rmq_protocol::request::namesrv_access::NamesrvAccess;
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_remoting::connection::{Connection, Router};
+use rmq_remoting::faults::Proceed;
 use rmq_remoting::http::HttpService;
 use rmq_util::tasks::{spawn, spawn_blocking};
 
@@ -57,6 +58,7 @@ impl Router for NamesrvRouter {
             }
             match request.request_code().execution() {
                 Execution::Admin => self.handle_blocking(connection, request),
+                _ if faults::apply(&self.server, connection, &request) == Proceed::Not => {}
                 _ if self.wait_for_election(connection, &request).is_some() => {}
                 _ => connection.reply(&request, &respond(&self.server, connection, &request)),
             }

@@ -69,6 +69,9 @@ impl BrokerNode {
             }
         };
 
+        if options.allows_faults {
+            broker.allow_faults();
+        }
         let proxy = process::beside(&broker).await?;
         // With `autoJoinCluster`, a new broker fetches the settings of its cluster in the
         // background.

@@ -43,6 +43,8 @@ pub struct NamesrvOptions {
     pub bind: Option<String>,
     /// Whether warnings are errors.
     pub strict: bool,
+    /// Whether the server accepts the faults and fast-forwards of tests.
+    pub allows_faults: bool,
 }
 
 impl NamesrvOptions {
@@ -144,6 +146,9 @@ impl NamesrvNode {
         };
 
         let running = NameServer::start(config).map_err(|error| explain(error, kv_path))?;
+        if options.allows_faults {
+            running.allow_faults();
+        }
         let mut listens = vec![running.local_addr().to_string()];
         listens.extend(controller.as_ref().map(|controller| controller.local_addr().to_string()));
 

@@ -61,6 +61,8 @@ pub struct StandaloneOptions {
     pub settings: Vec<(String, String)>,
     /// Whether warnings are errors.
     pub strict: bool,
+    /// Whether the server accepts the faults and fast-forwards of tests.
+    pub allows_faults: bool,
 }
 
 /// The checked configuration of a server that does not run yet.
@@ -73,6 +75,7 @@ pub struct Prepared {
     address: SocketAddr,
     /// The address on which the server listens.
     bound: SocketAddr,
+    allows_faults: bool,
 }
 
 impl StandaloneOptions {
@@ -107,6 +110,7 @@ impl StandaloneOptions {
             bind: self.bind.clone(),
             advertise: None,
             strict: false,
+            allows_faults: self.allows_faults,
         };
 
         let LoadedConfig { config: mut broker, saved, mut warnings, .. } = broker.load()?;
@@ -130,7 +134,8 @@ impl StandaloneOptions {
         let (mut namesrv, _) = namesrv.load()?;
         namesrv.config_store_path = changes;
         namesrv.kv_config_path = directory.join("kvConfig.json");
-        Ok(Prepared { broker, saved, namesrv, file: self.config.clone(), warnings, address, bound })
+        let Self { config: file, allows_faults, .. } = self.clone();
+        Ok(Prepared { broker, saved, namesrv, file, warnings, address, bound, allows_faults })
     }
 
     /// The rules for the key `advertise`. By default, a client gets the address that it already uses,
@@ -218,6 +223,10 @@ impl Prepared {
                 .map_err(|source| StartError::File { path: kv_path, source })?;
 
             let share = |broker: &Arc<Broker>, router: Arc<dyn Router>| -> Arc<dyn Router> {
+                if self.allows_faults {
+                    broker.allow_faults();
+                    name_server.allow_faults();
+                }
                 let http = router.http().map(|broker| -> Arc<dyn HttpService> {
                     Arc::new(SharedHttp { broker, console: console.clone() })
                 });

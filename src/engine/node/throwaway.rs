@@ -30,7 +30,8 @@ const ATTEMPTS: u32 = 10;
 const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A name server and a broker for one test. They serve remoting and gRPC clients on one free port
-/// of 127.0.0.1, install no signal handlers, and write only to a temporary directory.
+/// of 127.0.0.1, install no signal handlers, and write only to a temporary directory. They accept
+/// `rmq fault` and `rmq fast-forward`.
 ///
 /// [`stop`](Self::stop) them at the end of the test. If the value is only dropped, the directory is
 /// deleted too, but the port stays open until the runtime ends.
@@ -104,6 +105,7 @@ fn options(directory: &Path, settings: &[(&str, &str)]) -> Result<StandaloneOpti
         bind: Some(free.ip().to_string()),
         settings: settings.map(|&(key, value)| (key.to_owned(), value.to_owned())).collect(),
         strict: true,
+        allows_faults: true,
         ..StandaloneOptions::default()
     })
 }

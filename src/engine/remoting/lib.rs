@@ -19,6 +19,7 @@ mod stalled;
 pub mod http;
 pub mod limits;
 
+pub mod faults;
 pub mod gate;
 pub mod server;
 

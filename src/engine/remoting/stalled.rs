@@ -123,6 +123,11 @@ impl Activity {
         Busy(self.clone())
     }
 
+    /// Closes the connection at once.
+    pub fn evict(&self) {
+        self.evicted.notify_one();
+    }
+
     /// Ends when the connection is evicted.
     pub async fn evicted(&self) {
         self.evicted.notified().await;

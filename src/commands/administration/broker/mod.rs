@@ -54,6 +54,9 @@ pub struct Broker {
     /// Refuse to start if a key is unknown or a value has no effect
     #[arg(long)]
     strict_config: bool,
+    /// Accept `rmq fault` and `rmq fast-forward`; for tests only
+    #[arg(long, hide_short_help = true)]
+    allow_faults: bool,
     /// Print the complete configuration and exit
     #[arg(short, long = "printConfigItem")]
     print: bool,
@@ -86,6 +89,7 @@ impl Command for Broker {
             bind: self.bind,
             advertise: self.advertise,
             strict: self.strict_config,
+            allows_faults: self.allow_faults,
         };
 
         if self.explain_config {

@@ -1,5 +1,7 @@
 //! `rmq context list`: list the named clusters.
 
+use std::collections::BTreeMap;
+
 use serde::Serialize;
 
 use rmq_cli::command::{Command, JsonForm};
@@ -58,6 +60,9 @@ pub struct ContextRow {
     /// Address of the SOCKS5 proxy.
     #[serde(skip_serializing_if = "Option::is_none")]
     socks: Option<String>,
+    /// The decoder that is remembered for each topic.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    topics: BTreeMap<String, String>,
 }
 
 impl ContextRow {
@@ -80,6 +85,11 @@ impl ContextRow {
             read_only,
             expect_masters,
             socks,
+            topics: context
+                .topics
+                .iter()
+                .map(|(topic, form)| (topic.clone(), form.to_string()))
+                .collect(),
         })
     }
 }

@@ -25,7 +25,11 @@ impl Command for ContextShow {
         let name = named.or_else(|| contexts.selected_name()).ok_or_else(|| {
             CommandError::not_found("no context is selected").hint("rmq context use NAME")
         })?;
-        contexts.named(&name)?;
-        cli.out.list(&ContextRow::named(&contexts, &name).into_iter().collect::<Vec<_>>())
+        let context = contexts.named(&name)?;
+        cli.out.list(&ContextRow::named(&contexts, &name).into_iter().collect::<Vec<_>>())?;
+        for (topic, form) in &context.topics {
+            cli.out.note(&format!("Bodies of topic {topic} are decoded with {form}"));
+        }
+        Ok(())
     }
 }

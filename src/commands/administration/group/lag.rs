@@ -12,8 +12,9 @@ use rmq_cli::invocation::Cli;
 use rmq_cli::output::changes::Conclude;
 use rmq_cli::output::progress::spinner;
 use rmq_cli::output::report::{Report, Rows};
-use rmq_cli::values::duration;
+use rmq_cli::values::{SHOWN_MESSAGES, counted, duration, message_lines};
 use rmq_protocol::names::TopicName;
+use rmq_util::text::escaping::quoted;
 
 /// Pause between two checks with `--wait`.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -27,7 +28,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 ///
 /// With --max-lag or --max-age, the exit code is 1 if a group exceeds the bound. --wait also waits
 /// for the group to start consuming, and for brokers that are missing. It counts the retries that are not due
-/// yet as lag.
+/// yet as lag. In a test, `--wait 30s --max-dead-letters 0` checks that a group has finished everything.
 #[derive(Debug, clap::Args)]
 pub struct GroupLag {
     /// Only this consumer group
@@ -47,11 +48,17 @@ pub struct GroupLag {
     /// Wait up to this time for the bounds to hold; without bounds, for a lag of 0
     #[arg(long, value_name = "TIME", value_parser = duration, requires = "group")]
     wait: Option<Duration>,
+    /// Fail if the group has more pending dead letters than this
+    #[arg(long, value_name = "N", requires = "group")]
+    max_dead_letters: Option<u32>,
 }
 
 impl Command for GroupLag {
-    const EXAMPLES: &'static [&'static str] =
-        &["rmq group lag", "rmq group lag --sort-by=-LAG", "rmq group lag my-group --wait 30s"];
+    const EXAMPLES: &'static [&'static str] = &[
+        "rmq group lag",
+        "rmq group lag --sort-by=-LAG",
+        "rmq group lag my-group --wait 30s --max-dead-letters 0",
+    ];
     const EXITS: &'static [Kind] =
         &[Kind::Failed, Kind::NotFound, Kind::Partial, Kind::Unreachable, Kind::Refused];
     const JSON: &'static [JsonForm] = &[JsonForm::rows::<GroupForecast>("")];
@@ -76,11 +83,33 @@ impl Command for GroupLag {
         }
 
         cli.out.report(report)?;
-        excess.map_or(Ok(()), |excess| Err(CommandError::failed(excess)))
+        excess.map_or_else(
+            || self.check_dead_letters(cli),
+            |excess| Err(CommandError::failed(excess)),
+        )
     }
 }
 
 impl GroupLag {
+    /// Fails with the first dead letters if the group has more than `--max-dead-letters`.
+    fn check_dead_letters(&self, cli: &Cli) -> CommandResult {
+        let (Some(group), Some(bound)) = (&self.group, self.max_dead_letters) else {
+            return Ok(());
+        };
+        let (count, letters) = cli.inquire(async |admin| {
+            Ok(admin.pending_letters_of(&group.as_str().into(), SHOWN_MESSAGES).await?)
+        })?;
+        if count <= i64::from(bound) {
+            return Ok(());
+        }
+        let error = CommandError::failed(format!(
+            "consumer group `{group}` has {}, more than {bound}",
+            counted(count, "dead letter")
+        ));
+        let error = if letters.is_empty() { error } else { error.because(message_lines(&letters)) };
+        Err(error.hint(format!("rmq dlq list {}", quoted(group))))
+    }
+
     async fn forecasts(&self, admin: &Admin) -> CommandResult<Vec<GroupForecast>> {
         let Some(name) = self.group.as_deref() else {
             return Ok(admin.group_forecasts(self.internal).await?);

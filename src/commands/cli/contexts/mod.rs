@@ -66,6 +66,46 @@ pub struct Context {
     /// The SOCKS5 proxy for all connections, as `[USER:PASSWORD@]HOST:PORT`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub socks: Option<String>,
+    /// How the bodies of topics are decoded for display, by topic.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub topics: BTreeMap<String, BodyForm>,
+}
+
+/// A compression that an application has applied to its bodies.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, Serialize, schemars::JsonSchema, Deserialize, clap::ValueEnum,
+)]
+#[serde(rename_all = "lowercase")]
+pub enum Packing {
+    Gzip,
+    Zlib,
+    Zstd,
+    Lz4,
+}
+
+/// How an application writes its bodies. The fields are the options of the same names.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, schemars::JsonSchema, Deserialize)]
+pub struct BodyForm {
+    /// The compression of the bodies.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub decode: Option<Packing>,
+    /// The program that decodes them, with its arguments.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub decode_with: Option<String>,
+    /// The .proto file with their type.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub proto: Option<PathBuf>,
+    /// The name of that type.
+    #[serde(default, rename = "type", skip_serializing_if = "Option::is_none")]
+    pub type_name: Option<String>,
+}
+
+impl std::fmt::Display for BodyForm {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let packing = self.decode.map(|packing| format!("{packing:?}").to_lowercase());
+        let steps = [&packing, &self.decode_with, &self.type_name].into_iter().flatten();
+        f.write_str(&Vec::from_iter(steps.map(String::as_str)).join(", then "))
+    }
 }
 
 impl Context {

@@ -26,6 +26,7 @@ use rmq_doctor::finding::Finding;
 use rmq_messages::analysis::report::Analysis;
 use rmq_messages::analysis::{self, TopicAnalyze};
 use rmq_messages::content::FilterArgs;
+use rmq_messages::content::decoding::{BodyArgs, FormArgs};
 use rmq_messages::content::protobuf::ProtoArgs;
 use rmq_messages::dlq;
 use rmq_messages::message::browse::{self, MAX_COUNT, MessageBrowse, MessagePage, USUAL_COUNT};
@@ -104,7 +105,7 @@ sources! {
     DELAYED_MATCHES: usize, ON_DEMAND, browse!("--waiting --all -- {topic?}"),
         |cli, given| count_all(cli, MessageBrowse { waiting: true, ..filters(given)? });
     MESSAGE: MessageView, ON_DEMAND, "message get --no-track --topic={topic} -- {id}",
-        |cli, given| get::fetch(cli, &named(given)?, false).map(|(found, queue, _)| Report::whole(MessageView::new(&found, &queue)));
+        |cli, given| get::view(cli, &named(given)?).map(Report::whole);
     DECODED: MessagePage, ON_DEMAND, "message browse --broker={broker} --queue={queue} --offset={offset} --count=1 --proto={proto?} --type={type?} --encoding={encoding?} -- {topic}",
         |cli, given| browse::fetch(cli, &MessageBrowse { count: 1, ..filters(given)? });
     TIMELINE: Vec<Step>, 10, "message timeline --topic={topic} -- {id}",
@@ -252,8 +253,10 @@ fn filters(given: &Given) -> CommandResult<MessageBrowse> {
         after: given.parsed("after")?,
         filter: FilterArgs {
             condition: given.parsed("where")?,
-            proto,
-            encoding: given.parsed("encoding")?,
+            body: BodyArgs {
+                form: FormArgs { proto, ..FormArgs::default() },
+                encoding: given.parsed("encoding")?,
+            },
         },
         count,
     })

@@ -14,7 +14,6 @@ use rmq_cli::error::{CommandError, CommandResult};
 use rmq_cli::invocation::name_servers_of_environment;
 use rmq_client::session::config::share_a_name_server;
 use rmq_cluster::{ClusterError, ClusterView, Clusters, NodeState, Place};
-use rmq_node::RunDir;
 use rmq_node::state_dir::THROWAWAY_VARIABLE;
 use rmq_util::text::escaping::quoted;
 use rmq_util::text::versioned;
@@ -45,7 +44,7 @@ impl Local {
     /// Inside `rmq run`, returns the cluster of that command.
     pub fn throwaway() -> Result<Option<Self>, ClusterError> {
         let Some(dir) = std::env::var_os(THROWAWAY_VARIABLE) else { return Ok(None) };
-        Self::at(throwaway_clusters(dir.as_ref()), &Place::default()).map(Some)
+        Self::at(Clusters::of_throwaway(dir.as_ref()), &Place::default()).map(Some)
     }
 
     pub fn is_throwaway(&self) -> bool {
@@ -86,11 +85,6 @@ impl Local {
         }
         error
     }
-}
-
-/// Keeps the cluster of `rmq run` in `dir` apart from the other clusters and nodes of the user.
-pub(crate) fn throwaway_clusters(dir: &Path) -> Clusters {
-    Clusters { home: dir.to_owned(), run_dir: RunDir::of_throwaway(dir), ..Clusters::from_env() }
 }
 
 impl Which {

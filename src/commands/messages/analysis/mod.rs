@@ -93,7 +93,7 @@ and .properties.NAME. A body that is JSON, or protobuf with --proto, is a value:
 }
 
 pub fn fetch(cli: &Cli, options: &TopicAnalyze) -> CommandResult<Report<Analysis>> {
-    let content = options.filter.compile_with("--by", options.by.as_deref())?;
+    let content = options.filter.compile_with(cli, "--by", options.by.as_deref())?;
     let topic = TopicName::from(options.topic.as_str());
     let admin = cli.read_only_admin()?;
     cli.run_to_end(async {

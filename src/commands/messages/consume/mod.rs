@@ -1,6 +1,7 @@
 //! `rmq consume`: receive messages and print them.
 
 mod due_retries;
+mod expectation;
 mod late_topics;
 pub mod live_group;
 mod printer;
@@ -62,6 +63,9 @@ use rmq_protocol::names::{MessageQueue, QueueId, TopicName};
 /// JSON, or protobuf with --proto, is a value: .body.amount. A consumer group also consumes the
 /// messages that do not match --where or --key. --tail counts only the messages that match.
 ///
+/// In a test, --exactly 3 --within 5s fails unless exactly three matching messages are there after 5 s, and
+/// --exactly 0 fails if there is one. --count 3 --within 5s ends at the third message, so it means at least three.
+///
 /// With --reply, the command answers requests of `rmq produce --request` and of other clients.
 ///
 /// After Ctrl-C, the command stores the offsets and ends with exit code 0. With --count, --idle,
@@ -69,6 +73,7 @@ use rmq_protocol::names::{MessageQueue, QueueId, TopicName};
 /// printed because of an error, a consumer group stops before it, and the exit code is 1. Without a group,
 /// the command reports the message, continues, and does not end with 0.
 #[derive(Debug, clap::Args)]
+#[command(group = clap::ArgGroup::new("end").multiple(true).args(["within", "idle", "exit_at_end", "until"]))]
 pub struct Consume {
     /// Topics to consume, or patterns such as 'Order*' for the topics that exist now
     #[arg(required = true)]
@@ -99,10 +104,13 @@ pub struct Consume {
     #[arg(long, value_name = "TIME", value_parser = duration)]
     idle: Option<Duration>,
     /// Exit after this number of messages
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(long, value_name = "N", group = "expected", value_parser = clap::value_parser!(u64).range(1..))]
     count: Option<u64>,
-    /// Fail unless --count messages arrive within this time, such as 30s; waits for a new topic too
-    #[arg(long, value_name = "TIME", value_parser = duration, requires = "count")]
+    /// Fail unless exactly this number of messages arrives; needs --within or another end
+    #[arg(long, value_name = "N", group = "expected", requires = "end")]
+    exactly: Option<u32>,
+    /// Time in which the messages of --count or --exactly must arrive, such as 30s; waits for a new topic too
+    #[arg(long, value_name = "TIME", value_parser = duration, requires = "expected")]
     within: Option<Duration>,
     /// Exit at the current end of the queues
     #[arg(long)]
@@ -210,8 +218,9 @@ impl Command for Consume {
 
         let mut content = self.content.compile(cli)?;
         content.stops_at_problems = self.commits();
+        content.is_displayed &= !self.raw;
         let format = if self.raw { Some(MessageFormat::bare_body()) } else { self.format.clone() };
-        let mut shown = MessagePrinter::new(cli, format, self.count, content)?;
+        let mut shown = MessagePrinter::new(cli, format, self.last_wanted(), content)?;
         shown.key.clone_from(&self.key);
 
         let work = async {
@@ -227,8 +236,9 @@ impl Command for Consume {
                     if shown.is_enough() {
                         cli.out.only_warn_of_gaps();
                     }
-                    let verdict = self.check_count(shown.shown);
-                    shown.finish().and(verdict)
+                    let arrived = shown.shown;
+                    shown.finish()?;
+                    stopping.or(self.check_expectation(cli, arrived)).await
                 }
             }
         };
@@ -363,16 +373,6 @@ impl Consume {
         self.group.is_some() && !self.no_commit && !self.broadcast
     }
 
-    /// With `--within`, fails if fewer messages than `--count` have arrived.
-    fn check_count(&self, arrived: u64) -> CommandResult {
-        match (self.count, self.within) {
-            (Some(count), Some(within)) if arrived < count => Err(CommandError::failed(format!(
-                "{arrived} of {count} expected messages arrived within {within:?}"
-            ))),
-            _ => Ok(()),
-        }
-    }
-
     fn pull_consumer(&self, cli: &Cli) -> CommandResult<PullConsumer> {
         let group = self.group.as_deref().unwrap_or(TOOLS_GROUP);
         Ok(PullConsumer::start(self.client_config(cli)?, group))
@@ -380,7 +380,10 @@ impl Consume {
 
     /// Whether an option makes the command end without Ctrl-C.
     fn has_an_end(&self) -> bool {
-        self.count.is_some() || self.exit_at_end || self.until.is_some() || self.idle.is_some()
+        self.last_wanted().is_some()
+            || self.exit_at_end
+            || self.until.is_some()
+            || self.idle.is_some()
     }
 
     /// Returns the group to join as a member. Returns `None` if the queues are read without joining

@@ -64,7 +64,7 @@ impl<'c> MessagePrinter<'c> {
     }
 
     /// Prints `message` if it matches. Returns whether it does.
-    /// A protobuf body in `message` is replaced by its JSON.
+    /// The body in `message` is replaced by the printed one.
     pub(super) fn show(
         &mut self,
         message: &mut ReceivedMessage,
@@ -77,6 +77,11 @@ impl<'c> MessagePrinter<'c> {
 
         self.search = None;
         let number = self.shown + 1;
+        if !self.content.has_select()
+            && let Some(body) = self.content.displayed_body(message)?
+        {
+            message.body = body.into();
+        }
         let text = || {
             if self.format.is_body() {
                 [&message.body[..], b"\n"].concat()

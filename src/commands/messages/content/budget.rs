@@ -4,13 +4,14 @@
 //! The budget is checked at that moment. jaq cannot take an error there, so a check that fails
 //! unwinds the stack, up to [`Budget::spend`].
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::time::{Duration, Instant};
 
 use jaq_core::Lut;
 use jaq_core::data::{DataT, HasLut};
 use jaq_json::Val;
+use rand::rngs::Xoshiro256PlusPlus;
 
 use rmq_util::platform::own_memory;
 
@@ -18,7 +19,7 @@ use rmq_util::platform::own_memory;
 pub(super) const MAX_TIME: Duration = Duration::from_secs(10);
 /// Most bytes by which the process may grow during the run for one message.
 pub(super) const MAX_MEMORY: usize = 200 << 20;
-/// Most bytes of stack. The main thread has 8 MiB.
+/// Most bytes of stack. The main thread has 8 MiB, and so has that of `input.rs`.
 const MAX_STACK: usize = 6 << 20;
 /// Time between two readings of the memory. Most runs end before the first one.
 const MEMORY_INTERVAL: Duration = Duration::from_millis(1);
@@ -109,6 +110,8 @@ impl DataT for Budgeted {
 pub(super) struct Terms<'a> {
     pub(super) table: &'a Lut<Budgeted>,
     pub(super) budget: &'a Budget,
+    /// The source of the random values of `generate.rs`.
+    pub(super) random: &'a RefCell<Xoshiro256PlusPlus>,
 }
 
 impl<'a> HasLut<'a, Budgeted> for Terms<'a> {

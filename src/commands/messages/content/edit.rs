@@ -10,7 +10,7 @@ use super::{Content, document, ended};
 use crate::message_view::MessageView;
 use rmq_cli::error::{CommandError, CommandResult};
 use rmq_client::produce::outgoing::Message;
-use rmq_protocol::message::properties::property;
+use rmq_protocol::message::properties::{property, with_properties};
 use rmq_protocol::message::received::ReceivedMessage;
 use rmq_protocol::names::MessageQueue;
 
@@ -30,31 +30,22 @@ impl Edit {
         self.properties.iter().fold(copy, |copy, (name, value)| copy.with_system(name, value))
     }
 
-    /// The view of `message` after the edit.
-    pub(crate) fn view(&self, message: &ReceivedMessage, queue: &MessageQueue) -> MessageView {
-        let mut message = message.clone();
+    /// Makes the edit in `message`.
+    pub(crate) fn apply(&self, message: &mut ReceivedMessage) {
         if let Some(body) = &self.body {
             message.body = body.clone().into();
         }
-        let mut view = MessageView::new(&message, queue);
         for (name, value) in &self.properties {
-            let value = Some(value.clone()).filter(|value| !value.is_empty());
-            match name.as_str() {
-                property::TAGS => view.tag = value,
-                property::KEYS => {
-                    view.keys = value
-                        .iter()
-                        .flat_map(|keys| keys.split_whitespace())
-                        .map(str::to_owned)
-                        .collect()
-                }
-                _ => {
-                    view.properties.remove(name);
-                    view.properties.extend(value.map(|value| (name.clone(), value)));
-                }
-            }
+            let change = (name.as_str(), Some(value.as_str()).filter(|value| !value.is_empty()));
+            message.properties = with_properties(&message.properties, &[change]);
         }
-        view
+    }
+
+    /// The view of `message` after the edit.
+    pub(crate) fn view(&self, message: &ReceivedMessage, queue: &MessageQueue) -> MessageView {
+        let mut message = message.clone();
+        self.apply(&mut message);
+        MessageView::new(&message, queue)
     }
 }
 
@@ -128,15 +119,25 @@ impl Content {
             Ok::<_, String>(message.record)
         };
         if let Some(value) = changed("body") {
+            // A path such as `.body.id` would turn the `null` of such a body into a new object.
+            if str::from_utf8(body).is_err() && changed("bodyHex").is_none() {
+                return Err("the body is not text, so it cannot be changed and packed again; add --decode, --proto \
+                            or --encoding, or replace it with `.bodyHex = null | .body = ...`"
+                    .to_owned());
+            }
             // A body that is a JSON string keeps its quotes.
             let is_quoted = matches!(json_value(body), Some(Val::TStr(_)));
-            edit.body = Some(self.encoded(if is_quoted {
-                value.to_string().into_bytes()
-            } else {
-                body_of(&value)
-            })?);
+            let text = if is_quoted { value.to_string().into_bytes() } else { body_of(&value) };
+            edit.body = Some(match &self.decoder {
+                Some(decoder) => decoder.encode(text)?,
+                None => text,
+            });
         } else if let Some(digits) = changed("bodyHex") {
-            edit.body = Some(parsed("bodyHex", &digits)?.body);
+            let bytes = parsed("bodyHex", &digits)?.body;
+            edit.body = Some(match &self.decoder {
+                Some(decoder) => decoder.encode(bytes)?,
+                None => bytes,
+            });
         }
         if edit.body.as_ref().is_some_and(Vec::is_empty) {
             return Err("the body is empty".to_owned());
@@ -163,17 +164,5 @@ impl Content {
             }
         }
         Ok(edit)
-    }
-
-    /// The reverse of [`Content::decoded`].
-    fn encoded(&self, body: Vec<u8>) -> Result<Vec<u8>, String> {
-        match (&self.schema, self.encoding) {
-            (Some(schema), _) => schema.encode(&body),
-            (None, Some(encoding)) => {
-                let encoded = encoding.encode(&String::from_utf8_lossy(&body));
-                encoded.ok_or_else(|| format!("the new body cannot be written in {encoding}"))
-            }
-            (None, None) => Ok(body),
-        }
     }
 }

@@ -1,5 +1,6 @@
 //! Compiles and runs jq expressions.
 
+use std::cell::RefCell;
 use std::fmt::{self, Write};
 use std::time::Duration;
 
@@ -7,12 +8,14 @@ use jaq_core::load::parse::Def;
 use jaq_core::load::{self, Arena, File, Loader};
 use jaq_core::{Compiler, Ctx, Filter, ValT, Vars, native};
 use jaq_json::Val;
+use rand::SeedableRng;
+use rand::rngs::Xoshiro256PlusPlus;
 
 use super::body_only::reads_only_body;
 use super::budget::{Budget, Budgeted, Excess, MAX_MEMORY, MAX_TIME, Terms};
 use super::deletion::without_paths;
 use super::json_text::json_text;
-use super::{limits, operators, patterns};
+use super::{generate, limits, operators, patterns};
 use rmq_cli::error::{CommandError, CommandResult};
 
 /// Most bytes of an error. Errors quote values, which can be whole bodies.
@@ -45,6 +48,15 @@ pub(super) struct Expression {
     pub(super) reads_only_body: bool,
     /// Longest run for one input.
     max_time: Duration,
+    random: RefCell<Xoshiro256PlusPlus>,
+}
+
+/// What the input of an expression is.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Dialect {
+    Message,
+    /// The number of a message to generate, which is also `$i`. The random functions start from this seed.
+    Generator(u64),
 }
 
 /// The results for one input, as text. They end after the first error.
@@ -61,11 +73,15 @@ pub(super) enum Strings {
     Bare,
 }
 
-type Values<'v> = &'v mut dyn Iterator<Item = Result<Val, String>>;
+pub(super) type Values<'v> = &'v mut dyn Iterator<Item = Result<Val, String>>;
 
 impl Expression {
     /// Compiles the value of `option`.
     pub(super) fn new(option: &str, code: &str) -> CommandResult<Self> {
+        Self::in_dialect(Dialect::Message, option, code)
+    }
+
+    pub(super) fn in_dialect(dialect: Dialect, option: &str, code: &str) -> CommandResult<Self> {
         limits::check(code).map_err(|excess| {
             CommandError::usage(format!("the expression of {option} has {excess}"))
                 .hint(r#"write a long list as one string: '.msgId | IN("A B C" | splits(" "))'"#)
@@ -75,7 +91,7 @@ impl Expression {
         std::thread::scope(|scope| {
             let thread = std::thread::Builder::new().stack_size(COMPILER_STACK);
             let compiler = thread
-                .spawn_scoped(scope, || Self::compile(option, code))
+                .spawn_scoped(scope, || Self::compile(dialect, option, code))
                 .map_err(|error| CommandError::io(format!("compiling {option}"), &error))?;
             compiler.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
         })
@@ -83,11 +99,17 @@ impl Expression {
 
     /// Compiles `code` with jaq's library and the definitions in `additions.jq`. `option` names the
     /// source of the code in errors.
-    fn compile(option: &str, code: &str) -> CommandResult<Self> {
+    fn compile(dialect: Dialect, option: &str, code: &str) -> CommandResult<Self> {
+        let (example, own_definitions, parameters, call, seed) = match dialect {
+            Dialect::Message => (r#".tag == "paid" and .body.amount > 100"#, "", vec![], MAIN, 0),
+            Dialect::Generator(seed) => {
+                (generate::EXAMPLE, generate::DEFINITIONS, vec!["$i"], "_main(.)", seed)
+            }
+        };
         let wrong = |problem: Option<String>| {
             CommandError::usage(format!("{option} `{code}` is no valid jq expression"))
                 .because(problem.unwrap_or_default())
-                .hint(r#"example: '.tag == "paid" and .body.amount > 100'"#)
+                .hint(format!("example: '{example}'"))
         };
 
         let arena = Arena::default();
@@ -101,7 +123,8 @@ impl Expression {
             .chain(parse_definitions(operators::DEFINITIONS))
             .chain(jaq_std::defs())
             .chain(jaq_json::defs())
-            .chain(parse_definitions(include_str!("additions.jq")));
+            .chain(parse_definitions(include_str!("additions.jq")))
+            .chain(parse_definitions(own_definitions));
         let mut definitions: Vec<Def<&str>> = definitions.collect();
 
         // The loader takes text, so the changed expression becomes a definition. If the code is
@@ -111,15 +134,15 @@ impl Expression {
         let reads_only_body = term.as_ref().is_some_and(reads_only_body);
         if let Some(mut body) = term {
             operators::replace(&mut body);
-            definitions.push(Def { name: MAIN, args: Vec::new(), body });
-            program = MAIN;
+            definitions.push(Def { name: MAIN, args: parameters, body });
+            program = call;
         }
         let modules = Loader::new(definitions)
             .load(&arena, File { code: program, path: () })
             .map_err(|errors| wrong(errors.first().and_then(|(_, error)| syntax_problem(error))))?;
 
         let functions = jaq_core::funs().chain(jaq_std::funs()).chain(jaq_json::funs());
-        let functions = functions.chain(own_functions());
+        let functions = functions.chain(own_functions()).chain(generate::functions());
 
         let compiled = Compiler::default().with_funs(functions).compile(modules);
         compiled
@@ -128,6 +151,7 @@ impl Expression {
                 filter,
                 reads_only_body,
                 max_time: MAX_TIME,
+                random: RefCell::new(Xoshiro256PlusPlus::seed_from_u64(seed)),
             })
             .map_err(|errors| {
                 let first = errors.first().and_then(|(_, undefined)| undefined.first());
@@ -177,9 +201,13 @@ impl Expression {
     }
 
     /// Passes the results for `input` to `take`, within the limits of one run.
-    fn run<T>(&self, input: Val, take: impl FnOnce(Values<'_>) -> T) -> Result<T, Excess> {
+    pub(super) fn run<T>(
+        &self,
+        input: Val,
+        take: impl FnOnce(Values<'_>) -> T,
+    ) -> Result<T, Excess> {
         Budget::spend(self.max_time, |budget| {
-            let terms = Terms { table: &self.filter.lut, budget };
+            let terms = Terms { table: &self.filter.lut, budget, random: &self.random };
             let context = Ctx::<Budgeted>::new(terms, Vars::new([]));
             let mut values = self.filter.id.run((context, input)).map(|result| {
                 result.map_err(|exception| match exception.get_err() {

@@ -2,15 +2,18 @@
 
 use std::collections::BTreeMap;
 use std::io::BufRead;
+use std::time::Duration;
 
 use jaq_json::{Rc, Val};
 use serde_json::Value;
 
 use super::expression::json_value;
 use crate::message_format::Record;
+use crate::message_view::user_properties;
 use rmq_cli::lines::{MAX_LINE_LEN, is_fence, read_until};
-use rmq_protocol::message::properties::property;
-use rmq_protocol::names::{BrokerName, QueueId};
+use rmq_protocol::message::properties::{property, property_values};
+use rmq_protocol::message::received::ReceivedMessage;
+use rmq_protocol::names::{BrokerName, MessageQueue, QueueId};
 
 /// Keys in the output of `rmq consume` that describe the stored message and not its content.
 pub(super) const METADATA_KEYS: [&str; 11] = [
@@ -30,6 +33,18 @@ pub(super) const METADATA_KEYS: [&str; 11] = [
 /// Keys that describe the content of a message.
 const CONTENT_KEYS: [&str; 7] =
     ["body", "bodyHex", "tag", "keys", "properties", "brokerName", "queueId"];
+
+/// The properties beside those of timers that belong to one send or delivery of a message.
+const OF_ONE_SEND: [&str; 8] = [
+    "__STARTDELIVERTIME",
+    "__transactionId__",
+    "1ST_POP_TIME",
+    property::PREPARED_QUEUE_OFFSET,
+    property::TRANSACTION_CHECK_TIMES,
+    property::CHECK_IMMUNITY_SECONDS,
+    property::POP_RECEIPT,
+    property::INNER_MULTI_DISPATCH,
+];
 
 /// A body that is JSON, as the value that an expression sees and as it is stored. The value alone would lose its
 /// spaces, or the quotes of a string.
@@ -87,6 +102,10 @@ pub(crate) struct Incoming {
     pub(crate) is_exported: bool,
     /// Whether the body was given as hexadecimal digits, and is not encoded again.
     pub(crate) is_binary: bool,
+    /// The flag of the application.
+    pub(crate) flag: i32,
+    /// The time between the first message of the input and this one, if it is not sent as soon as possible.
+    pub(crate) after_first: Option<Duration>,
 }
 
 impl From<Record> for Incoming {
@@ -96,6 +115,28 @@ impl From<Record> for Incoming {
 }
 
 impl Incoming {
+    /// A new message with the content of `original`, but without its delay and its transaction.
+    pub(crate) fn copy_of(original: &ReceivedMessage, queue: &MessageQueue) -> Self {
+        let is_copied = |name: &str| !name.starts_with("TIMER_") && !OF_ONE_SEND.contains(&name);
+        let properties = user_properties(original).filter(|(name, _)| is_copied(name));
+        let [tag, keys] = property_values(&original.properties, [property::TAGS, property::KEYS]);
+        Self {
+            record: Record {
+                body: original.body.to_vec(),
+                tag: tag.map(str::to_owned),
+                keys: keys.map(str::to_owned),
+                properties: properties
+                    .map(|(name, value)| (name.to_owned(), value.to_owned()))
+                    .collect(),
+            },
+            broker: Some(queue.broker_name.clone()),
+            queue: Some(queue.queue_id),
+            is_exported: true,
+            flag: original.flag,
+            ..Self::default()
+        }
+    }
+
     /// Sets the field `key`. Returns false if a message has no such field.
     pub(super) fn set(&mut self, key: &str, value: Value) -> Result<bool, String> {
         let wrong = |expected: &str| format!("`{key}` must be {expected}");

@@ -1,31 +1,36 @@
-//! Reads the content of messages: jq expressions, protobuf bodies, and the input formats of
+//! Reads the content of messages: jq expressions, encoded bodies, and the input formats of
 //! `rmq produce`.
 
 mod assignment;
 mod body_only;
 mod budget;
+pub mod decoding;
 mod deletion;
 pub(crate) mod edit;
 mod expression;
+pub(crate) mod generate;
 mod json_text;
 pub(crate) mod jsonl;
 mod keys;
 mod limits;
 mod operators;
+mod packing;
 mod patterns;
+pub(crate) mod program;
 pub mod protobuf;
 pub(crate) mod spreadsheet;
 
+use std::borrow::Cow;
 use std::cell::RefCell;
 
 use jaq_json::Val;
 
 use self::assignment::tests_assignment;
 use self::budget::Excess;
+use self::decoding::{BodyArgs, Decoder, Remembered};
 use self::expression::{Expression, Strings, json_value};
 use self::jsonl::ExactBody;
 use self::keys::{UnknownKey, unknown_key};
-use self::protobuf::{ProtoArgs, Schema};
 use crate::message_view::MessageView;
 use rmq_cli::encoding::TextEncoding;
 use rmq_cli::error::{CommandError, CommandResult};
@@ -49,10 +54,7 @@ pub struct FilterArgs {
     #[arg(long = "where", value_name = "EXPR")]
     pub condition: Option<String>,
     #[command(flatten)]
-    pub proto: ProtoArgs,
-    /// Encoding of the bodies, such as gbk, to convert them to UTF-8
-    #[arg(long, value_name = "NAME", conflicts_with = "proto", hide_short_help = true)]
-    pub encoding: Option<TextEncoding>,
+    pub body: BodyArgs,
 }
 
 /// Options that select messages, and the parts of them that are printed.
@@ -67,19 +69,24 @@ pub(crate) struct ContentArgs {
 
 impl FilterArgs {
     /// Compiles the expression and the `.proto` file. Refuses a key that no message has, and `=` in place of `==`.
-    pub(crate) fn compile(&self) -> CommandResult<Content> {
+    /// `source` has the context of the cluster that is read.
+    pub(crate) fn compile(&self, source: &Cli) -> CommandResult<Content> {
         let condition = compile("--where", self.condition.as_deref())?;
         if self.condition.as_deref().is_some_and(tests_assignment) {
             let headline = "--where has `=`, which assigns a value and is true for every message";
             return Err(CommandError::usage(headline).hint("write `==` to compare"));
         }
-        let schema = self.proto.load()?;
-        Ok(Content { condition, schema, encoding: self.encoding, ..Content::default() })
+        Ok(Content { condition, ..Content::decoding(&self.body, source)? })
     }
 
     /// Like [`FilterArgs::compile`], with the value of `option` as the expression that selects parts of a message.
-    pub(crate) fn compile_with(&self, option: &str, code: Option<&str>) -> CommandResult<Content> {
-        Ok(Content { select: compile(option, code)?, ..self.compile()? })
+    pub(crate) fn compile_with(
+        &self,
+        source: &Cli,
+        option: &str,
+        code: Option<&str>,
+    ) -> CommandResult<Content> {
+        Ok(Content { select: compile(option, code)?, ..self.compile(source)? })
     }
 }
 
@@ -96,7 +103,7 @@ fn compile(option: &str, code: Option<&str>) -> CommandResult<Option<Expression>
 impl ContentArgs {
     /// Like [`FilterArgs::compile`], with `--select`.
     pub(crate) fn compile(&self, cli: &Cli) -> CommandResult<Content> {
-        let content = self.filter.compile_with("--select", self.select.as_deref())?;
+        let content = self.filter.compile_with(cli, "--select", self.select.as_deref())?;
         if content.has_select()
             && matches!(cli.out.format(), Format::Csv | Format::Yaml | Format::Name)
         {
@@ -112,7 +119,12 @@ impl ContentArgs {
 pub(crate) struct Content {
     condition: Option<Expression>,
     select: Option<Expression>,
-    schema: Option<Schema>,
+    /// The decoder that the options name. It replaces the bodies in all formats.
+    decoder: Option<Decoder>,
+    /// Used without `decoder`, and only for expressions and for display.
+    remembered: Remembered,
+    /// Whether people read the output, so that it shows bodies as `remembered` decodes them.
+    pub(crate) is_displayed: bool,
     pub(crate) encoding: Option<TextEncoding>,
     /// Whether the first problem with a message is an error, because a group would count it as consumed.
     pub(crate) stops_at_problems: bool,
@@ -147,6 +159,23 @@ impl Problems {
 }
 
 impl Content {
+    /// Accepts all messages, and decodes their bodies.
+    pub(crate) fn decoding(options: &BodyArgs, source: &Cli) -> CommandResult<Self> {
+        let decoder = options.decoder()?;
+        let out = &source.out;
+        Ok(Self {
+            remembered: if decoder.is_some() {
+                Remembered::default()
+            } else {
+                Remembered::of(source)?
+            },
+            is_displayed: out.is_for_browser() || (out.is_table() && !out.is_piped()),
+            decoder,
+            encoding: options.encoding,
+            ..Self::default()
+        })
+    }
+
     pub(crate) fn has_condition(&self) -> bool {
         self.condition.is_some()
     }
@@ -155,8 +184,8 @@ impl Content {
         self.select.is_some()
     }
 
-    /// Returns whether `message` matches. Replaces a protobuf body by its JSON, and converts a body
-    /// with `--encoding`; a body that does not decode stays as it is.
+    /// Returns whether `message` matches. Replaces its body by what the options decode; a body that does not decode
+    /// stays as it is.
     ///
     /// # Errors
     /// The expression exceeds a limit, or see [`Content::stops_at_problems`].
@@ -173,7 +202,7 @@ impl Content {
 
         let Some(condition) = &self.condition else { return Ok(true) };
         let holds = condition
-            .holds(input_for(condition, message, queue))
+            .holds(input_for(condition, &*self.for_expression(message, true)?, queue))
             .map_err(|excess| ended(condition, message, excess))?;
         holds.or_else(|problem| self.add_problem(&self.failed, message, &problem).map(|()| false))
     }
@@ -191,14 +220,49 @@ impl Content {
         Ok(())
     }
 
-    /// The body as `--proto` or `--encoding` converts it; `None` if it stays as it is.
+    /// The body as the options convert it; `None` if it stays as it is.
     fn decoded(&self, body: &[u8]) -> Result<Option<Vec<u8>>, String> {
-        if let Some(schema) = &self.schema {
-            return schema.decode(body).map(Some);
+        self.decoder.as_ref().map(|decoder| decoder.decode(body)).transpose()
+    }
+
+    /// `message` with the body that the context decodes. `is_first` is false if an expression has seen it before.
+    fn for_expression<'m>(
+        &self,
+        message: &'m ReceivedMessage,
+        is_first: bool,
+    ) -> CommandResult<Cow<'m, ReceivedMessage>> {
+        match self.remembered.decode(message)? {
+            Some(Ok(body)) => {
+                return Ok(Cow::Owned(ReceivedMessage { body: body.into(), ..message.clone() }));
+            }
+            Some(Err(problem)) if is_first => {
+                self.add_problem(&self.undecodable, message, &problem)?
+            }
+            Some(Err(_)) | None => {}
         }
-        let Some(encoding) = self.encoding else { return Ok(None) };
-        let text = encoding.decode(body).ok_or_else(|| format!("the body is not {encoding}"))?;
-        Ok(Some(text.into_owned().into_bytes()))
+        Ok(Cow::Borrowed(message))
+    }
+
+    /// The body that a terminal or a page shows in place of the stored one, if the context can decode it.
+    pub(crate) fn displayed_body(
+        &self,
+        message: &ReceivedMessage,
+    ) -> CommandResult<Option<Vec<u8>>> {
+        Ok(if self.is_displayed {
+            self.remembered.decode(message)?.and_then(Result::ok)
+        } else {
+            None
+        })
+    }
+
+    /// The view of `message`, with its [`Content::displayed_body`].
+    pub(crate) fn view(
+        &self,
+        message: &ReceivedMessage,
+        queue: &MessageQueue,
+    ) -> CommandResult<MessageView> {
+        let displayed = self.displayed_body(message)?.and_then(|body| String::from_utf8(body).ok());
+        Ok(MessageView { displayed, ..MessageView::new(message, queue) })
     }
 
     /// Prints the results of `--select`. As lines of text, strings have no quotes.
@@ -228,6 +292,7 @@ impl Content {
         strings: Strings,
     ) -> CommandResult<Vec<Vec<u8>>> {
         let Some(select) = &self.select else { return Ok(Vec::new()) };
+        let message = &*self.for_expression(message, !self.has_condition())?;
         let input = input_for(select, message, queue);
         let body = if self.keeps_bodies { ExactBody::of(&input, &message.body) } else { None };
         let amend = |result| match &body {
@@ -257,8 +322,8 @@ impl Content {
             }
             stream.finish()?;
         } else {
-            let views = found.iter().map(|(queue, message)| MessageView::new(message, queue));
-            cli.out.list(&views.collect::<Vec<_>>())?;
+            let views = found.iter().map(|(queue, message)| self.view(message, queue));
+            cli.out.list(&views.collect::<CommandResult<Vec<_>>>()?)?;
         }
         self.report(cli);
         Ok(())
@@ -276,7 +341,7 @@ impl Content {
         self.undecodable.report(
             cli,
             label,
-            "check --type or --encoding, or select the messages with --tag",
+            "check --decode, --type or --encoding, or select the messages with --tag",
         );
         self.failed.report(cli, "messages for which the jq expression failed", SKIP_HINT);
     }
@@ -303,17 +368,24 @@ fn ended(
 
 /// As much of the [`document`] as `expression` needs.
 fn input_for(expression: &Expression, message: &ReceivedMessage, queue: &MessageQueue) -> Val {
-    match expression.reads_only_body.then(|| json_value(&message.body)).flatten() {
-        Some(body) => Val::obj([("body".to_owned().into(), body)].into_iter().collect()),
-        None => document(message, queue),
+    match json_value(&message.body) {
+        Some(body) if expression.reads_only_body => {
+            Val::obj([("body".to_owned().into(), body)].into_iter().collect())
+        }
+        body => document_with(body, message, queue),
     }
 }
 
 /// The input of the expressions.
 fn document(message: &ReceivedMessage, queue: &MessageQueue) -> Val {
+    document_with(json_value(&message.body), message, queue)
+}
+
+/// Like [`document`]. `body` is the value of a body that is JSON.
+fn document_with(body: Option<Val>, message: &ReceivedMessage, queue: &MessageQueue) -> Val {
     let view = serde_json::to_vec(&MessageView::new(message, queue)).unwrap_or_default();
     let mut document = jaq_json::read::parse_single(&view).unwrap_or_default();
-    if let (Val::Obj(fields), Some(body)) = (&mut document, json_value(&message.body)) {
+    if let (Val::Obj(fields), Some(body)) = (&mut document, body) {
         jaq_json::Rc::make_mut(fields).insert("body".to_owned().into(), body);
     }
     document

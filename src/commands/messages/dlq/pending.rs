@@ -233,7 +233,7 @@ impl Selection {
         group: &GroupName,
         with_handled: bool,
     ) -> CommandResult<(SelectedLetters, Marks)> {
-        let content = self.filter.compile()?;
+        let content = self.filter.compile(cli)?;
         // After a preview, its letters take the place of the times and the expression.
         let shown = cli.plan.shown::<BTreeMap<MessageQueue, Handled>>();
         let marks = Marks::load(admin, group).await?;

@@ -137,7 +137,7 @@ pub fn fetch(cli: &Cli, options: &MessageBrowse) -> CommandResult<Report<Message
         options.time(time).into_iter().for_each(|time| show_time(cli, option, time));
     }
 
-    let mut search = Search::new(options, options.filter.compile()?, sql);
+    let mut search = Search::new(options, options.filter.compile(cli)?, sql);
     let topic = TopicName::from(options.topic.as_deref().unwrap_or_default());
     cli.inquire(async |admin| {
         if let Some(group) = topic.strip_prefix(DEAD_LETTER_TOPIC_PREFIX) {
@@ -249,8 +249,10 @@ impl<'o> Search<'o> {
 
         let due = if self.options.waiting { Some(at.time) } else { None };
         let handled = self.is_handled(queue, &message);
-        let row = Browsed { message: MessageView::new(&message, queue), due, level: None, handled };
-        let len = ROW_LEN + message.body.len();
+        let row =
+            Browsed { message: self.content.view(&message, queue)?, due, level: None, handled };
+        let len =
+            ROW_LEN + message.body.len() + row.message.displayed.as_ref().map_or(0, String::len);
         self.bytes += len;
         self.found.insert(at, (row, len));
 

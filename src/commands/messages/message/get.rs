@@ -6,11 +6,12 @@ use std::fmt::Write;
 use serde::Serialize;
 
 use super::find::{Finder, Named};
+use crate::content::Content;
+use crate::content::decoding::BodyArgs;
 use crate::message_view::MessageView;
 use rmq_admin::messages::by_id::waits_for;
 use rmq_admin::messages::fate::Verdict;
 use rmq_cli::command::{Command, JsonForm};
-use rmq_cli::encoding::TextEncoding;
 use rmq_cli::error::{CommandError, CommandResult, Kind};
 use rmq_cli::invocation::Cli;
 use rmq_cli::output::view::{Column, View};
@@ -37,9 +38,8 @@ pub struct MessageGet {
     /// Do not show which consumer groups have consumed the message
     #[arg(long)]
     no_track: bool,
-    /// Encoding of the body, such as gbk, to convert it to UTF-8
-    #[arg(long, value_name = "NAME")]
-    encoding: Option<TextEncoding>,
+    #[command(flatten)]
+    body: BodyArgs,
 }
 
 impl Command for MessageGet {
@@ -52,17 +52,14 @@ impl Command for MessageGet {
     const JSON: &'static [JsonForm] = &[JsonForm::one::<TrackedMessage>("")];
 
     fn run(self, cli: &Cli) -> CommandResult {
+        let content = Content::decoding(&self.body, cli)?;
         let (mut message, queue, tracks) = fetch(cli, &self.message, !self.no_track)?;
         // The description has the size of the stored body.
         let description = text(&message, &queue);
-        if let Some(encoding) = self.encoding {
-            match encoding.decode(&message.body) {
-                Some(body) => message.body = body.into_owned().into(),
-                None => cli.out.record_gap(
-                    &format!("the body is not {encoding}, and stays as it is"),
-                    "check --encoding",
-                ),
-            }
+        content.accept(&mut message, &queue)?;
+        content.report(cli);
+        if let Some(body) = content.displayed_body(&message)? {
+            message.body = body.into();
         }
         if !cli.out.is_table() {
             let view = MessageView::new(&message, &queue);
@@ -84,7 +81,13 @@ impl Command for MessageGet {
     }
 }
 
-pub fn fetch(
+/// The message for a page of the console.
+pub fn view(cli: &Cli, named: &Named) -> CommandResult<MessageView> {
+    let (message, queue, _) = fetch(cli, named, false)?;
+    Content::decoding(&BodyArgs::default(), cli)?.view(&message, &queue)
+}
+
+fn fetch(
     cli: &Cli,
     named: &Named,
     with_tracks: bool,

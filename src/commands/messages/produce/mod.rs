@@ -15,6 +15,7 @@ use super::message_format::{FORMAT_HELP, MessageFormat};
 use super::payload::Payload;
 use super::sending::{Sending, Sequence};
 use super::template::{Delivery, Template};
+use crate::content::generate::Generator;
 use crate::content::protobuf::ProtoArgs;
 use crate::send_view::SendView;
 use rmq_cli::command::{Command, JsonForm};
@@ -81,6 +82,10 @@ impl From<End> for LocalState {
 /// other columns are tag, keys or properties; without one, each row is sent as a JSON object of
 /// strings. To compare one as a number, use --where '(.body.amount | tonumber) > 100' in `rmq consume`.
 ///
+/// --generate makes --count messages from a jq expression. Its result is the body; an object with the key `body`
+/// can also have `tag`, `keys` and `properties`. Besides jq, it has $i (the number of the message), uuid, random (0
+/// to 1), random(MIN; MAX), one_of("a", "b"), random_time("2027-01-01T00:00:00Z"; now | todate) and now_ms.
+///
 /// In --hash-key, --message-group and --lite, %k, %g and %p{NAME} are the keys, the tag and a property of
 /// each message, and %i is its number. -f '%k,%v' --message-group '%k' keeps the lines with one key in order.
 ///
@@ -100,6 +105,12 @@ pub struct Produce {
     /// Number of messages
     #[arg(long, value_name = "N")]
     count: Option<u64>,
+    /// jq expression that makes each message: '{id: $i, amount: random(1; 500)}'
+    #[arg(long, value_name = "EXPR", conflicts_with_all = ["body", "file", "size", "format", "input", "encoding"])]
+    generate: Option<String>,
+    /// Number that makes the random values of --generate the same in each run
+    #[arg(long, value_name = "N", requires = "generate")]
+    seed: Option<u64>,
     /// Messages per second [default: as many as possible]
     #[arg(long, value_name = "N")]
     rate: Option<NonZeroU32>,
@@ -199,7 +210,7 @@ impl Command for Produce {
     const EXAMPLES: &'static [&'static str] = &[
         "rmq produce TopicTest 'hello %i' --count 10 --tag TagA --key order-%i",
         "rmq consume TopicTest --exit-at-end -o jsonl | rmq produce Copy --input jsonl",
-        "rmq produce TopicTest 'reminder' --delay 90s",
+        r#"rmq produce Orders --generate '{id: $i, country: one_of("DE", "CN")}' --count 100"#,
     ];
     const EXITS: &'static [Kind] = &[
         Kind::Failed,
@@ -291,9 +302,15 @@ impl Produce {
             schema.is_some() || matches!(self.input, Some(InputFormat::Jsonl | InputFormat::Csv));
         let encoding =
             if is_text { Some(self.encoding.unwrap_or_default()) } else { self.encoding };
-        let source = match self.input {
-            None => self.payload(cli, encoding)?.into(),
-            Some(format) => {
+        let source = match (&self.generate, self.input) {
+            (Some(code), _) => {
+                let generator = Generator::new(code, self.seed.unwrap_or_else(rand::random))?;
+                Source::from_fn(self.count.or(Some(1)), move |number| {
+                    generator.message(number).map(Some)
+                })
+            }
+            (None, None) => self.payload(cli, encoding)?.into(),
+            (None, Some(format)) => {
                 let input = self.open()?.checked(None, encoding)?;
                 Source::structured(format, self.layout, encoding, input.reader, input.name)
             }
@@ -348,7 +365,8 @@ impl Produce {
     /// Returns `text` as a template. The text of a single message has no placeholders.
     fn as_template(&self, text: &str) -> String {
         let is_whole_file = self.file.is_some() && self.format.is_none() && self.input.is_none();
-        let is_single = self.body.is_some() || self.size.is_some() || is_whole_file;
+        let is_single =
+            self.body.is_some() || self.generate.is_some() || self.size.is_some() || is_whole_file;
         if is_single && self.count.is_none() { text.replace('%', "%%") } else { text.to_owned() }
     }
 

@@ -14,6 +14,7 @@ use super::unread::Unread;
 use crate::{Admin, for_all};
 use rmq_client::consume::pull::PullConsumer;
 use rmq_client::error::{ClientError, Result};
+use rmq_client::session::read_ahead::ReadAhead;
 use rmq_protocol::message::received::ReceivedMessage;
 use rmq_protocol::names::{BrokerName, MessageQueue, QueueId, QueueOffset};
 use rmq_util::clock::TimestampMs;
@@ -95,6 +96,7 @@ struct QueueRest {
     pull_size: i32,
     /// The permits that a large buffer holds of [`CursorContext::budget`].
     budget: Option<OwnedSemaphorePermit>,
+    ahead: ReadAhead,
 }
 
 /// What all queues of a cursor share.
@@ -148,6 +150,7 @@ impl QueueRest {
             unloaded: None,
             pull_size: FIRST_PULL,
             budget: None,
+            ahead: ReadAhead::until(from),
         };
         rest.fill(source).await?;
         rest.limit_buffer(source);
@@ -172,6 +175,7 @@ impl QueueRest {
 
         if source.is_forward {
             self.from = next.queue_offset;
+            self.ahead = ReadAhead::until(self.from);
         } else {
             self.to = next.queue_offset.plus(1);
         }
@@ -185,7 +189,9 @@ impl QueueRest {
         while self.buffer.is_empty() && self.from < self.to {
             if source.is_forward {
                 let mut reader = source.reader(&self.queue, self.from).until(self.to);
+                reader.swap_ahead(&mut self.ahead);
                 let pulled = reader.next(self.pull_size).await?;
+                reader.swap_ahead(&mut self.ahead);
                 self.buffer.extend(pulled.into_iter().flat_map(|pulled| pulled.messages));
                 self.from = reader.position();
             } else {
@@ -277,6 +283,15 @@ impl Cursor {
         let origin = Origin { position: None, lowest, is_forward: true };
         let (cursor, failure) = Self::open(admin, consumer, queues, &origin).await;
         failure.map_or(Ok(cursor), Err)
+    }
+
+    /// Lets a forward cursor pull in advance. For a caller that reads many messages.
+    pub fn in_advance(mut self) -> Self {
+        for unread in &mut self.queues {
+            unread.ahead = ReadAhead::until(unread.to);
+            unread.pull_size = LARGEST_PULL;
+        }
+        self
     }
 
     /// Returns the next message, or `None` after the last one.

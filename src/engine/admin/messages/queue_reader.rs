@@ -88,6 +88,11 @@ impl<'r> QueueReader<'r> {
         Self { ahead: ReadAhead::until(self.end), ..self }
     }
 
+    /// Exchanges the pulls in advance with `ahead`, so that a later reader of the queue can continue with them.
+    pub(super) fn swap_ahead(&mut self, ahead: &mut ReadAhead) {
+        std::mem::swap(&mut self.ahead, ahead);
+    }
+
     /// The offset of the next pull.
     pub fn position(&self) -> QueueOffset {
         self.at

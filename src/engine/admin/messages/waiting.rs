@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::servers::BrokerAt;
 use crate::toolkit::transfer::cluster_handle::ClusterHandle;
 use crate::{Admin, for_all};
-use rmq_client::error::{ClientError, Result};
+use rmq_client::error::{ClientError, Result, none_if_unsupported};
 use rmq_client::session::abilities::ServerKind;
 use rmq_protocol::bodies::consume_queue::ConsumeQueueData;
 use rmq_protocol::bodies::five::timers::TimerMetrics;
@@ -63,6 +63,18 @@ impl Admin {
                 && let Some(messages) = backlog.next().await?
             {
                 count += messages.iter().filter(|message| message.queue.topic == retries).count();
+            }
+
+            // A fast-forward, a shorter level and an expired log file turn retries into timer messages.
+            if self.abilities(&master.address).await?.kind == ServerKind::Rmq {
+                let request = Request::of(RequestCode::GetTimerMetrics);
+                let timers =
+                    self.body_of::<TimerMetrics>(&master.address, None, &request, self.timeout());
+                let timers = none_if_unsupported(timers.await)?.unwrap_or_default();
+                count += timers
+                    .timing_count
+                    .get(retries.as_str())
+                    .map_or(0, |timers| timers.count as usize);
             }
         }
         Ok(count)

@@ -176,11 +176,11 @@ impl Admin {
     ///
     /// # Errors
     /// No broker has responded.
-    pub fn responding_brokers<'b, T>(
+    pub fn responding_brokers<'b, B, T>(
         &self,
-        brokers: &'b [BrokerAt],
+        brokers: &'b [B],
         mut responses: Vec<Result<T>>,
-    ) -> Result<Vec<(&'b BrokerAt, T)>> {
+    ) -> Result<Vec<(&'b B, T)>> {
         if responses.iter().all(Result::is_err)
             && let Some(Err(error)) = responses.pop()
         {

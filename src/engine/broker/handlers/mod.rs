@@ -6,6 +6,7 @@
 pub mod admin;
 pub mod clients;
 pub mod failover;
+mod faults;
 pub(crate) mod grpc;
 pub(crate) mod metrics;
 pub mod offsets;

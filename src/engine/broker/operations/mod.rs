@@ -5,6 +5,7 @@ pub mod blocking;
 pub mod caller;
 pub mod dead_letter;
 pub mod effects;
+pub mod fast_forward;
 pub mod hand_over;
 pub mod lifecycle;
 pub mod light;

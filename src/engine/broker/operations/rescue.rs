@@ -25,6 +25,7 @@ use crate::state::timers::records::{entry_of, entry_of_record};
 use crate::state::timers::schedule::{Delivered, Entry};
 use crate::state::timers::state::{BATCH_BYTES, NotDelivered, State, load_delivered};
 use crate::state::transactions::{Half, Ledger, Standing, Transactions};
+use rmq_protocol::message::properties::{property, property_value, with_properties};
 use rmq_protocol::message::record::Record;
 use rmq_protocol::name_rules::{HALF_TOPIC, REVIVE_TOPIC_PREFIX, SCHEDULE_TOPIC, TIMER_TOPIC};
 use rmq_protocol::names::{PhysicalOffset, QueueId, QueueOffset};
@@ -261,40 +262,7 @@ impl Rescue<'_> {
     pub fn restore(&self, state: &mut State) -> Result<(), NotDelivered> {
         let store = &*self.appender.store;
         for name in store.rescued().names() {
-            let mut ledger = self.transactions.lock(|| load_ledger(store, self.offsets))?;
-            let delivered = state.delivered();
-            let levels = self.delay.to_table().offset_table;
-            // The progress is saved below, before the file is deleted.
-            let check =
-                WaitingCheck { store, delivered, saved: delivered, levels, ledger: &ledger };
-            let waiting = check.waiting_in(name)?.records;
-
-            let decoded = waiting.iter().filter_map(|bytes| Record::decode(bytes).ok());
-            let mut puts = self.appender.reserved();
-            let mut records = Vec::new();
-            for record in decoded {
-                match add_copy(store, &record, &mut puts) {
-                    Ok(()) => records.push(record),
-                    Err(error) => tracing::error!(%error, "a rescued message is left out"),
-                }
-            }
-
-            for (record, result) in records.iter().zip(store_each(puts)?) {
-                match (result?, record.topic) {
-                    (Some(copy), HALF_TOPIC) => {
-                        let offset = copy.queue_offset;
-                        let physical = copy.physical_offset;
-                        ledger.copied(Half { offset, physical, ..Half::of(record) });
-                    }
-                    (Some(_), TIMER_TOPIC) => state.copy_stored(&entry_of_record(record)),
-                    _ => {}
-                }
-                // Hidden messages before this log offset count as copied, so none is restored
-                // twice.
-                state.keep_before(record.physical_offset.plus(1));
-            }
-            drop(ledger);
-
+            self.append_again(state, &store.rescued().read(name)?, 0)?;
             state.save(self.appender, self.delay)?;
             // A round of deliveries must see a message and the state record about its recall
             // together.
@@ -304,6 +272,46 @@ impl Rescue<'_> {
             store.rescued().remove(name)?;
         }
         Ok(())
+    }
+
+    /// Appends copies of those of `stored` that still wait, which are due `advance_ms` earlier, and returns the
+    /// originals. No other hidden message before them may wait. The caller saves `state`. Blocks.
+    pub(super) fn append_again<'r>(
+        &self,
+        state: &mut State,
+        stored: &'r [Bytes],
+        advance_ms: i64,
+    ) -> Result<Vec<Record<'r>>, NotDelivered> {
+        let store = &*self.appender.store;
+        let mut ledger = self.transactions.lock(|| load_ledger(store, self.offsets))?;
+        let delivered = state.delivered();
+        let levels = self.delay.to_table().offset_table;
+        let check = WaitingCheck { store, delivered, saved: delivered, levels, ledger: &ledger };
+
+        let decoded = stored.iter().filter_map(|bytes| Record::decode(bytes).ok());
+        let mut puts = self.appender.reserved();
+        let mut records = Vec::new();
+        for record in decoded.filter(|record| check.waits(record)) {
+            match add_copy(store, &record, advance_ms, &mut puts) {
+                Ok(()) => records.push(record),
+                Err(error) => tracing::error!(%error, "a rescued message is left out"),
+            }
+        }
+
+        for (record, result) in records.iter().zip(store_each(puts)?) {
+            match (result?, record.topic) {
+                (Some(copy), HALF_TOPIC) => {
+                    let offset = copy.queue_offset;
+                    let physical = copy.physical_offset;
+                    ledger.copied(Half { offset, physical, ..Half::of(record) });
+                }
+                (Some(_), TIMER_TOPIC) => state.copy_stored(&entry_of_record(record)),
+                _ => {}
+            }
+            // Hidden messages before this log offset count as copied, so none is restored twice.
+            state.keep_before(record.physical_offset.plus(1));
+        }
+        Ok(records)
     }
 }
 
@@ -320,18 +328,35 @@ fn gains_space(store: &Store, state: &State, first: &Unit) -> bool {
         || stored.is_none_or(|stored| store.now().since(stored).abs() >= ALWAYS_COPIED_MS)
 }
 
-/// Adds a copy of a rescued record to `puts`. A message with a delay level becomes a timer message,
-/// because a copy in the queue of its level would wait for the whole delay again.
-fn add_copy(store: &Store, record: &Record<'_>, puts: &mut Puts<'_>) -> Result<(), NotPut> {
+/// When a message is due that waits in the queue of a delay level or of the timers.
+pub(super) fn due_time(store: &Store, record: &Record<'_>) -> TimestampMs {
+    match record.topic {
+        SCHEDULE_TOPIC => TimestampMs(tags_code_of(&store.config(), record)),
+        _ => entry_of_record(record).due,
+    }
+}
+
+/// Adds a copy of a hidden record to `puts`, which is due `advance_ms` earlier. A message with a delay level becomes a
+/// timer message, because a copy in the queue of its level would wait for the whole delay again.
+fn add_copy(
+    store: &Store,
+    record: &Record<'_>,
+    advance_ms: i64,
+    puts: &mut Puts<'_>,
+) -> Result<(), NotPut> {
+    let due = || TimestampMs(due_time(store, record).0.saturating_sub(advance_ms).max(0));
     Ok(match record.topic {
         HALF_TOPIC => {
             let prepared_transaction_offset = Half::of(record).origin_field();
             puts.add(&Record { prepared_transaction_offset, ..record.clone() })
         }
-        SCHEDULE_TOPIC => {
-            let due = TimestampMs(tags_code_of(&store.config(), record));
-            add_as_timer(record, due, puts)
+        TIMER_TOPIC if advance_ms == 0 => puts.add(record),
+        // With its former time, the message would wait again if an application sent it on.
+        TIMER_TOPIC if property_value(record.properties, property::TIMER_DELIVER_MS).is_some() => {
+            let change = (property::TIMER_DELIVER_MS, Some(&*due().to_string()));
+            let properties = &with_properties(record.properties, &[change]);
+            add_as_timer(&Record { properties, ..record.clone() }, due(), puts)
         }
-        _ => puts.add(record),
+        _ => add_as_timer(record, due(), puts),
     }?)
 }

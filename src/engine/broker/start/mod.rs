@@ -249,6 +249,7 @@ impl Broker {
             marks: Marks::default(),
             limiters: Limiters::default(),
             audit,
+            faults: Default::default(),
             tls: server_tls,
             gate: admission::gate(&config, owner.clone()),
             acknowledged: Arc::default(),

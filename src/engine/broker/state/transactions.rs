@@ -8,7 +8,7 @@
 //! Every half message before this progress is decided, is discarded, or has a later copy.
 
 use std::collections::{BTreeMap, HashMap};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use tokio::sync::watch;
@@ -115,6 +115,61 @@ impl Ledger {
 /// The result of the append of a decision; `None` until it is known.
 pub type DecisionResult = Option<Result<(), NotPut>>;
 
+/// When the broker asks producers about open transactions.
+pub struct Checks {
+    /// Held during a round of checks.
+    pub round: Mutex<()>,
+    pub pause: watch::Sender<Pause>,
+    /// For each fast-forward, its place in the log and its time in ms. Earlier transactions count as that much older.
+    advances: Mutex<Vec<(PhysicalOffset, i64)>>,
+}
+
+/// The time between two rounds of checks.
+#[derive(Clone, Copy)]
+pub struct Pause {
+    began: Instant,
+    /// The part that fast-forwards have skipped.
+    pub skipped: Duration,
+}
+
+impl Pause {
+    pub fn begin() -> Self {
+        Self { began: Instant::now(), skipped: Duration::ZERO }
+    }
+
+    /// The time until the next round, if rounds are `interval` apart.
+    pub fn remaining(self, interval: Duration) -> Duration {
+        interval.saturating_sub(self.began.elapsed() + self.skipped)
+    }
+}
+
+impl Default for Checks {
+    fn default() -> Self {
+        Self {
+            round: Mutex::default(),
+            pause: watch::Sender::new(Pause::begin()),
+            advances: Mutex::default(),
+        }
+    }
+}
+
+impl Checks {
+    /// Makes the transactions that began before `end` in the log `ms` older. `None` means that none is open.
+    pub fn advance_ages(&self, end: Option<PhysicalOffset>, ms: i64) {
+        let mut advances = self.advances.lock();
+        match end {
+            Some(end) => advances.push((end, ms)),
+            None => advances.clear(),
+        }
+    }
+
+    /// The milliseconds by which fast-forwards have aged the transaction of `half`.
+    pub fn advance_of(&self, half: &Half) -> i64 {
+        let advances = self.advances.lock();
+        advances.iter().filter(|(end, _)| half.origin < *end).map(|(_, ms)| ms).sum()
+    }
+}
+
 /// The ledger of a master. Blocking threads also hold it while they store a copy, so others must not wait for it.
 #[derive(Default)]
 pub struct Transactions {
@@ -122,6 +177,7 @@ pub struct Transactions {
     /// The decisions in the ledger that are not known to be stored, by the offset of their half message.
     /// Locked after `ledger`.
     pub unconfirmed: Mutex<HashMap<QueueOffset, watch::Receiver<DecisionResult>>>,
+    pub checks: Checks,
 }
 
 impl Transactions {

@@ -7,6 +7,7 @@ pub(super) mod backlogs;
 pub(super) mod brokers;
 pub(super) mod damage;
 pub(super) mod drift;
+pub(super) mod faults;
 pub(super) mod groups;
 pub(super) mod losses;
 pub(super) mod masters;

@@ -204,6 +204,7 @@ fn refused_clients_and_open_files_are_named_with_the_way_out() {
             "strangers-refused",
             "trustedNetworks=203.0.113.7",
         ),
+        ("activeFaults", "send close", "faults-active", "rmq fault clear"),
         ("pathsOpenToOthers", "/store/commitlog", "files-open", "chmod -R o-rwx /store/commitlog"),
         (
             "heldInNamespaces",

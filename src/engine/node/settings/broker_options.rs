@@ -34,6 +34,8 @@ pub struct BrokerOptions {
     pub advertise: Option<String>,
     /// Whether warnings are errors.
     pub strict: bool,
+    /// Whether the server accepts the faults and fast-forwards of tests.
+    pub allows_faults: bool,
 }
 
 /// Keys that never existed, although many files contain them. These paths are derived from

@@ -30,6 +30,7 @@ const REFUSED_STRANGERS: &str = "refusedStrangers";
 const HELD_IN_NAMESPACES: &str = "heldInNamespaces";
 const OPEN_PATHS: &str = "pathsOpenToOthers";
 const CERTIFICATE_EXPIRES: &str = "certificateExpires";
+const ACTIVE_FAULTS: &str = "activeFaults";
 const GROUP_ABSTAINS: &str = "groupAbstains";
 const GROUP_DIVERGED: &str = "groupMembersDiverged";
 const GROUP_SLOW_LINKS: &str = "groupSlowLinks";
@@ -85,6 +86,8 @@ pub struct HealthReport {
     pub open_paths: Vec<String>,
     /// `TOPIC@GROUP` for the groups that cannot move into a namespace, because they have unread messages.
     pub held_in_namespaces: Vec<String>,
+    /// The faults of `rmq fault add` that can still strike, as text for users.
+    pub active_faults: Vec<String>,
     /// Why this member of a failover group does not vote.
     pub abstention: Option<String>,
     /// The other members whose logs have diverged from the log of this member.
@@ -213,6 +216,7 @@ impl HealthReport {
         put(REFUSED_STRANGERS, list(&self.refused_strangers, ";"));
         put(HELD_IN_NAMESPACES, list(&self.held_in_namespaces, ","));
         put(OPEN_PATHS, list(&self.open_paths, ";"));
+        put(ACTIVE_FAULTS, list(&self.active_faults, ";"));
         put(CERTIFICATE_EXPIRES, self.certificate_expires.map(|time| time.0.to_string()));
         put(GROUP_ABSTAINS, self.abstention.clone());
         put(GROUP_DIVERGED, list(&self.diverged_members, ","));
@@ -275,6 +279,7 @@ impl HealthReport {
             refused_strangers: list(REFUSED_STRANGERS, ';'),
             held_in_namespaces: list(HELD_IN_NAMESPACES, ','),
             open_paths: list(OPEN_PATHS, ';'),
+            active_faults: list(ACTIVE_FAULTS, ';'),
             certificate_expires: parse(info, CERTIFICATE_EXPIRES)?.map(TimestampMs),
             abstention: info.get(GROUP_ABSTAINS).cloned(),
             diverged_members: list(GROUP_DIVERGED, ','),
@@ -339,6 +344,7 @@ mod tests {
             refused_strangers: names(&["203.0.113.7", "2001:db8::1"]),
             held_in_namespaces: names(&["T@g"]),
             open_paths: names(&["/a", "/b"]),
+            active_faults: names(&["a", "b"]),
             abstention: Some("why".into()),
             diverged_members: names(&["n1"]),
             slow_links: [("n2".to_owned(), 900)].into(),
@@ -349,7 +355,7 @@ mod tests {
         let pairs = Vec::from_iter(info.iter().map(|(key, value)| format!("{key}={value}")));
         assert_eq!(
             pairs.join(" "),
-            "certificateExpires=7 damagedBytes=1 groupAbstains=why groupFormerVoters=n0,n1 \
+            "activeFaults=a;b certificateExpires=7 damagedBytes=1 groupAbstains=why groupFormerVoters=n0,n1 \
              groupMembersDiverged=n1 groupSlowLinks=n2:900 heldInNamespaces=T@g logHeldForGroup=g \
              logHeldForTopic=T lostMessages=4 lostMessagesAt=T namesrvUnreached=n:1;n:2 \
              pathsOpenToOthers=/a;/b purgesMissed=true rebuiltQueueEntries=3 \

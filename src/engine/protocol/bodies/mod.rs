@@ -11,6 +11,7 @@ pub mod acl;
 pub mod consume_queue;
 pub mod data_version;
 pub mod events;
+pub mod faults;
 pub mod five;
 pub mod groups;
 pub mod growing;

@@ -450,6 +450,9 @@ pub struct NamesrvSurvey {
     pub shared_names: Vec<SharedName>,
     /// New brokers in controller mode that have no group yet.
     pub waiting: Vec<super::pair::WaitingBroker>,
+    /// The faults of `rmq fault add` that can still strike, as text for users.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub active_faults: Vec<String>,
     pub certificate_expires: Option<TimestampMs>,
     /// Addresses of the strangers whose requests the name server has refused recently.
     pub refused_strangers: Vec<String>,

@@ -46,6 +46,14 @@ header! {
 pub const BY_OPERATOR: &str = "byOperator";
 
 header! {
+    /// FAST_FORWARD (51146).
+    FastForwardHeader {
+        /// Milliseconds by which each waiting item advances.
+        time_ms: i64 = "timeMs",
+    }
+}
+
+header! {
     /// SURVEY_EVENTS (51141).
     EventsHeader {
         /// The earliest time.

@@ -81,6 +81,7 @@ pub(super) const OPEN: &[RequestCode] = &[
     RequestCode::SurveyQueues,
     RequestCode::SurveyTraffic,
     RequestCode::SurveyKey,
+    RequestCode::SurveyFaults,
     RequestCode::CheckRights,
     // Its handler checks the rights for each event.
     RequestCode::SurveyEvents,

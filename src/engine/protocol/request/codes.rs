@@ -171,6 +171,11 @@ macro_rules! for_each_request {
             51139 SurveyKey "SURVEY_KEY" query namesrv [-] broker [admin::topic_snapshots::key] client [-];
             51140 CheckRights "CHECK_RIGHTS" now namesrv [-] broker [admin::rights::check] client [-];
             51141 SurveyEvents "SURVEY_EVENTS" query namesrv [-] broker [admin::events::list] client [-];
+            51142 ChangeFaults "CHANGE_FAULTS" admin namesrv [-] broker [faults::change] client [-];
+            51143 ChangeRouteFaults "CHANGE_ROUTE_FAULTS" now namesrv [faults::change] broker [-] client [-];
+            51144 SurveyFaults "SURVEY_FAULTS" now namesrv [-] broker [faults::survey] client [-];
+            51145 SurveyRouteFaults "SURVEY_ROUTE_FAULTS" now namesrv [faults::survey] broker [-] client [-];
+            51146 FastForward "FAST_FORWARD" admin namesrv [-] broker [admin::fast_forward::serve] client [-];
             51152 NoteWaitingBroker "NOTE_WAITING_BROKER" now namesrv [handlers::record_waiting] broker [-] client [-];
             200050 PopMessage "POP_MESSAGE" later namesrv [-] broker [pop::serve] client [-];
             200051 AckMessage "ACK_MESSAGE" now namesrv [-] broker [pop::acknowledge::ack] client [-];

@@ -28,6 +28,7 @@ impl RequestCode {
             Self::GetKvConfig
             | Self::GetNamesrvConfig
             | Self::GetBrokerMemberGroup
+            | Self::SurveyRouteFaults
             | Self::SurveyNamesrv => NamesrvAccess::Read,
             Self::GetAllTopicListFromNameserver
             | Self::GetTopicsByCluster

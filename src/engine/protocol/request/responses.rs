@@ -14,6 +14,10 @@ macro_rules! response_codes {
         }
 
         impl ResponseCode {
+            /// All codes that have a name.
+            #[doc(hidden)]
+            pub const NAMED: &[Self] = &[$( Self::$name, )*];
+
             /// The number on the wire.
             pub fn code(self) -> i32 {
                 match self { $( Self::$name => $code, )* Self::Unknown(code) => code }

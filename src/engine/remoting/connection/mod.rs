@@ -11,6 +11,7 @@
 //! * A request is removed from `pending` exactly once: by its response, by its timeout or at the end
 //!   of the connection.
 
+mod diverting;
 mod driver;
 
 use std::collections::HashMap;
@@ -26,6 +27,7 @@ use parking_lot::Mutex;
 use tokio::net::TcpStream;
 use tokio::sync::{Notify, oneshot};
 
+use self::diverting::Diverted;
 use super::dial::other_protocol::OtherProtocol;
 use super::http::HttpService;
 use super::outbox::Outbox;
@@ -184,6 +186,7 @@ pub struct Connection {
     pub namespace: OnceLock<Namespace>,
     /// Whether a name of the client was put into `namespace`. It then gets all frames with plain names.
     pub needs_plain_names: AtomicBool,
+    diverted: Diverted,
     outbox: Outbox,
     closing: AtomicBool,
     /// Whether the connection ends with a TCP reset.
@@ -266,6 +269,7 @@ impl Connection {
             response_log: OnceLock::new(),
             namespace: OnceLock::new(),
             needs_plain_names: AtomicBool::new(false),
+            diverted: Diverted::default(),
             closing: AtomicBool::new(false),
             resets: AtomicBool::new(false),
             closed: AtomicBool::new(false),
@@ -394,6 +398,9 @@ impl Connection {
     /// Like [`Connection::write`], but never writes on the calling thread. For threads that must
     /// not spend time on the socket.
     pub fn write_later(&self, fill: impl FnOnce(&mut Vec<u8>)) {
+        if self.diverted.has_any() {
+            return self.write_or_divert(frames_of(fill, &[]));
+        }
         if self.needs_plain_names.load(Ordering::Relaxed) {
             self.outbox.append_later(|out| self.write_plain(fill, &[], out));
         } else {
@@ -405,6 +412,13 @@ impl Connection {
     /// Sends a frame whose encoded head is appended by `fill`, and whose body is `slices`. The
     /// calling thread may write it to the socket.
     pub fn write_with_slices(&self, fill: impl FnOnce(&mut Vec<u8>), slices: Vec<Bytes>) {
+        if self.diverted.has_any() {
+            return self.write_or_divert(frames_of(fill, &slices));
+        }
+        self.write_undiverted(fill, slices);
+    }
+
+    fn write_undiverted(&self, fill: impl FnOnce(&mut Vec<u8>), slices: Vec<Bytes>) {
         if self.needs_plain_names.load(Ordering::Relaxed) {
             self.outbox.append(|out| self.write_plain(fill, &slices, out));
         } else {
@@ -416,24 +430,14 @@ impl Connection {
     /// Appends the frames of `fill` and `slices` to `out`, without the namespace of the client in their names.
     #[cold]
     fn write_plain(&self, fill: impl FnOnce(&mut Vec<u8>), slices: &[Bytes], out: &mut Vec<u8>) {
-        let mut bytes = Vec::new();
-        fill(&mut bytes);
-        slices.iter().for_each(|slice| bytes.extend_from_slice(slice));
-        let mut frames = BytesMut::from(Bytes::from(bytes));
-        // This process encoded the frames, so they are valid.
-        while let (Ok(Some(frame)), Some(namespace)) =
-            (Frame::take(&mut frames), self.namespace.get())
-        {
-            namespace.write_plain(&frame, out);
+        if let Some(namespace) = self.namespace.get() {
+            frames_of(fill, slices).iter().for_each(|frame| namespace.write_plain(frame, out));
         }
     }
 
     /// Sends a frame as it was received.
     pub fn pass_on(&self, frame: Frame) {
-        let bytes = frame.into_bytes();
-        // A frame has at most 16 MiB.
-        let len = (bytes.len() as u32).to_be_bytes();
-        self.write_with_slices(|out| out.extend_from_slice(&len), vec![bytes]);
+        self.write_or_divert([frame]);
     }
 
     /// Sends a one-way request, which has no response.
@@ -602,6 +606,17 @@ impl Connection {
             None => tracing::debug!(peer = %self.peer(), opaque = response.opaque, "late answer"),
         }
     }
+}
+
+/// The frames that `fill` and `slices` encode.
+#[cold]
+fn frames_of(fill: impl FnOnce(&mut Vec<u8>), slices: &[Bytes]) -> Vec<Frame> {
+    let mut bytes = Vec::new();
+    fill(&mut bytes);
+    slices.iter().for_each(|slice| bytes.extend_from_slice(slice));
+    let mut frames = BytesMut::from(Bytes::from(bytes));
+    // This process encoded the frames, so they are valid.
+    std::iter::from_fn(|| Frame::take(&mut frames).ok().flatten()).collect()
 }
 
 /// Cleans up when the task of a connection ends, even if a handler panicked.

@@ -201,6 +201,7 @@ impl Drop for Arrival {
 }
 
 /// Identifies the connection of a request, and tells whether it is still open.
+#[derive(Clone)]
 pub struct Lifeline(Weak<Activity>);
 
 impl Lifeline {
@@ -211,6 +212,13 @@ impl Lifeline {
 
     pub fn is_alive(&self) -> bool {
         self.0.strong_count() > 0
+    }
+
+    /// Closes the connection, and drops its open requests.
+    pub fn cut(&self) {
+        if let Some(activity) = self.0.upgrade() {
+            activity.evict();
+        }
     }
 }
 

@@ -1,5 +1,6 @@
 //! Backups: the settings, messages and offsets of a cluster in one file (`docs/backup.md`).
 
+pub mod by_time;
 pub mod chain;
 pub mod create;
 pub mod format;

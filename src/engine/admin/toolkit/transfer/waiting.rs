@@ -198,8 +198,11 @@ impl ClusterHandle {
 
         let mut parts = self.delay_queues_with(broker, &progress).await?;
         let levels: BTreeMap<i32, QueueOffset> = progress.offset_table;
-        for part in parts.iter_mut().filter(|part| part.delay.is_some()) {
-            let next = levels.get(&(part.queue.queue_id.0 + 1)).copied();
+        for part in &mut parts {
+            let next = match part.delay {
+                Some(_) => levels.get(&(part.queue.queue_id.0 + 1)).copied(),
+                None => progress.timer.map(|timer| timer.kept),
+            };
             part.start = part.start.max(next.unwrap_or_default());
         }
         Ok(Backlog { parts: parts.into(), delivered, ..empty })

@@ -8,6 +8,7 @@ pub(super) mod pending_counts;
 pub mod config;
 
 pub mod events;
+pub(super) mod fast_forward;
 pub mod groups;
 
 pub(super) mod lite;

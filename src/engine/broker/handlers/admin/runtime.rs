@@ -105,6 +105,7 @@ fn health(broker: &Broker, request: &Frame) -> HealthReport {
         refused_strangers: broker.gate.refused(),
         held_in_namespaces: namespaces::held(broker),
         open_paths: open_paths(&broker.config()),
+        active_faults: broker.faults.active(),
         abstention: member.and_then(|member| member.abstention()),
         diverged_members: diverged.iter().flatten().map(|id| member_name(*id)).collect(),
         slow_links: slow_links

@@ -17,6 +17,7 @@ use crate::operations::pop::receive::not_serving;
 use crate::operations::retry::dead_letter_at;
 use crate::operations::state_logs::{backlogs, cursors};
 use crate::state::pop::Progress;
+use rmq_protocol::bodies::faults::Operation;
 use rmq_protocol::grpc::calls::{
     AckMessageEntry, AckMessageRequest, AckMessageResponse, AckMessageResultEntry,
     ChangeInvisibleDurationRequest, ChangeInvisibleDurationResponse,
@@ -186,6 +187,7 @@ async fn acknowledge_here(
     group: &str,
     entries: &[AckMessageEntry],
 ) -> Result<AckMessageResponse, Status> {
+    let fault = call.fault(Operation::Ack, topic, group).await?;
     let mut results = Vec::with_capacity(entries.len());
     let mut logged = Vec::new();
     let open = OpenDeliveries::of(&call.broker, topic, group);
@@ -203,6 +205,7 @@ async fn acknowledge_here(
 
     logged.dedup_by(|a, b| a.is_same(b));
     save_in_group(call, logged).await?;
+    fault.before_response().await?;
     Ok(response_with(results))
 }
 

@@ -10,10 +10,13 @@ use super::sessions::{Identity, Sessions};
 use super::status::{refused, status};
 use crate::Broker;
 use crate::acl::{Acl, Checks};
+use crate::handlers::faults::CallFault;
 use crate::operations::caller::Caller;
+use rmq_protocol::bodies::faults::Operation;
 use rmq_protocol::grpc::shared::{Code, Status};
 use rmq_protocol::names::ClientId;
 use rmq_protocol::version::{Language, version_number};
+use rmq_remoting::faults::Subject;
 use rmq_remoting::forwarding::deadline::deadline_of;
 use rmq_remoting::forwarding::link::CLIENT_ID;
 use rmq_remoting::forwarding::origin::{Entrance, Origin};
@@ -35,9 +38,21 @@ pub struct Call {
     pub headers: HeaderMap,
     /// When the client times out.
     pub deadline: Option<Instant>,
+    /// The connection on which the call has arrived at this broker.
+    pub lifeline: Lifeline,
 }
 
 impl Call {
+    /// See [`CallFault::strike`]. `group` is empty if the call names none.
+    pub async fn fault(
+        &self,
+        operation: Operation,
+        topic: &str,
+        group: &str,
+    ) -> Result<CallFault, Status> {
+        CallFault::strike(&self.broker, &self.lifeline, Subject { operation, topic, group }).await
+    }
+
     /// This call for a broker that must not forward it to another broker.
     pub fn placed(&self) -> Self {
         Self { origin: Origin { is_placed: true, ..self.origin }, ..self.clone() }
@@ -130,12 +145,23 @@ pub fn identify(
     let path = matches!(name, "ReceiveMessage" | "Heartbeat").then(|| {
         let consumers = &broker.consumers;
         let now = broker.pops.now();
-        session.paths.lock().record_call(consumers, &session.client, &origin, lifeline, now)
+        session.paths.lock().record_call(consumers, &session.client, &origin, lifeline.clone(), now)
     });
     let sessions = sessions.clone();
     // The handler gets the headers when the request is taken apart.
     let headers = HeaderMap::new();
-    Ok(Call { sessions, broker, identity, session, caller, origin, path, headers, deadline })
+    Ok(Call {
+        sessions,
+        broker,
+        identity,
+        session,
+        caller,
+        origin,
+        path,
+        headers,
+        deadline,
+        lifeline,
+    })
 }
 
 /// The full name of the request of a call, as in `authenticationWhitelist`.

@@ -28,6 +28,7 @@ use crate::Broker;
 
 pub use self::calls::handle;
 pub use self::sessions::{Sessions, expire};
+pub(super) use self::status::of_code as status_of_code;
 
 /// The clients of RocketMQ 5 that `broker` serves.
 pub fn sessions(broker: &Arc<Broker>) -> Arc<Sessions> {

@@ -17,10 +17,12 @@ use super::message::{timestamp, translate};
 use super::routes::names::topic_and_group;
 use super::status::{ok, refused, status};
 use crate::Phase;
+use crate::handlers::faults::CallFault;
 use crate::operations::lite::receive as lite_receive;
 use crate::operations::pop::receive;
 use crate::operations::pop::receive::{ReceiveOptions, Subscription};
 use crate::state::pop::cursor::{RENEWAL_MS, Recipient};
+use rmq_protocol::bodies::faults::Operation;
 use rmq_protocol::bodies::groups::heartbeat::{EXPRESSION_SQL92, SUBSCRIBE_ALL};
 use rmq_protocol::bodies::topic_config::PERM_READ;
 use rmq_protocol::grpc::calls::{ReceiveMessageRequest, ReceiveMessageResponse, Received};
@@ -258,7 +260,7 @@ async fn receive_here(
 
     let resource = request.message_queue.as_ref().and_then(|queue| queue.topic.as_ref());
     Ok(in_parts(match received {
-        Ok(Some(batch)) => delivered(call, batch, Names { topic, group, resource }).await,
+        Ok(Some(batch)) => delivered(call, batch, Names { topic, group, resource }).await?,
         Ok(None) => nothing(),
         Err(refusal) => vec![Received::Status(refusal)],
     }))
@@ -269,6 +271,7 @@ async fn receive_here(
 struct Batch {
     delivery: PopMessageResponseHeader,
     messages: Vec<receive::Message>,
+    fault: CallFault,
 }
 
 async fn receive_shared(
@@ -282,18 +285,15 @@ async fn receive_shared(
         return Ok(Box::pin(waiting).await.map_err(refused)?.map(|()| Batch::default()));
     }
     let received = receive::receive(&call.broker, subscription, options, connection).await;
-    Ok(received.map_err(refused)?.map(|mut receipt| {
-        let pop_time = receipt.popped;
-        let invisible_time = receipt.invisible_ms;
-        let revive_qid = receipt.source();
-        let delivery = PopMessageResponseHeader {
-            pop_time,
-            invisible_time,
-            revive_qid,
-            ..PopMessageResponseHeader::default()
-        };
-        Batch { delivery, messages: receipt.hand_over() }
-    }))
+    let Some(mut receipt) = received.map_err(refused)? else { return Ok(None) };
+    let fault = call.fault(Operation::Deliver, subscription.topic, subscription.group).await?;
+    let delivery = PopMessageResponseHeader {
+        pop_time: receipt.popped,
+        invisible_time: receipt.invisible_ms,
+        revive_qid: receipt.source(),
+        ..PopMessageResponseHeader::default()
+    };
+    Ok(Some(Batch { delivery, messages: receipt.hand_over(), fault }))
 }
 
 async fn receive_lite(
@@ -311,16 +311,14 @@ async fn receive_lite(
         return Ok(waiting.await.map_err(refused)?.map(|()| Batch::default()));
     }
     let received = lite_receive::receive(&call.broker, subscription, options, client(call)).await;
-    Ok(received.map_err(refused)?.map(|mut receipt| {
-        let pop_time = receipt.popped;
-        let invisible_time = receipt.invisible_ms;
-        let delivery = PopMessageResponseHeader {
-            pop_time,
-            invisible_time,
-            ..PopMessageResponseHeader::default()
-        };
-        Batch { delivery, messages: receipt.hand_over() }
-    }))
+    let Some(mut receipt) = received.map_err(refused)? else { return Ok(None) };
+    let fault = call.fault(Operation::Deliver, subscription.topic, subscription.group).await?;
+    let delivery = PopMessageResponseHeader {
+        pop_time: receipt.popped,
+        invisible_time: receipt.invisible_ms,
+        ..PopMessageResponseHeader::default()
+    };
+    Ok(Some(Batch { delivery, messages: receipt.hand_over(), fault }))
 }
 
 /// The names in a receive call.
@@ -334,9 +332,9 @@ struct Names<'n> {
 /// The status and the messages of a response.
 async fn delivered(
     call: &Call,
-    Batch { delivery, messages }: Batch,
+    Batch { delivery, messages, fault }: Batch,
     names: Names<'_>,
-) -> Vec<Received> {
+) -> Result<Vec<Received>, Status> {
     let mut parts = vec![Received::Status(ok())];
     for taken in messages {
         // In the counted record, `reconsumeTimes` includes the earlier deliveries.
@@ -359,7 +357,11 @@ async fn delivered(
         }
         parts.push(Received::Message(Box::new(translated)));
     }
-    parts
+
+    if fault.has_messages_twice() {
+        parts.extend_from_within(1..);
+    }
+    fault.before_response().await.map(|()| parts)
 }
 
 /// Makes a dead letter of a message whose body cannot be decompressed. No consumer could acknowledge

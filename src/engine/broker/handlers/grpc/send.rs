@@ -31,6 +31,7 @@ use crate::operations::send::{Pace, Sends, Terms};
 use crate::operations::timers::recall;
 use crate::state::limiters::{LONGEST_HOLD, REFUSAL_PAUSE};
 use crate::state::timers;
+use rmq_protocol::bodies::faults::Operation;
 use rmq_protocol::bodies::topic_config::{PERM_WRITE, TopicConfig, TopicType};
 use rmq_protocol::grpc::calls::{
     RecallMessageRequest, RecallMessageResponse, SendMessageRequest, SendMessageResponse,
@@ -75,7 +76,7 @@ pub async fn send(call: Call, request: SendMessageRequest) -> Result<SendMessage
 
     let is_ordered = request.messages.iter().any(|message| message.order_key().is_some());
     let target = Placement::first_target(&call, topic, is_ordered).await?;
-    let here = || async {
+    let send_here = || async {
         if is_ordered {
             return Box::pin(send_ordered(&call, topic, &request.messages)).await;
         }
@@ -88,6 +89,11 @@ pub async fn send(call: Call, request: SendMessageRequest) -> Result<SendMessage
             return response;
         }
         Box::pin(send_to_other_master(&call, topic, &request, response)).await
+    };
+    let here = || async {
+        let fault = call.fault(Operation::Send, topic, "").await?;
+        let response = send_here().await?;
+        fault.before_response().await.map(|()| response)
     };
     forward::serve_unary(&call, RoutedCall { name: SEND, request: &request, topic, target }, here)
         .await

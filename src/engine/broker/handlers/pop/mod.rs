@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 
+use super::faults;
 use super::pull::LONGEST_WAIT;
 use crate::Broker;
 use crate::operations::policies::limits::account_of;
@@ -25,6 +26,7 @@ use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::ext::{FieldSink, Header, Spelling};
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_remoting::connection::Connection;
+use rmq_remoting::faults::Proceed;
 use rmq_util::tasks::spawn;
 
 /// Handles the requests that may wait for messages: POP_MESSAGE (200050), PEEK_MESSAGE (200052) and
@@ -88,6 +90,11 @@ async fn deliver(
     let mut receipt = received.ok_or_else(|| {
         Response::refuse(ResponseCode::POLLING_TIMEOUT, "no message within the polling time")
     })?;
+    let proceed = faults::before_delivery(broker, connection, request);
+    if proceed == Proceed::Not {
+        // The receipt gives its messages back.
+        return Ok(());
+    }
     let messages = receipt.hand_over();
 
     let header = PopMessageResponseHeader {
@@ -97,7 +104,10 @@ async fn deliver(
 
     let fields = |sink: &mut dyn FieldSink| header.write(Spelling::Long, sink);
     // In the counted record, `reconsumeTimes` includes the earlier deliveries.
-    let records: Vec<Bytes> = messages.iter().map(Message::counted_record).collect();
+    let mut records: Vec<Bytes> = messages.iter().map(Message::counted_record).collect();
+    if proceed == Proceed::WithMessagesTwice {
+        records.extend_from_within(..);
+    }
     let head = Head::answer(request, ResponseCode::Success, Some("FOUND"));
     let len = records.iter().map(Bytes::len).sum();
     connection.write_with_slices(|out| head.write(out, Some(&fields), len), records);

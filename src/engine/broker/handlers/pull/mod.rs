@@ -24,6 +24,7 @@ use self::member_filter::PullFilters;
 use crate::Broker;
 use crate::config::keys::BrokerConfig;
 use crate::filter::message_filter::MessageFilter;
+use crate::handlers::faults;
 use crate::operations::blocking::run_blocking;
 use crate::operations::policies::limits::{account_of, for_pulling};
 use crate::operations::positions;
@@ -44,6 +45,7 @@ use rmq_protocol::names::QueueOffset;
 use rmq_protocol::request::ext::{FieldSink, Header, Spelling};
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_remoting::connection::Connection;
+use rmq_remoting::faults::Proceed;
 use rmq_store::{ReadLimits, ReadResult, ReadStatus, StoreError};
 use rmq_util::tasks::spawn;
 
@@ -94,14 +96,14 @@ fn serve_on(
         Ok(Outcome::PullResponse(mut response))
             if recompress::is_needed(&frame, &response.read.records) =>
         {
-            run_blocking(broker, connection, frame, move |_, connection, frame| {
+            run_blocking(broker, connection, frame, move |broker, connection, frame| {
                 match recompress::to_zlib(&mut response.read) {
-                    Ok(()) => write(connection, &frame, response),
+                    Ok(()) => write(broker, connection, &frame, response),
                     Err(refusal) => refuse(connection, &frame, refusal),
                 }
             });
         }
-        Ok(Outcome::PullResponse(response)) => write(connection, &frame, response),
+        Ok(Outcome::PullResponse(response)) => write(broker, connection, &frame, response),
         Err(NotServed::Refused(refusal)) => refuse(connection, &frame, refusal),
         Err(NotServed::UnknownGroup) => create_group_and_serve(broker, connection, frame, attempt),
         Err(NotServed::MayWait) => {
@@ -362,6 +364,7 @@ fn commit_from_pull(broker: &Broker, header: &PullMessageHeader<'_>) {
     let PullMessageHeader { consumer_group, topic, queue_id, commit_offset, .. } = header;
     let place = (&**consumer_group, &**topic, *queue_id);
     if header.sys_flag & sys_flag::PULL_COMMIT_OFFSET != 0
+        && !faults::refuse_commits(broker, topic, consumer_group)
         && broker.offsets.fences.change(place, |fence| fence.commit_in_pull(*commit_offset))
     {
         broker.offsets.advance(consumer_group, topic, *queue_id, *commit_offset);
@@ -432,11 +435,22 @@ fn keep_offset(read: &mut ReadResult, code: ResponseCode, requested: QueueOffset
     }
 }
 
-fn write(connection: &Connection, frame: &Frame, response: PullResponse) {
+fn write(broker: &Broker, connection: &Arc<Connection>, frame: &Frame, response: PullResponse) {
     if frame.is_oneway() {
         return;
     }
-    let PullResponse { form, code, header, read } = response;
+    let PullResponse { form, code, header, mut read } = response;
+    if code == ResponseCode::Success {
+        match faults::before_delivery(broker, connection, frame) {
+            Proceed::AsUsual => {}
+            Proceed::WithMessagesTwice => {
+                read.records.extend_from_within(..);
+                read.total_bytes *= 2;
+            }
+            Proceed::Not => return,
+        }
+    }
+
     let status = match read.status {
         ReadStatus::NoMatchedLogicQueue => ReadStatus::NoMessageInQueue,
         status => status,

@@ -18,7 +18,7 @@ use crate::handlers::peers::repair;
 use crate::handlers::pull::query;
 use crate::handlers::send::{SendGroup, reply_message, send_back};
 use crate::handlers::timers::{delay, recall};
-use crate::handlers::{admin, clients, offsets, pop, pull, send, timers, transactions};
+use crate::handlers::{admin, clients, faults, offsets, pop, pull, send, timers, transactions};
 use crate::operations::blocking::run_blocking;
 use crate::operations::caller::Refusal;
 use crate::operations::effects::with_effects;
@@ -33,6 +33,7 @@ use rmq_protocol::request::codes::{Execution, RequestCode, for_each_request};
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_protocol::request::signature::BROWSER;
 use rmq_remoting::connection::{Connection, ResponseLog, Router};
+use rmq_remoting::faults::Proceed;
 use rmq_remoting::http::HttpService;
 
 /// The port on which a connection was accepted.
@@ -273,6 +274,9 @@ impl BrokerRouter {
             return group.pass_on(broker, connection, &request, &leader);
         }
 
+        if faults::before_request(broker, connection, &request) == Proceed::Not {
+            return;
+        }
         if is_change(request.request_code()) {
             broker.audit.begin(connection, &request, broker.acl.is_some());
         }

@@ -31,7 +31,8 @@ use crate::state::catalog::system_topics::PERM_READ_WRITE;
 use crate::state::online::members::Member;
 use crate::state::online::producers::Producers;
 use crate::state::timers::state::NotDelivered;
-use crate::state::transactions::{Half, Ledger, Standing};
+use crate::state::transactions::{Half, Ledger, Pause, Standing};
+use rmq_protocol::bodies::faults::FastForwarded;
 use rmq_protocol::frame::{Frame, Request, Response};
 use rmq_protocol::headers::messages::transaction::{
     CheckTransactionStateHeader, ResumeCheckHalfMessageHeader,
@@ -57,32 +58,63 @@ const MS_PER_HOUR: i64 = 3_600_000;
 /// Starts a round every `transactionCheckInterval` (default 60 s), until `stop` is true.
 pub async fn run(broker: Arc<Broker>, mut stop: watch::Receiver<bool>) {
     let mut changes = broker.live_config.changes();
-    let mut last = Instant::now();
+    let mut pause = broker.transactions.checks.pause.subscribe();
+    broker.transactions.checks.pause.send_replace(Pause::begin());
     loop {
-        let interval = broker.config().transaction_check_interval.max(1).unsigned_abs();
-        let pause = Duration::from_millis(interval).saturating_sub(last.elapsed());
+        let remaining = pause.borrow_and_update().remaining(interval(&broker));
         tokio::select! {
-            () = tokio::time::sleep(pause) => {}
+            () = tokio::time::sleep(remaining) => {}
             // The interval may have changed.
             _ = changes.changed() => continue,
+            _ = pause.changed() => continue,
             _ = stop.wait_for(|stop| *stop) => return,
         }
 
         let working = broker.clone();
         let stop = stop.clone();
         // If a round panics, the panic is already reported, and the next round tries again.
-        drop(spawn_blocking(move || check(&working, &stop)).await);
-        last = Instant::now();
+        let round = spawn_blocking(move || {
+            let _round = working.transactions.checks.round.lock();
+            if let Err(error) = check_if_due(&working, &|| *stop.borrow()) {
+                tracing::warn!(%error, "a round of transaction checks ended early");
+            }
+        });
+        if round.await.is_err() {
+            broker.transactions.checks.pause.send_replace(Pause::begin());
+        }
     }
 }
 
-fn check(broker: &Arc<Broker>, stop: &watch::Receiver<bool>) {
+fn interval(broker: &Broker) -> Duration {
+    Duration::from_millis(broker.config().transaction_check_interval.max(1).unsigned_abs())
+}
+
+/// Brings the next round `ms` nearer, and runs it if it is then due. Blocks.
+pub fn fast_forward(
+    broker: &Arc<Broker>,
+    ms: i64,
+    counts: &mut FastForwarded,
+) -> Result<(), NotDelivered> {
+    let checks = &broker.transactions.checks;
+    let _round = checks.round.lock();
+    checks.pause.send_modify(|pause| pause.skipped += Duration::from_millis(ms.unsigned_abs()));
+    counts.checked = check_if_due(broker, &|| !*broker.pops.is_ready.borrow())?;
+    Ok(())
+}
+
+/// Runs a round if its time has come, and returns the number of transactions about which it has asked. The caller
+/// holds the lock of the rounds. Blocks.
+fn check_if_due(broker: &Arc<Broker>, must_stop: &dyn Fn() -> bool) -> Result<u64, NotDelivered> {
+    let pause = &broker.transactions.checks.pause;
+    if !pause.borrow().remaining(interval(broker)).is_zero() {
+        return Ok(0);
+    }
     broker.topics.create_if_absent(HALF_TOPIC, 1, PERM_READ_WRITE, 0);
     let mut round = Round::start(broker, HALF_QUEUE);
-    if let Err(error) = round.run(stop) {
-        tracing::warn!(%error, "a round of transaction checks ended early");
-    }
+    let asked = round.run(must_stop).map(|()| round.asked);
     round.save();
+    pause.send_replace(Pause::begin());
+    asked
 }
 
 /// The op records in the op topic about finished half messages.
@@ -142,6 +174,8 @@ struct Round<'b> {
     /// Whether the round has seen all copies that earlier rounds stored. Op records about half messages
     /// from before the round are then no longer needed.
     saw_all: bool,
+    /// Number of transactions about which the round has asked.
+    asked: u64,
 }
 
 /// What the round does after it has checked a half message.
@@ -167,13 +201,14 @@ impl<'b> Round<'b> {
             at: half_start,
             ops: OpRecords { next: op_start, ..OpRecords::default() },
             saw_all: false,
+            asked: 0,
         }
     }
 
     /// Checks half messages in order, until one is too new, the queue ends, the round has taken
-    /// [`LONGEST_ROUND`], or `stop` is true.
-    fn run(&mut self, stop: &watch::Receiver<bool>) -> Result<(), NotDelivered> {
-        while Instant::now() < self.deadline && !*stop.borrow() {
+    /// [`LONGEST_ROUND`], or it `must_stop`.
+    fn run(&mut self, must_stop: &dyn Fn() -> bool) -> Result<(), NotDelivered> {
+        while Instant::now() < self.deadline && !must_stop() {
             self.ops.read_new(&self.broker.store, self.queue)?;
             if self.ops.take(self.at) {
                 self.at = self.at.plus(1);
@@ -264,7 +299,8 @@ impl<'b> Round<'b> {
         }
 
         // Waits until the transaction is old enough to be checked.
-        let age = store.now().since(half.born_timestamp);
+        let advance = broker.transactions.checks.advance_of(&Half::of(half));
+        let age = store.now().since(half.born_timestamp).saturating_add(advance);
         let timeout = config.transaction_time_out;
         match property_value(half.properties, property::CHECK_IMMUNITY_SECONDS) {
             Some(seconds) => {
@@ -336,6 +372,7 @@ impl<'b> Round<'b> {
         let copy =
             Record { queue_offset, physical_offset, properties: &properties, ..half.clone() };
         ask_producer(producer, &copy);
+        self.asked += 1;
         Ok(())
     }
 

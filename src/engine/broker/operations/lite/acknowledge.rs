@@ -76,7 +76,7 @@ impl LiteDeliveries<'_> {
     }
 
     /// Makes the names deliverable again whose messages have become visible.
-    pub(super) fn release_due(&self) {
+    pub(crate) fn release_due(&self) {
         self.change_even_if_paused(|backlog| {
             let due = backlog.due(self.broker.pops.now());
             self.release(backlog, due, &Recipient::default())

@@ -14,7 +14,6 @@ use rmq_protocol::message::recall_handle::RecallHandle;
 use rmq_protocol::message::record::Record;
 use rmq_protocol::name_rules::TIMER_TOPIC;
 use rmq_protocol::request::responses::ResponseCode;
-use rmq_store::Store;
 use rmq_util::clock::TimestampMs;
 
 /// Recalls the message of `topic` that `handle` names. Returns its id. Blocks.
@@ -36,11 +35,16 @@ pub fn recall(broker: &Broker, topic: &str, handle: &str) -> Result<String, Refu
     }
 
     // Without the index, a state record for an unknown message is stored and has no effect.
-    let due = if broker.config().message_index_enable {
-        due_of(&broker.store, &handle)?.ok_or_else(|| refuse("there is no such message"))?
-    } else {
-        handle.due
+    let find_due = || {
+        if !broker.config().message_index_enable {
+            return Ok(handle.due);
+        }
+        due_of(broker, &handle)?.ok_or_else(|| refuse("there is no such message"))
     };
+    let due = find_due()?;
+    if due <= broker.store.now() {
+        return Err(refuse("the message is delivered already"));
+    }
 
     let mut puts = broker.appender.flushed();
     let added = add_recall_marker(&broker.appender, &mut puts, topic, &handle.message_id, due);
@@ -51,6 +55,9 @@ pub fn recall(broker: &Broker, topic: &str, handle: &str) -> Result<String, Refu
     // A round of deliveries reads the clock first, and then the state records that are dispatched.
     if !broker.store.wait_for_dispatch(INDEXING) || due <= broker.store.now() {
         return Err(refuse("the message was delivered in this moment"));
+    }
+    if broker.faults.check_allowed().is_ok() && find_due()? != due {
+        return Err(refuse("a fast-forward has moved the message in this moment"));
     }
     Ok(handle.message_id)
 }
@@ -75,12 +82,17 @@ pub fn add_recall_marker(
     Ok(puts.add(&appender.record((TIMER_TOPIC, QUEUE), b"", &properties))?)
 }
 
-/// When the message of `handle` is due. Apache rounds this time down, so its handles name a later one.
-fn due_of(store: &Store, handle: &RecallHandle) -> Result<Option<TimestampMs>, Refusal> {
-    let found = records_with_id(store, TIMER_TOPIC, &handle.message_id)?;
+/// When the message of `handle` is due. Apache rounds this time down, so its handles name a later one. So does the
+/// handle of a message that a fast-forward has appended again.
+fn due_of(broker: &Broker, handle: &RecallHandle) -> Result<Option<TimestampMs>, Refusal> {
+    let kept = broker.timers.state.lock().as_ref().map(|state| state.delivered().kept);
+    let found = records_with_id(&broker.store, TIMER_TOPIC, &handle.message_id)?;
     let found = found.iter().filter_map(|bytes| Record::decode(bytes).ok());
     let of_topic = found
         .filter(|r| property_value(r.properties, property::REAL_TOPIC) == Some(&*handle.topic));
-    let times = of_topic.map(|record| entry_of_record(&record).due);
-    Ok(times.filter(|due| *due <= handle.due).max())
+    let times = of_topic.map(|r| (Some(r.physical_offset) >= kept, entry_of_record(&r).due));
+    let possible = Vec::from_iter(times.filter(|(_, due)| *due <= handle.due));
+    let current = possible.iter().filter(|(is_current, _)| *is_current).map(|(_, due)| *due).max();
+    // If all are from before the last fast-forward, the earliest time is that of the delivery.
+    Ok(current.or_else(|| possible.iter().map(|(_, due)| *due).min()))
 }

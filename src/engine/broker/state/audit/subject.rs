@@ -15,7 +15,7 @@ const MAX_NAMES: usize = 20;
 /// The fields of a request that are copied into the audit log.
 const AUDITED_FIELDS: &str = "topic topicName topicList group groupName groupNameList consumerGroup srcGroup destGroup queueId offset \
     commitOffset timestamp readQueueNums writeQueueNums perm readable mode msgId accessKey admin topicPerms groupPerms \
-    globalWhiteAddrs username userType subject resource commitOrRollback transfereeId add remove lost ownerKind owner attributes";
+    globalWhiteAddrs username userType subject resource commitOrRollback transfereeId add remove lost ownerKind owner attributes timeMs";
 
 /// Whether only operators send this request, and it changes something.
 pub fn is_change(code: RequestCode) -> bool {
@@ -58,6 +58,8 @@ pub fn is_change(code: RequestCode) -> bool {
             | R::DeleteAcl
             | R::TransferLeader
             | R::ChangeGroupMembers
+            | R::ChangeFaults
+            | R::FastForward
     )
 }
 

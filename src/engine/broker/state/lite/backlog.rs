@@ -404,6 +404,14 @@ impl Backlog {
         Ok(digest)
     }
 
+    /// Calls [`Cursor::advance`] for all delivered names.
+    pub fn advance(&mut self, now: TimestampMs, ms: i64, advanced: &mut dyn FnMut(TimestampMs)) {
+        for (digest, delivered) in &mut self.delivered {
+            delivered.cursor.advance(now, ms, advanced);
+            self.unsaved.insert(*digest);
+        }
+    }
+
     /// The names with a message whose invisible time may have ended.
     pub fn due(&self, now: TimestampMs) -> Vec<Digest> {
         let is_due =

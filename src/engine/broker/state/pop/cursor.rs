@@ -537,6 +537,21 @@ impl Cursor {
         Ok(())
     }
 
+    /// Makes the invisible messages visible `ms` earlier, and passes their new times to `advanced`. A message with an
+    /// owner does not wait for a time.
+    pub fn advance(&mut self, now: TimestampMs, ms: i64, advanced: &mut dyn FnMut(TimestampMs)) {
+        let waiting = self
+            .open
+            .iter()
+            .filter(|(_, open)| open.visible > now && open.recipient.owner.is_none());
+        for (offset, open) in Vec::from_iter(waiting.map(|(offset, open)| (*offset, open.clone())))
+        {
+            let visible = TimestampMs(open.visible.0.saturating_sub(ms));
+            self.set(offset, Open { visible, ..open });
+            advanced(visible);
+        }
+    }
+
     /// Continues at `next`, and forgets all open and acknowledged messages.
     ///
     /// A push consumer works on two batches with the same key at the same time, so the messages that

@@ -163,6 +163,11 @@ impl Progress {
         self.news.notify_waiters();
     }
 
+    /// The queues that have a cursor.
+    pub fn queue_ids(&self) -> Vec<QueueId> {
+        self.cursors.lock().keys().copied().collect()
+    }
+
     /// The first offset of a queue that was never delivered, and the number of its unacknowledged messages.
     pub fn position_in(&self, id: QueueId) -> Option<(QueueOffset, usize)> {
         self.cursors

@@ -128,7 +128,9 @@ impl State {
     }
 
     /// Empties the timetable, so that the next round reads all entries that are not delivered.
-    fn read_again(&mut self) {
+    pub(crate) fn read_again(&mut self) {
+        self.summary = None;
+        self.is_published = false;
         self.timetable = Timetable::new(self.delivered().clone(), self.order_file.clone());
         self.progress.next = QueueOffset(0);
     }
@@ -160,10 +162,14 @@ impl State {
     pub(crate) fn read_new(&mut self, store: &Store) -> Result<(), NotDelivered> {
         self.progress.next = self.progress.next.max(store.min_offset(TIMER_TOPIC, QUEUE));
         for unit in units_from(store, (TIMER_TOPIC, QUEUE), self.progress.next) {
-            for entry in entries_of(store, &unit?)? {
+            let unit = unit?;
+            for entry in entries_of(store, &unit)? {
                 self.timetable.add(entry)?;
             }
             self.progress.next = self.progress.next.plus(1);
+            if !unit.is_blank() && unit.physical_offset < self.delivered().kept {
+                self.progress.kept = self.progress.next;
+            }
         }
         Ok(())
     }

@@ -12,6 +12,7 @@ use super::forward::rule::Rule;
 use super::status::{ok, refused, status};
 use crate::acl::Actions;
 use crate::state::registration::routes::own_route;
+use rmq_protocol::bodies::faults::Operation;
 use rmq_protocol::bodies::route::{QueueData, TopicRouteData};
 use rmq_protocol::bodies::topic_config::{PERM_READ, PERM_WRITE, TopicConfig, TopicType};
 use rmq_protocol::grpc::calls::{
@@ -33,6 +34,7 @@ pub async fn query_route(
 ) -> Result<QueryRouteResponse, Status> {
     let topic = topic_name(&call, request.topic.as_ref()).await;
     call.caller.check_policy(&topic, Actions::PUB.or(Actions::SUB)).map_err(refused)?;
+    call.fault(Operation::Route, &topic, "").await?.before_response().await?;
 
     let route = Route::of(&call, request.topic, request.endpoints).await?;
     let queues = route.queues.iter().flat_map(|(data, broker)| {
