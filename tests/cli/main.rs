@@ -9,7 +9,7 @@
 //! servers that their snapshots need:
 //!
 //! - none: `help/`, `plain/`, `unreachable/`, `context/`
-//! - a cluster that the test starts on free ports: `cluster/`, `doctor/`, `policies/`, `toolkit/`
+//! - a cluster that the test starts on free ports: `cluster/`, `doctor/`, `policies/`, `testing/`, `toolkit/`
 //! - a cluster with access control, called with an account (`accounts/`) and without one
 //!   (`refused/`, after `refused/setup/` has created its topics)
 //! - a cluster with ACL 2.0: `users/`
@@ -31,9 +31,11 @@ mod common;
 mod confirmation;
 mod connecting;
 mod credentials;
+mod decoding;
 mod encodings;
 mod endings;
 mod escaping;
+mod expectations;
 mod expressions;
 mod java_settings;
 mod json;
@@ -98,6 +100,12 @@ fn cluster() {
 fn keep_purge_and_limit() {
     let world = World::with_cluster();
     cases(&world).case("tests/cli/policies/*.trycmd").run();
+}
+
+#[test]
+fn faults_and_test_data() {
+    let world = World::with_cluster();
+    cases(&world).case("tests/cli/testing/*.trycmd").run();
 }
 
 #[test]

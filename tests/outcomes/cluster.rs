@@ -386,7 +386,9 @@ impl RelayedCluster {
                 self.harness.custom_node(name, apache.broker(&home, ports.server, &settings))
             }
             None => {
-                self.harness.broker_with_store(name, &home.join("store"), &settings).with_own_home()
+                let mut spec = self.harness.broker_with_store(name, &home.join("store"), &settings);
+                spec.command.arg("--allow-faults");
+                spec.with_own_home()
             }
         };
         self.spawn(name, spec, ports);

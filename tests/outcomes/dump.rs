@@ -94,6 +94,9 @@ impl Dump {
         self.add(format!("{name} mode"), &json(peer, GetAllReceiveModes)["messageRequestModeMap"]);
         self.read_rights(name, peer);
         self.read_losses(name, peer);
+        for fault in list(&json(peer, SurveyFaults)["faults"]).iter().map(|state| &state["fault"]) {
+            self.add(format!("{name} fault {}", text(&fault["topic"])), fault);
+        }
         // Delayed and half messages cannot be pulled, so they are read from the commit log.
         let log = peer.ask(&request(ReadLog, "offset=0,length=1000000"));
         assert_eq!(log.response_code(), ResponseCode::Success, "{:?}", log.remark);

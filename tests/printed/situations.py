@@ -63,6 +63,7 @@ SITUATIONS = {
     "console": NO_CONSOLE,
     "context": BOTH,
     "context add": "",
+    "context forget": BOTH + "for name in default local; do rmq context remember Orders --decode gzip --context $name; done",
     "controller": "mkdir conf; echo controllerStorePath=$HOME/controller > conf/controller.conf",
     "dlq resend": UP + "rmq message list %DLQ%my-group --count 1 -o name > id",
     "doctor config": FILES,
@@ -76,6 +77,7 @@ SITUATIONS = {
     "namesrv": "",
     "namesrv-config": UP,
     "proxy": NO_CONSOLE,
+    "replay": BOTH + "rmq context add prod -n 127.0.0.1:9976; rmq backup create orders.rmq",
     "restart": BOTH,
     "run": UP + FILE + MAVEN,
     "standalone": "",
@@ -88,12 +90,15 @@ SITUATIONS = {
     "README.md": NOTHING,
     "docs/backup.md": EMPTY_SECOND,
     "docs/commands.md": UP + "printf 'id,amount\\n1,120\\n' > orders.csv; echo order-18,paid > orders.txt\n"
+    """echo '{"amount": 120}' | gzip > order.gz; rmq produce Archive --file order.gz\n"""
     """echo 'syntax = "proto3"; package shop; message Order { int32 amount = 1; }' > order.proto""",
     "docs/compare.md": COPIED,
     "docs/failover.md": NOTHING,
     "docs/first-steps.md": NOTHING,
     "docs/growing.md": "rmq up --masters 3 --set autoJoinCluster=false",
-    "docs/local.md": UP + FILE + MAVEN + "rmq consume Orders --group billing > /dev/null &",
+    "docs/local.md": UP,
+    "docs/testing.md": BOTH + FILE + MAVEN + "rmq backup create monday.rmq\n"
+    "rmq consume Orders --group billing > /dev/null &",
     "docs/moving.md": UP + "rmq down --name two --purge --yes; rmq up --name two",
     "docs/access-control.md": WITH_USERS,
     "docs/console.md": NO_CONSOLE,

@@ -300,6 +300,11 @@ retell! {
     SurveyTraffic Long NoFields [Nothing] => NoFields [Opaque];
     CheckRights Long CheckRightsHeader [Opaque] => NoFields [Nothing];
     SurveyEvents Long EventsHeader [Nothing] => NoFields [Opaque];
+    ChangeFaults Long NoFields [Opaque] => NoFields [Opaque];
+    ChangeRouteFaults Long NoFields [Opaque] => NoFields [Opaque];
+    SurveyFaults Long NoFields [Nothing] => NoFields [Opaque];
+    SurveyRouteFaults Long NoFields [Nothing] => NoFields [Opaque];
+    FastForward Long FastForwardHeader [Nothing] => NoFields [Opaque];
     SurveyKey Long KeySearchHeader [Nothing] => NoFields [Opaque];
     NoteWaitingBroker Long NoFields [Opaque] => NoFields [Nothing];
     GetBrokerLiteInfo Long NoFields [Nothing] => NoFields [Opaque];

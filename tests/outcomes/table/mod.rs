@@ -21,7 +21,7 @@ const SELECTION: &str = "RMQ_TEST_COMMANDS";
 const LEFT_OUT: &[(&str, &[&str])] = &[
     ("works on files or texts, and asks no broker", &[
         "{completions,explain,help,man,shims,version,backup show,console changes,doctor config}",
-        "context {add,list,remove,show,use}",
+        "context {add,list,remove,show,use,remember,forget}",
         "store {convert,dump,hand-over,rebuild,repair,verify}",
     ]),
     ("manages processes of this machine", &[

@@ -123,6 +123,17 @@ fn messages() -> Vec<Case> {
         rmq("message resend #order-b-0-0 -t Orders --to Solo")
             .client()
             .stores("broker-a message Solo order-b-0-0"),
+        rmq("replay Orders --to Solo --speed max")
+            .client()
+            .stores("broker-a message Solo order-{a,b}-{0,1}-{0,1,2}"),
+        rmq("fault add deliver --topic Orders --duplicate -c Test")
+            .sets("broker-{a,b} fault Orders effect", "duplicate"),
+        rmq("fault clear -c Test")
+            .after("fault add deliver --topic Orders --duplicate -c Test")
+            .removes("broker-{a,b} fault Orders *"),
+        rmq("fast-forward 3h -c Test")
+            .stores("broker-a message Orders later-a")
+            .stores("broker-b message Orders later-b"),
         rmq("message recall #later-a #later-b -c Test").removes("broker-{a,b} timer Orders *"),
         rmq("transaction commit --all -c Test")
             .with(Transactions)
@@ -298,6 +309,7 @@ pub fn views() -> Vec<Case> {
         rmq("group running-info audit").with(Clients).broker_b(Replaceable),
         rmq("group losses"),
         rmq("limit list -c Test"),
+        rmq("fault list -c Test").after("fault add deliver --topic Orders --duplicate -c Test"),
         rmq("client list").with(Clients),
         rmq("offset show billing Orders"),
         rmq("stats"),

@@ -52,7 +52,9 @@ pub fn binary(directory: &Path) -> PathBuf {
 async fn stand_in() {
     let Ok(arguments) = std::env::var(ARGUMENTS) else { return };
     let words: Vec<&str> = arguments.split(' ').collect();
-    let ["namesrv" | "broker", "-c", config] = words[..] else { panic!("{arguments}") };
+    let ["namesrv" | "broker", "-c", config, "--allow-faults"] = words[..] else {
+        panic!("{arguments}")
+    };
     if words[0] == "namesrv" {
         let options = NamesrvOptions { config: Some(config.into()), ..Default::default() };
         NamesrvNode::start(&options).await.unwrap().run().await;
