@@ -26,10 +26,19 @@ fn with_packed_order() -> (World, Vec<u8>) {
     (world, packed)
 }
 
+/// The commands of a world have `NAMESRV_ADDR`, with which no context applies.
+fn in_context(line: &str) -> String {
+    format!("{line} --context default")
+}
+
 /// What `line` prints when its standard output is a terminal.
 fn on_screen(world: &World, line: &str) -> Vec<u8> {
     let terminal = openpty(None, None).unwrap();
-    let status = world.command(&words(line)).env("COLUMNS", "200").stdout(terminal.slave).status();
+    let status = world
+        .command(&words(&in_context(line)))
+        .env("COLUMNS", "200")
+        .stdout(terminal.slave)
+        .status();
     assert!(status.unwrap().success(), "{line}");
     let mut screen = Vec::new();
     // The read ends with an error, because the other side is closed.
@@ -40,7 +49,7 @@ fn on_screen(world: &World, line: &str) -> Vec<u8> {
 #[test]
 fn a_remembered_decoder_reaches_only_terminals_and_expressions() {
     let (world, packed) = with_packed_order();
-    world.ok("context remember Orders --decode gzip");
+    world.ok(&in_context("context remember Orders --decode gzip"));
     for line in [
         "consume Orders --exit-at-end",
         "message list Orders",
@@ -57,15 +66,15 @@ fn a_remembered_decoder_reaches_only_terminals_and_expressions() {
         assert!(!text(&on_screen(&world, line)).contains("a@b"), "{line}");
     }
 
-    let selected = "consume Orders --exit-at-end --where .body.id==7";
+    let selected = &in_context("consume Orders --exit-at-end --where .body.id==7");
     assert_eq!(world.ok(&format!("{selected} --select .body.email")), "a@b\n");
     assert_eq!(world.run(selected).stdout, [&packed[..], b"\n"].concat());
-    world.ok("replay Orders --to Copy --where .body.id==7");
+    world.ok(&in_context("replay Orders --to Copy --where .body.id==7"));
     assert_eq!(world.run("consume Copy --count 1 --raw").stdout, packed);
 
     world.ok("up");
-    assert_ends(&world.run("context show"), 0, "Orders are decoded with gzip");
-    world.ok("context forget Orders");
+    assert_ends(&world.run("context show default"), 0, "Orders are decoded with gzip");
+    world.ok(&in_context("context forget Orders"));
     assert_eq!(world.ok(selected), "");
 }
 
@@ -74,8 +83,8 @@ fn an_edited_body_is_packed_again_or_refused() {
     let (world, _) = with_packed_order();
     let edit = r#"replay Orders --to Copy --edit .body.email="x""#;
     assert_ends(&world.run(edit), 2, "the body is not text");
-    world.ok("context remember Orders --decode gzip");
-    assert_ends(&world.run(edit), 2, "the body is not text");
+    world.ok(&in_context("context remember Orders --decode gzip"));
+    assert_ends(&world.run(&in_context(edit)), 2, "the body is not text");
     write_file(&world, "decode", "while read -r line; do echo '{\"email\":1}'; done");
     let program = format!("sh {}", world.path().join("decode").display());
     assert_ends(

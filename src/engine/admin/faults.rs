@@ -56,8 +56,18 @@ impl Admin {
             none_if_unsupported(list).map(Option::unwrap_or_default)
         };
         let responses = join_all(hosts.iter().map(survey)).await;
-        let responding = self.responding_brokers(&hosts, responses)?;
-        Ok(responding.into_iter().map(|(host, list)| (host.clone(), list)).collect())
+        // The responses of name servers must not turn the failure of all brokers into a gap.
+        let (brokers, name_servers): (Vec<_>, Vec<_>) = hosts
+            .into_iter()
+            .zip(responses)
+            .partition(|(host, _)| matches!(host, FaultHost::Broker(_)));
+        let mut lists = Vec::new();
+        for servers in [brokers, name_servers] {
+            let (hosts, responses): (Vec<_>, Vec<_>) = servers.into_iter().unzip();
+            let responding = self.responding_brokers(&hosts, responses)?;
+            lists.extend(responding.into_iter().map(|(host, list)| (host.clone(), list)));
+        }
+        Ok(lists)
     }
 
     /// Makes `change` on `host`, and checks it against the faults in the response.

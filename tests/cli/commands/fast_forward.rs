@@ -36,7 +36,7 @@ fn advances_add_up_keep_the_order_and_outlast_a_kill() {
     let counts = json(&world, "fast-forward 20m");
     assert_eq!((&counts["delayed"], &counts["waiting"]), (&json!(1), &json!(5)));
     assert_eq!(stored(&world), "level-10m ");
-    assert_eq!(rows(&world, "message waiting").len(), 5);
+    assert_eq!(rows(&world, "message waiting --list").len(), 5);
     world.ok(&format!("message recall {} --yes", string(&later[0]["msgId"])));
     // A message that arrives now has its whole time before it.
     world.ok("produce Orders new-30m --delay 30m");
@@ -101,7 +101,7 @@ fn interrupted(world: &World, round: u64, victim: &str) {
     });
     let due = (1..=count).flat_map(|number| [format!("timer-{number}"), format!("level-{number}")]);
     assert_eq!(BTreeSet::from_iter(delivered.lines().map(str::to_owned)), BTreeSet::from_iter(due));
-    let waiting = rows(world, &format!("message waiting {topic} --count 1000000"));
+    let waiting = rows(world, &format!("message waiting --list --topic {topic} --count 1000000"));
     assert_eq!(BTreeSet::from_iter(waiting.iter().map(|row| string(&row["msgId"]))).len(), count);
 }
 
@@ -112,7 +112,7 @@ fn a_kill_of_one_of_two_masters_loses_nothing_and_brings_nothing_early() {
     (0..sized(1, 8)).for_each(|round| interrupted(&world, round, "broker-b"));
 
     world.ok("kill broker-b");
-    assert_ends(&world.run("fast-forward 365d"), 5, "broker-b");
+    assert_ends(&world.run("fast-forward 365d"), 4, "broker-b");
     assert!(!world.ok("consume Orders0 --exit-at-end --allow-partial").contains("later"));
 }
 

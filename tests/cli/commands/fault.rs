@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::json;
 
-use crate::common::messages::{bodies, until_stored};
+use crate::common::messages::bodies;
 use crate::common::output::{rows, text};
 use crate::common::processes::start_in_background;
 use crate::support::waiting::until;
@@ -40,7 +40,8 @@ fn a_send_is_stored_unless_it_is_refused_or_cut_off() {
     let fault = &rows(&world, "fault list")[0];
     assert_eq!((&fault["struck"], &fault["activeOn"]), (&json!(1), &json!([])));
 
-    until_stored(&world, "Orders", 3);
+    // The producer has repeated the send whose response was lost.
+    until("all are stored", || bodies(&world, "Orders").contains(&"late".to_owned()));
     let mut stored = bodies(&world, "Orders");
     stored.sort();
     stored.dedup();

@@ -21,7 +21,7 @@ fn a_seed_repeats_the_messages_also_as_protobuf() {
 
     let read = |topic: &str, options: &str| {
         until_stored(&world, topic, 20);
-        world.ok(&format!("consume {topic} --exit-at-end -f %k/%g/%v {options}"))
+        world.ok(format!("consume {topic} --exit-at-end -f %k/%g/%v {options}").trim_end())
     };
     assert_eq!(read("Json", ""), read("Proto", &proto));
     assert!(read("Json", "").lines().last().unwrap().starts_with("20/"));

@@ -69,9 +69,9 @@ fn each_queue_keeps_its_order_in_another_cluster() {
 
     // For the target, the source is no local cluster.
     let towards_source =
-        format!("replay Orders --from-context local -n {} --speed max", source.namesrv());
+        format!("replay Orders --from-context default -n {} --speed max", source.namesrv());
     let output = target.run(&towards_source);
-    assert_ends(&output, 2, "3000 messages from topic Orders of context local to topic Orders");
+    assert_ends(&output, 2, "3000 messages from topic Orders of context default to topic Orders");
     assert!(text(&output.stderr).contains(&source.namesrv()));
     assert_eq!(stored(&source, "Orders"), 3000);
 

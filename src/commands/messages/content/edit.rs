@@ -14,6 +14,9 @@ use rmq_protocol::message::properties::{property, with_properties};
 use rmq_protocol::message::received::ReceivedMessage;
 use rmq_protocol::names::MessageQueue;
 
+const NOT_TEXT: &str = "the body is not text; to change it, add --decode, --proto or --encoding, or replace it \
+                        with `.bodyHex = null | .body = ...`";
+
 /// The parts of a message that its copy has differently.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Edit {
@@ -77,6 +80,9 @@ impl Content {
         let results = expression.results(before.clone(), Strings::Quoted, &|result| result);
         let results = results.map_err(|excess| ended(expression, message, excess))?;
         let after = match (results.problem, &results.texts[..]) {
+            (Some(problem), _) if str::from_utf8(&decoded.body).is_err() => {
+                return Err(failed(format!("{problem}; {NOT_TEXT}")));
+            }
             (Some(problem), _) => return Err(failed(problem)),
             (None, [text]) => json_value(text).unwrap_or_default(),
             (None, texts) => {
@@ -121,9 +127,7 @@ impl Content {
         if let Some(value) = changed("body") {
             // A path such as `.body.id` would turn the `null` of such a body into a new object.
             if str::from_utf8(body).is_err() && changed("bodyHex").is_none() {
-                return Err("the body is not text, so it cannot be changed and packed again; add --decode, --proto \
-                            or --encoding, or replace it with `.bodyHex = null | .body = ...`"
-                    .to_owned());
+                return Err(NOT_TEXT.to_owned());
             }
             // A body that is a JSON string keeps its quotes.
             let is_quoted = matches!(json_value(body), Some(Val::TStr(_)));

@@ -38,7 +38,7 @@ impl Operation {
 
 /// What happens to a request that a fault strikes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
+#[serde(rename_all = "camelCase", tag = "kind", content = "value")]
 pub enum Effect {
     /// The response has this code. The request is not carried out, unless the code [`means_stored`].
     Error(i32),
@@ -139,7 +139,7 @@ impl fmt::Display for Fault {
 
 /// The body of CHANGE_FAULTS (51142) and CHANGE_ROUTE_FAULTS (51143).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
+#[serde(rename_all = "camelCase", tag = "kind", content = "value")]
 pub enum FaultChange {
     /// Adds a fault, or begins it anew.
     Add(Fault),
