@@ -58,7 +58,7 @@ fn steps(message: &ReceivedMessage, wanted: &str) -> Vec<TraceRow> {
 }
 
 /// Parses a step. Old clients write fewer fields (`TraceDataEncoder`). Returns `None` for an
-/// unknown type, or if a required field is missing or invalid. `docs/apache/broker.md` lists the
+/// unknown type, or if a required field is missing or invalid. `docs/internals/apache/broker.md` lists the
 /// fields of each type; index 0 is the type.
 fn read_step(step: &str, client_host: &str) -> Option<TraceRow> {
     // Java's `split` removes empty fields at the end.
