@@ -18,7 +18,7 @@ GRPC_LOADS = ["grpc-send", "grpc-receive"]
 REPLICATED_LOADS = [f"{setup}{load}" for load in ("rtt", "send128") for setup in ("", "pair-", "witness-", "three-")]
 PERCENTILES = ["p50_us", "p99_us", "p999_us"]
 # The pages of each language. Together, they have every table.
-PAGES = [["docs/benchmarks.md", "docs/reference/measurements.md"], ["docs/benchmarks.zh-CN.md"]]
+PAGES = [["docs/benchmarks.md", "benches/FIGURES.md"], ["docs/benchmarks.zh-CN.md", "benches/FIGURES.zh-CN.md"]]
 BLOCK = re.compile(r"(<!-- figures: ([\w-]+) -->\n).*?(<!-- /figures -->)", re.DOTALL)
 
 
