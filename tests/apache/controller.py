@@ -1,4 +1,4 @@
-"""Switches a pair in controller mode from Apache to rmq and back, as docs/reference/switching-details.md says, with the same files."""
+"""Switches a pair in controller mode from Apache to rmq and back, as docs/switching.md says, with the same files."""
 import argparse
 import shutil
 import signal

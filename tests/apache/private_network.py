@@ -1,4 +1,4 @@
-"""Follows docs/private-networks.md into two networks that only their OpenSSH servers connect to this one.
+"""Follows docs/commands.md into two networks that only their OpenSSH servers connect to this one.
 
 Apache 4.9.7 runs in one network, and rmq with TLS and accounts in the other. Both use the same inner host names and
 addresses, which this network cannot resolve or reach. Needs root.

@@ -1,4 +1,4 @@
-"""The procedures of docs/failover.md, and the repairs of failover groups in docs/reference/failover-details.md."""
+"""The procedures of docs/failover.md, and the repairs of failover groups in docs/failover.md."""
 import atexit
 import os
 import shutil

@@ -1,4 +1,4 @@
-"""The procedures and repairs of pairs in docs/failover.md and docs/reference/failover-details.md."""
+"""The procedures and repairs of pairs in docs/failover.md and docs/failover.md."""
 import shutil
 import time
 

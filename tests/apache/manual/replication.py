@@ -1,4 +1,4 @@
-"""The procedures and repairs of masters and slaves in docs/failover.md and docs/reference/failover-details.md."""
+"""The procedures and repairs of masters and slaves in docs/failover.md and docs/failover.md."""
 import time
 
 import nodes

@@ -1,4 +1,4 @@
-"""The switches from Apache's DLedger mode and controller mode, which docs/reference/failover-details.md describes."""
+"""The switches from Apache's DLedger mode and controller mode, which docs/failover.md describes."""
 import shutil
 import time
 

@@ -1,5 +1,5 @@
 //! Checks whether a cluster has everything that another cluster or a backup has
-//! (`docs/compare.md`).
+//! (`docs/backup.md`).
 //!
 //! The check is independent of the tools that copy: messages are matched by id and content, never
 //! by the stamps or the placement of a copy. A request that fails ends the comparison without a

@@ -1,4 +1,4 @@
-//! Compares the masters of a cluster, and gives each what it lacks (`docs/growing.md`).
+//! Compares the masters of a cluster, and gives each what it lacks (`docs/scaling.md`).
 //!
 //! Each master has its own topics, consumer groups and rights. [`Masters`] is a snapshot of them.
 //! `drift.rs` finds the differences, and `source.rs` decides which master is right. `join.rs` and

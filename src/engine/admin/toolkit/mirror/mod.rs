@@ -1,4 +1,4 @@
-//! Copies a cluster into another one continuously, with the offsets of its groups (`docs/moving.md`).
+//! Copies a cluster into another one continuously, with the offsets of its groups (`docs/backup.md`).
 //!
 //! A task follows each queue. The owner of the [`Mirror`] calls [`Mirror::step`] regularly, which finds
 //! new topics, restarts failed tasks and translates offsets. A step does not wait for the target,

@@ -1,4 +1,4 @@
-//! Moves the messages that wait on a broker to the other masters of its cluster (`docs/growing.md`).
+//! Moves the messages that wait on a broker to the other masters of its cluster (`docs/scaling.md`).
 //!
 //! Each portion is copied, read back from its new master, and only then handed over on the old
 //! master (`mover.rs`). There is no state besides the messages and offsets themselves, so an
