@@ -35,6 +35,11 @@ cp -a .local/state/rmq/clusters/default/store/broker-a store
 grep -v storePath .local/state/rmq/clusters/default/conf/broker.conf | tee broker.conf conf/broker.conf
 for name in a b; do echo "brokerName=broker-$name" > conf/broker-$name.properties; done
 """
+# The certificate and the two files of the page on security, each with its name in its first line.
+SECURE_FILES = r"""
+sed -n '/^ *mkdir -m 700/,/-out secure/p' "$SOURCE"/docs/security.md | bash -e
+awk '/^ *```/ { file = "" } /^ *# secure\// { file = $2 } file { sub(/^ */, ""); print > file }' "$SOURCE"/docs/security.md
+"""
 # Programs of others to which examples hand over.
 MAVEN = "printf '#!/bin/sh\\nrmq topic route Orders' > .bin/mvn; chmod +x .bin/mvn\n"
 SSH = "printf '#!/bin/sh\\nsh -c \"$2\"' > .bin/ssh; chmod +x .bin/ssh\n"
@@ -88,25 +93,20 @@ SITUATIONS = {
     "topic order": UP + "rmq namesrv-config set orderMessageEnable=true\nrmq topic order TopicTest --set broker-a:4",
     "up": NOTHING,
     "README.md": NOTHING,
-    "docs/backup.md": EMPTY_SECOND,
+    "docs/backup.md": UP + "rmq down --name two --purge --yes; rmq up --name two; rmq context add spare -n 127.0.0.1:9976\n" + UP,
     "docs/commands.md": UP + "printf 'id,amount\\n1,120\\n' > orders.csv; echo order-18,paid > orders.txt\n"
     """echo '{"amount": 120}' | gzip > order.gz; rmq produce Archive --file order.gz\n"""
     """echo 'syntax = "proto3"; package shop; message Order { int32 amount = 1; }' > order.proto""",
-    "docs/compare.md": COPIED,
     "docs/failover.md": NOTHING,
     "docs/first-steps.md": NOTHING,
-    "docs/growing.md": "rmq up --masters 3 --set autoJoinCluster=false",
-    "docs/local.md": UP,
+    "docs/scaling.md": "rmq up --masters 3 --set autoJoinCluster=false",
     "docs/testing.md": BOTH + FILE + MAVEN + "rmq backup create monday.rmq\n"
     "rmq consume Orders --group billing > /dev/null &",
-    "docs/moving.md": UP + "rmq down --name two --purge --yes; rmq up --name two",
-    "docs/access-control.md": WITH_USERS,
     "docs/console.md": NO_CONSOLE,
-    "docs/security.md": 'cp "$SOURCE"/examples/secure-group/* .; ./make-certificates DNS:localhost,IP:127.0.0.1',
-    "docs/rocketmq-5.md": NOTHING + UP,
-    "docs/sharing.md": WITH_USERS + "rmq acl set shop-app --secret shop-secret",
+    "docs/security.md": 'cp "$SOURCE"/examples/secure-group/* .; ./make-certificates DNS:localhost,IP:127.0.0.1' + SECURE_FILES,
+    "docs/clients.md": NOTHING + UP,
+    "docs/retention.md": WITH_USERS + "rmq acl set shop-app --secret shop-secret",
     "docs/upgrade.md": FILES + "rmq up --topology 2m-2s-async",
-    "docs/tls.md": NOTHING,
 }
 
 # Hosts and paths of other machines, and what they are here.
@@ -135,10 +135,8 @@ ENDLESS = (
 # Examples whose situation other tests build. Here they must be understood, and may then fail.
 ONLY_UNDERSTOOD = {
     "broker skip-damaged": "tests/cli/commands/broker_skip_damaged.rs",
-    "docs/damage.md": "tests/cli/commands/broker_skip_damaged.rs",
-    "docs/private-networks.md": "tests/apache/private_network.py",
+    "docs/recovery.md": "tests/cli/commands/broker_skip_damaged.rs",
     "group unblock": "tests/cli/commands/group_unblock.rs",
-    "docs/groups.md": "tests/cli/commands/group_unblock.rs",
     "cluster node add": "tests/cli/commands/cluster_node.rs",
     "cluster node replace": "tests/cli/commands/cluster_node.rs",
     "cluster recover": "tests/cli/commands/cluster_recover.rs",
@@ -147,6 +145,8 @@ ONLY_UNDERSTOOD = {
 
 # The same for single lines of a page.
 ONLY_UNDERSTOOD_LINES = {
+    "rmq group unblock billing --dry-run": "tests/cli/commands/group_unblock.rs",
+    "rmq group unblock billing": "tests/cli/commands/group_unblock.rs",
     "rmq group unblock agents": "tests/broker/lite/commands.rs",
     "rmq dlq resend agents --all": "tests/broker/lite/commands.rs",
 }

@@ -13,11 +13,11 @@ Brokers and name servers read Apache's `.properties` files (`-c FILE`), proxies 
 running broker. A key that is marked *live* takes effect at once, all others at the next start.
 
 This page lists the keys that rmq uses. They have the names and defaults of Apache RocketMQ 4.9 \
-unless the description says otherwise. [tls.md](tls.md) has the keys that begin with `tls.`. The \
+unless the description says otherwise. [security.md](security.md#tls) has the keys that begin with `tls.`. The \
 page is generated from the tables in the source (`just gen`).
 
 All other keys of Apache 4.9.7 and 5.5.1 are known too. Most tune Apache's own code, and can stay in a \
-file. A server refuses to start with a value that selects a [missing feature](differences.md#missing-features), \
+file. A server refuses to start with a value that selects a [missing feature](switching.md#missing-features), \
 and names the way out. `rmq doctor config` says for each key why it has no effect.
 ";
 

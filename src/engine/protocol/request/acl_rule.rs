@@ -1,5 +1,5 @@
 //! Defines the rights that a broker with access control requires for each request, in addition to a
-//! signature. `docs/security.md` describes these rights. `all-differences.md` lists the
+//! signature. `docs/internals/rights.md` describes these rights. `all-differences.md` lists the
 //! cases in which rmq is stricter than Apache's `PlainAccessValidator` and `Permission`.
 
 use super::codes::RequestCode;
