@@ -1,8 +1,8 @@
-//! Includes the decoders of `tests/wire/hostile/decoders.rs`, which the fuzz targets call.
+//! Includes the decoders of `tests/engine/wire/hostile/decoders.rs`, which the fuzz targets call.
 
-#[path = "../tests/wire/hostile/decoders.rs"]
+#[path = "../tests/engine/wire/hostile/decoders.rs"]
 pub mod decoders;
-#[path = "../tests/wire/table.rs"]
+#[path = "../tests/engine/wire/table.rs"]
 pub mod table;
 
 use rmq_cli::contexts::{Context, Contexts};

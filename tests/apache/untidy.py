@@ -1,4 +1,4 @@
-"""Runs the test of irregular clusters from tests/outcomes with the servers of Apache."""
+"""Runs the test of irregular clusters from tests/processes/outcomes with the servers of Apache."""
 import argparse
 import os
 import subprocess

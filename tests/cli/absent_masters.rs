@@ -1,5 +1,5 @@
 //! Checks what commands report while a master is down, and what name servers and earlier copies
-//! remember of it. `tests/outcomes/` runs each command without a master.
+//! remember of it. `tests/processes/outcomes/` runs each command without a master.
 
 use std::sync::mpsc;
 

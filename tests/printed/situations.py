@@ -140,15 +140,15 @@ ONLY_UNDERSTOOD = {
     "cluster node add": "tests/cli/commands/cluster_node.rs",
     "cluster node replace": "tests/cli/commands/cluster_node.rs",
     "cluster recover": "tests/cli/commands/cluster_recover.rs",
-    "store convert": "tests/store/dledger.rs",
+    "store convert": "tests/engine/store/dledger.rs",
 }
 
 # The same for single lines of a page.
 ONLY_UNDERSTOOD_LINES = {
     "rmq group unblock billing --dry-run": "tests/cli/commands/group_unblock.rs",
     "rmq group unblock billing": "tests/cli/commands/group_unblock.rs",
-    "rmq group unblock agents": "tests/broker/lite/commands.rs",
-    "rmq dlq resend agents --all": "tests/broker/lite/commands.rs",
+    "rmq group unblock agents": "tests/engine/broker/lite/commands.rs",
+    "rmq dlq resend agents --all": "tests/engine/broker/lite/commands.rs",
 }
 
 # Pages whose steps other tests follow.

@@ -4,7 +4,7 @@
 //!
 //! The store is on a small tmpfs, which a child process mounts in its own mount namespace. The test
 //! accesses the files through `/proc/PID/root` of this process. If the current user cannot mount a
-//! tmpfs, the tests are reported as skipped. `tests/store/faults.rs` tests the same with
+//! tmpfs, the tests are reported as skipped. `tests/engine/store/faults.rs` tests the same with
 //! simulated errors.
 
 use std::collections::HashMap;

@@ -14,7 +14,6 @@ mod damage;
 #[cfg(target_os = "linux")]
 mod extreme_requests;
 mod failover;
-#[path = "../faults/mod.rs"]
 mod faults;
 mod full_disk;
 mod group_members;
@@ -29,7 +28,6 @@ mod mutated_frames;
 mod online_consumers;
 #[cfg(target_os = "linux")]
 mod ordinary_client;
-#[path = "../outcomes/mod.rs"]
 mod outcomes;
 mod pairs;
 mod pops;

@@ -1,4 +1,4 @@
-//! Reads the frames that were captured between Apache's clients and servers (`tests/wire/frames/`).
+//! Reads the frames that were captured between Apache's clients and servers (`tests/engine/wire/frames/`).
 
 use std::path::{Path, PathBuf};
 
@@ -7,7 +7,7 @@ use rmq_protocol::frame::Frame;
 
 /// Returns the path of a file or directory with test data.
 pub fn data(part: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/wire").join(part)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/engine/wire").join(part)
 }
 
 /// A captured exchange.

@@ -18,7 +18,7 @@ impl ArrivalListener for Deaf {
     fn arrived(&self, _: &[Arrivals], _: &dyn Fn(&Arrival) -> Option<bytes::Bytes>) {}
 }
 
-/// The file sizes of the Java stores in `tests/store/`.
+/// The file sizes of the Java stores in `tests/engine/store/`.
 pub fn small_config(root: &Path) -> StoreConfig {
     StoreConfig {
         commit_log_file_size: 131_072,

@@ -1,5 +1,5 @@
 //! Checks that `rmq group lag` and all other commands show the same, correct lag, and that `--wait`
-//! and `--max-lag` act on it. `tests/broker/lite/operating.rs` checks the lag of lite groups.
+//! and `--max-lag` act on it. `tests/engine/broker/lite/operating.rs` checks the lag of lite groups.
 
 use std::io::Write;
 use std::net::TcpStream;

@@ -1,4 +1,4 @@
-//! Checks commands whose only way into a cluster is `rmq proxy`. `tests/broker/five/proxy.rs` checks
+//! Checks commands whose only way into a cluster is `rmq proxy`. `tests/engine/broker/five/proxy.rs` checks
 //! the requests of clients.
 
 use crate::common::processes::start_in_background;

@@ -21,7 +21,7 @@
 //! | `later`   | in the task of the connection; responds after an append or the response of another client |
 //!
 //! Two other tables also have a row for each code. `acl_rule.rs` lists the rights that a request
-//! needs if access control is on. `tests/wire/table.rs` lists the types of the header and the body,
+//! needs if access control is on. `tests/engine/wire/table.rs` lists the types of the header and the body,
 //! for the request and for its response.
 
 /// Calls `$callback! { [$($head)*] rows }`.

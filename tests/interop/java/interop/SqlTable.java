@@ -12,7 +12,7 @@ import org.apache.rocketmq.filter.SqlFilter;
 import org.apache.rocketmq.filter.expression.Expression;
 
 /**
- * Prints tests/broker/sql/table.jsonl: what Apache's own filter says of many expressions for many messages. First the
+ * Prints tests/engine/broker/sql/table.jsonl: what Apache's own filter says of many expressions for many messages. First the
  * property sets, one a line; then [expression, answers], an answer for each set: T true, F false, N neither, E thrown;
  * "C" alone when the expression does not compile.
  */

@@ -6,7 +6,7 @@
 //!
 //! Each event iterates over [`STATE_LOGS`]. A request whose response depends on one state log calls
 //! the `save` of its module. To add a state log, give it a [`notes::StateLogQueue`], implement
-//! [`StateLog`], and let the scenario of `tests/broker/state_logs.rs` write its records. The
+//! [`StateLog`], and let the scenario of `tests/engine/broker/state_logs.rs` write its records. The
 //! functions block on disk I/O.
 
 pub mod backlogs;

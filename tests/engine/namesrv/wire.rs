@@ -32,7 +32,7 @@ struct Exchange {
 }
 
 fn exchanges() -> Vec<Exchange> {
-    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/wire/frames");
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/engine/wire/frames");
     let unhex = |text: &str| -> Vec<u8> {
         let byte = |at| u8::from_str_radix(&text[at..at + 2], 16).unwrap();
         (0..text.len()).step_by(2).map(byte).collect()

@@ -13,7 +13,7 @@ use rmq_protocol::names::{QueueId, QueueOffset};
 
 /// The `config` directory of a store that Apache 4.9.7 wrote.
 fn java_config() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/wire/config/clean")
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/engine/wire/config/clean")
 }
 
 fn config(root: &Path) -> BrokerConfig {

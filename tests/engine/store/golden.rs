@@ -15,7 +15,7 @@ use serde_json::Value;
 use crate::support::stores::{open, small_config};
 
 fn data(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/store").join(name)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/engine/store").join(name)
 }
 
 /// Unpacks an archive and returns the root of the store.

@@ -6,9 +6,10 @@ mod client;
 mod consensus;
 mod namesrv;
 mod node;
-#[path = "released/library/mod.rs"]
+#[path = "../released/library/mod.rs"]
 mod released_library;
 mod remoting;
 mod store;
+#[path = "../support/mod.rs"]
 mod support;
 mod wire;

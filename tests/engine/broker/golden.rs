@@ -38,7 +38,7 @@ pub struct Row {
 
 /// Reads all lines of a captured file.
 pub fn rows(file: &str) -> Vec<Row> {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/wire/frames").join(file);
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/engine/wire/frames").join(file);
     let text = std::fs::read_to_string(path).unwrap();
     let row = |(number, line): (usize, &str)| {
         let value: serde_json::Value = serde_json::from_str(line).unwrap();

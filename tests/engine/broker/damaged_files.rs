@@ -42,7 +42,7 @@ fn damaged(good: &[u8], at: usize) -> [Vec<u8>; 4] {
 
 #[test]
 fn the_previous_version_stands_in_for_a_damaged_file() {
-    let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/wire/config/clean");
+    let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/engine/wire/config/clean");
     for (name, open) in FILES {
         let root = tempfile::tempdir().unwrap();
         let properties =

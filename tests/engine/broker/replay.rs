@@ -35,7 +35,7 @@ struct LeftOut {
 }
 
 fn left_out() -> Vec<LeftOut> {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/broker/replay/left-out.txt");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/engine/broker/replay/left-out.txt");
     let text = std::fs::read_to_string(path).unwrap();
     let lines = text.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
     let parsed = lines.map(|line| {
@@ -173,6 +173,6 @@ fn every_push_is_served_or_listed() {
             }
         }
     }
-    // `tests/client/push.rs` tests this code.
+    // `tests/engine/client/push.rs` tests this code.
     assert_eq!(served, BTreeSet::from([40]));
 }

@@ -111,7 +111,7 @@ fn a_broker_does_not_start_if_a_line_that_keeps_messages_or_closes_a_port_has_no
 
 /// The configuration that a running Apache 4.9.7 reports (request 26) after a start with this file,
 /// without addresses, paths and numbers of threads.
-const APACHE: &str = include_str!("../conf/2m-2s-sync/apache-4.9.7-with-broker-a.txt");
+const APACHE: &str = include_str!("../../conf/2m-2s-sync/apache-4.9.7-with-broker-a.txt");
 
 #[test]
 fn a_file_gives_the_same_configuration_as_in_apache() {
