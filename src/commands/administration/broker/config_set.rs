@@ -28,7 +28,7 @@ use rmq_util::config_keys::{SetError, Unit, When};
 /// Change the configuration of running brokers
 ///
 /// The brokers also save the new value in their configuration files, or without one in their stores.
-/// Some keys take effect only after a restart; until then, the column AFTER shows the old value. A
+/// Some keys take effect only after a restart; the column RESULT says so. A
 /// change that would delete stored messages asks for confirmation.
 ///
 /// The command changes the masters, their slaves, and all members of failover groups. A key that belongs to

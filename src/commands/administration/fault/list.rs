@@ -1,5 +1,7 @@
 //! `rmq fault list`: show the faults, and how often they have struck.
 
+use std::time::Duration;
+
 use super::hosts;
 use rmq_cli::command::{Command, JsonForm};
 use rmq_cli::error::{CommandResult, Kind};
@@ -9,7 +11,7 @@ use rmq_cli::target::TargetArgs;
 use rmq_cli::values::or_dash;
 use rmq_protocol::bodies::faults::{ALL_REQUESTS, Fault, FaultState, Operation};
 use rmq_protocol::names::{GroupName, TopicName};
-use rmq_util::text::duration_text;
+use rmq_util::text::elapsed_text;
 
 /// List the faults, and how often they have struck
 ///
@@ -97,7 +99,7 @@ impl FaultRow {
         let limits = [
             (self.percent < 100.0).then(|| format!("{}%", self.percent)),
             self.count.map(|count| format!("{count}x")),
-            self.duration_ms.map(|ms| duration_text(i64::try_from(ms).unwrap_or(i64::MAX))),
+            self.duration_ms.map(|ms| elapsed_text(Duration::from_millis(ms))),
         ];
         or_dash(limits.into_iter().flatten().reduce(|all, limit| format!("{all}, {limit}")))
     }

@@ -157,6 +157,21 @@ async fn users_are_changed_field_by_field_and_outlive_a_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_right_to_read_reveals_no_password() {
+    let dir = tempfile::tempdir().unwrap();
+    let broker = TestBroker::start(dir.path(), ON).await;
+    add_user(&broker.address, "manager", "+*=All").await;
+    add_user(&broker.address, "monitor", "+*=Get").await;
+    let monitor = as_user(&broker.address, "monitor");
+    let users = json(&monitor.call(request(RequestCode::ListUsers, "")).await);
+    let passwords = users.as_array().unwrap().iter().map(|user| &user["password"]);
+    assert_eq!(Vec::from_iter(passwords), [&Value::Null; 3]);
+    let user = json(&monitor.call(request(RequestCode::GetUser, "username=manager")).await);
+    assert_eq!((&user["username"], &user["password"]), (&json!("manager"), &Value::Null));
+    broker.broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn only_super_users_see_and_change_super_users() {
     let dir = tempfile::tempdir().unwrap();
     let broker = TestBroker::start(dir.path(), ON).await;

@@ -45,7 +45,7 @@ public final class Faults {
             @Override
             Callable<String> producer(String topic) throws Exception {
                 var producer = new DefaultMQProducer(topic);
-                producer.setInstanceName(name());
+                producer.setInstanceName(newName());
                 producer.start();
                 producer.fetchPublishMessageQueues(topic);
                 return () -> {
@@ -58,7 +58,7 @@ public final class Faults {
             @Override
             AutoCloseable listen(String topic, Predicate<String> listener) throws Exception {
                 var consumer = new DefaultMQPushConsumer(topic);
-                consumer.setInstanceName(name());
+                consumer.setInstanceName(newName());
                 consumer.setAwaitTerminationMillisWhenShutdown(5000);
                 consumer.subscribe(topic, "*");
                 consumer.registerMessageListener((MessageListenerConcurrently) (messages, context) ->
@@ -280,13 +280,13 @@ public final class Faults {
         rmq("fault add " + requests + " --topic " + topic + " " + fault);
     }
 
-    private static String name() {
+    private static String newName() {
         return "faults" + NAMES.incrementAndGet();
     }
 
     /** Creates a topic, and a consumer group of the same name. */
     private static String topic() throws Exception {
-        String name = name();
+        String name = newName();
         rmq("topic create " + name + " --queues 1");
         rmq("group create " + name);
         return name;

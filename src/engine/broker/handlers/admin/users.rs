@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use crate::Broker;
-use crate::acl::{User, UserChangeError, UserEditor, Users};
+use crate::acl::{Acl, User, UserChangeError, UserEditor, Users};
 use crate::handlers::failover::settings::confirm;
 use crate::operations::caller::Caller;
 use rmq_protocol::bodies::Body;
@@ -87,7 +87,7 @@ pub(crate) fn change(
     Ok(Response::success())
 }
 
-/// AUTH_GET_USER (3004) and AUTH_LIST_USER (3005). Only super users get the passwords of super users.
+/// AUTH_GET_USER (3004) and AUTH_LIST_USER (3005). A caller gets only the passwords that it may replace.
 pub(crate) fn show(
     broker: &Broker,
     connection: &Arc<Connection>,
@@ -95,11 +95,15 @@ pub(crate) fn show(
 ) -> Result<Response, Response> {
     let users = users_of(&broker.users)?;
     let is_super = Caller::of(&broker.acl, connection, request).is_super();
+    let mut update = request.detached();
+    update.code = RequestCode::UpdateUser.code();
+    let may_update = |acl: &Arc<Acl>| acl.check_verified(&update, connection.peer().ip()).is_ok();
+    let is_manager = broker.acl.as_ref().is_none_or(may_update);
     let info = |user: Arc<User>| {
-        if user.is_super && !is_super {
-            UserInfo { password: None, ..user.info() }
-        } else {
+        if is_super || (is_manager && !user.is_super) {
             user.info()
+        } else {
+            UserInfo { password: None, ..user.info() }
         }
     };
     if request.request_code() == RequestCode::GetUser {
