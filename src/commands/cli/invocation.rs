@@ -119,6 +119,15 @@ impl Cli {
         });
     }
 
+    /// Whether the command uses a cluster of `rmq up` or `rmq run`, through a context that is not protected.
+    pub fn uses_local_cluster(&self) -> CommandResult<bool> {
+        if self.context()?.is_some_and(|(_, context)| context.protected || context.socks.is_some())
+        {
+            return Ok(false);
+        }
+        local_contexts::is_local(&self.name_servers()?.to_string())
+    }
+
     /// Returns the context that applies, with its name: that of `--context`, then that of `RMQ_CONTEXT`, or the
     /// current one if neither `-n` nor `NAMESRV_ADDR` selects a cluster. The two variables must agree.
     pub fn context(&self) -> CommandResult<Option<(String, Context)>> {

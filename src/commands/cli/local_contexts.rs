@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use crate::contexts::Context;
 use crate::error::{CommandError, CommandResult, Kind};
-use crate::invocation::Cli;
 use rmq_client::session::config::share_a_name_server;
 use rmq_cluster::state::DEFAULT_NAME;
 use rmq_cluster::{Clusters, Place};
@@ -48,24 +47,13 @@ pub(super) fn refuse_other_cluster(name: &str, context: &Context, is_named: bool
         )))
 }
 
-impl Cli {
-    /// Whether the command uses a cluster of `rmq up` or `rmq run`, through a context that is not protected.
-    pub fn uses_local_cluster(&self) -> CommandResult<bool> {
-        if self.context()?.is_some_and(|(_, context)| context.protected || context.socks.is_some())
-        {
-            return Ok(false);
-        }
-        let namesrv = self.name_servers()?.to_string();
-        let throwaway =
-            std::env::var_os(THROWAWAY_VARIABLE).map(|dir| Clusters::of_throwaway(dir.as_ref()));
-        let mut views = Clusters::from_env().all()?;
-        if let Some(clusters) = throwaway {
-            views.extend(clusters.all()?);
-        }
-        Ok(views
-            .iter()
-            .any(|view| !view.is_stopped() && share_a_name_server(&view.namesrv, &namesrv)))
+/// Whether one of the name servers `namesrv` belongs to a running cluster of `rmq up` or `rmq run`.
+pub(super) fn is_local(namesrv: &str) -> CommandResult<bool> {
+    let mut views = Clusters::from_env().all()?;
+    if let Some(dir) = std::env::var_os(THROWAWAY_VARIABLE) {
+        views.extend(Clusters::of_throwaway(dir.as_ref()).all()?);
     }
+    Ok(views.iter().any(|view| !view.is_stopped() && share_a_name_server(&view.namesrv, namesrv)))
 }
 
 fn is_listening(address: &str) -> bool {

@@ -9,7 +9,8 @@ use crate::world::World;
 
 /// Unpacks a Java store into `world` and returns its root directory.
 pub fn java_store(world: &World, name: &str) -> PathBuf {
-    let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/engine/store/{name}.tar.gz"));
+    let archive =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/engine/store/{name}.tar.gz"));
     let bytes = flate2::read::GzDecoder::new(fs::File::open(archive).expect("an archive"));
     tar::Archive::new(bytes).unpack(world.path()).expect("room for a store");
     world.path().join("store")

@@ -13,7 +13,8 @@ const SETTINGS: &str = "mappedFileSizeCommitLog=131072\nfileReservedTime=1000000
 
 /// Unpacks the store of a cleanly stopped Java broker into `root`.
 pub fn unpack(root: &Path) {
-    let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/engine/store/java-4.9.7-clean.tar.gz");
+    let archive =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/engine/store/java-4.9.7-clean.tar.gz");
     let file = std::fs::File::open(archive).unwrap();
     tar::Archive::new(flate2::read::GzDecoder::new(file)).unpack(root).unwrap();
 }

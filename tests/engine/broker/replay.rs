@@ -35,7 +35,8 @@ struct LeftOut {
 }
 
 fn left_out() -> Vec<LeftOut> {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/engine/broker/replay/left-out.txt");
+    let path =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/engine/broker/replay/left-out.txt");
     let text = std::fs::read_to_string(path).unwrap();
     let lines = text.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
     let parsed = lines.map(|line| {

@@ -15,7 +15,7 @@ use super::body_only::reads_only_body;
 use super::budget::{Budget, Budgeted, Excess, MAX_MEMORY, MAX_TIME, Terms};
 use super::deletion::without_paths;
 use super::json_text::json_text;
-use super::{generate, limits, operators, patterns};
+use super::{limits, operators, patterns, random};
 use rmq_cli::error::{CommandError, CommandResult};
 
 /// Most bytes of an error. Errors quote values, which can be whole bodies.
@@ -103,7 +103,7 @@ impl Expression {
         let (example, own_definitions, parameters, call, seed) = match dialect {
             Dialect::Message => (r#".tag == "paid" and .body.amount > 100"#, "", vec![], MAIN, 0),
             Dialect::Generator(seed) => {
-                (generate::EXAMPLE, generate::DEFINITIONS, vec!["$i"], "_main(.)", seed)
+                (random::EXAMPLE, random::DEFINITIONS, vec!["$i"], "_main(.)", seed)
             }
         };
         let wrong = |problem: Option<String>| {
@@ -142,7 +142,7 @@ impl Expression {
             .map_err(|errors| wrong(errors.first().and_then(|(_, error)| syntax_problem(error))))?;
 
         let functions = jaq_core::funs().chain(jaq_std::funs()).chain(jaq_json::funs());
-        let functions = functions.chain(own_functions()).chain(generate::functions());
+        let functions = functions.chain(own_functions()).chain(random::functions());
 
         let compiled = Compiler::default().with_funs(functions).compile(modules);
         compiled

@@ -18,6 +18,7 @@ mod packing;
 mod patterns;
 pub(crate) mod program;
 pub mod protobuf;
+mod random;
 pub(crate) mod spreadsheet;
 
 use std::borrow::Cow;

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, BufReader, Read, Write};
-use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
+use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::Duration;
@@ -120,12 +120,12 @@ impl Drop for Running {
     }
 }
 
-fn write_lines(mut input: ChildStdin, lines: Receiver<String>) -> io::Result<()> {
+fn write_lines(mut input: impl Write, lines: Receiver<String>) -> io::Result<()> {
     lines.into_iter().try_for_each(|line| input.write_all(line.as_bytes()))
 }
 
 /// The lines of `output`, without their ends.
-fn lines_of(output: ChildStdout) -> impl Iterator<Item = io::Result<Vec<u8>>> {
+fn lines_of(output: impl Read) -> impl Iterator<Item = io::Result<Vec<u8>>> {
     let mut output = BufReader::new(output);
     std::iter::from_fn(move || {
         let mut line = Vec::new();

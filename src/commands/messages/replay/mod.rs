@@ -47,19 +47,21 @@ pub struct Replay {
     /// Context of the cluster to read
     #[arg(long, value_name = "NAME")]
     from_context: Option<String>,
-    /// Backup to read, - for standard input; repeat it for backups that continue each other
+    /// Backup to read
+    ///
+    /// - is standard input. Repeat the option for backups that continue each other.
     #[arg(long, value_name = "FILE", conflicts_with = "from_context")]
     from_backup: Vec<PathBuf>,
     /// Topic to send to [default: TOPIC]
     #[arg(long, value_name = "TOPIC")]
     to: Option<String>,
-    /// Only messages stored since this time: 14:00, 10m for ten minutes ago, or a date and time
+    /// Only messages stored since this time, such as 14:00 or 10m
     #[arg(long, value_name = "TIME", value_parser = time)]
     from: Option<TimestampMs>,
     /// Only messages stored before this time
     #[arg(long, value_name = "TIME", value_parser = time)]
     until: Option<TimestampMs>,
-    /// Pace compared with the original: 2x, 0.5x, or max for no pauses
+    /// Pace, such as 2x, or max for no pauses
     #[arg(long, value_name = "FACTOR", default_value = "1x", value_parser = speed)]
     speed: f64,
     #[command(flatten)]

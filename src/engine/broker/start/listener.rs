@@ -18,6 +18,7 @@ use rmq_protocol::names::PhysicalOffset;
 use rmq_store::{Arrival, ArrivalListener, Arrivals, Spared};
 
 /// Notified by the store when messages become readable.
+#[derive(Clone)]
 pub(super) struct Listener {
     pub is_sync_master: bool,
     pub broker: Arc<OnceLock<Weak<Broker>>>,

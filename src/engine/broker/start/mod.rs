@@ -59,7 +59,6 @@ use crate::state::registration::Registration;
 use crate::state::registration::announcer::Announcer;
 use crate::state::state_logs::StateLogs;
 use crate::state::tables::opening::OpenedTables;
-use crate::state::timers::Timers;
 use crate::state::transactions::Transactions;
 use crate::state::waiting::long_poll::{HeldPull, LongPolls, Wakeups};
 use crate::state::waiting::oneway::OnewayBacklogs;
@@ -206,21 +205,20 @@ impl Broker {
     ) -> Result<Arc<Self>, StartError> {
         let config = live_config.current();
         let store_host = advertised(&config)?;
-        let owner = Arc::<OnceLock<Weak<Self>>>::default();
         let OpenedTables { topics, groups, offsets, delay, filters, users, acl, wake } =
             OpenedTables::open(&*disk, &config)?;
         let new_topics = Arc::<NewTopics>::default();
-        let (stats, timers) = (Arc::new(Stats::new()), Arc::<Timers>::default());
-        let pops = Arc::new(Pops::new(disk.clone()));
+        let stats = Arc::new(Stats::new());
         let listener = Listener {
             is_sync_master: config.broker_role == BrokerRole::SyncMaster,
-            broker: owner.clone(),
+            broker: Arc::default(),
             wakeups: wakeups.clone(),
             delay: delay.clone(),
-            timers: timers.clone(),
-            pops: pops.clone(),
+            timers: Arc::default(),
+            pops: Arc::new(Pops::new(disk.clone())),
             copies: config.is_slave().then(|| (new_topics.clone(), stats.clone())),
         };
+        let Listener { broker: owner, timers, pops, .. } = listener.clone();
         let store = open_store(disk, &live_config, listener)?;
         let audit = Audit::new(config.root());
         let broker = Arc::new(Self {

@@ -28,7 +28,6 @@ impl RequestCode {
             Self::GetKvConfig
             | Self::GetNamesrvConfig
             | Self::GetBrokerMemberGroup
-            | Self::SurveyRouteFaults
             | Self::SurveyNamesrv => NamesrvAccess::Read,
             Self::GetAllTopicListFromNameserver
             | Self::GetTopicsByCluster
@@ -36,6 +35,7 @@ impl RequestCode {
             | Self::GetUnitTopicList
             | Self::GetHasUnitSubTopicList
             | Self::GetHasUnitSubUnUnitTopicList
+            | Self::SurveyRouteFaults
             | Self::GetKvListByNamespace => NamesrvAccess::List,
             _ => NamesrvAccess::Change,
         })

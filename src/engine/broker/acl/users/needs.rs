@@ -95,6 +95,7 @@ fn apache_rule(code: RequestCode) -> Option<(Actions, &'static [Location])> {
         }
         R::GetProducerConnectionList | R::GetAllProducerInfo => (GET, &[Location::Cluster]),
         R::ViewBrokerStatsData | R::GetBrokerConsumeStats => (GET, &[Location::Cluster]),
+        R::SurveyFaults => (GET, &[Location::Cluster]),
         R::GetUser | R::ListUsers | R::GetAcl | R::ListAcls => (GET, &[Location::Cluster]),
         R::CreateUser | R::UpdateUser | R::DeleteUser => (UPDATE, &[Location::Cluster]),
         R::CreateAcl | R::UpdateAcl | R::DeleteAcl => (UPDATE, &[Location::Cluster]),

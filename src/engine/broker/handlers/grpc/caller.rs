@@ -1,16 +1,17 @@
 //! Finds out who makes a call, and verifies the signature.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use hyper::HeaderMap;
 
+use super::faults::CallFault;
 use super::session::{Introduction, Session};
 use super::sessions::{Identity, Sessions};
 use super::status::{refused, status};
 use crate::Broker;
 use crate::acl::{Acl, Checks};
-use crate::handlers::faults::CallFault;
 use crate::operations::caller::Caller;
 use rmq_protocol::bodies::faults::Operation;
 use rmq_protocol::grpc::shared::{Code, Status};
@@ -105,22 +106,7 @@ pub fn identify(
     let origin = origin.unwrap_or(Origin { ends: connection, hops: 0, is_placed: false, entrance });
     let Ends { peer, local } = origin.ends;
 
-    let audit_refusal = |status: &Status| {
-        broker.audit.refused(name, claimed_account(headers), peer, &status.message)
-    };
-    let access_key = match &broker.acl {
-        Some(acl) => verify(acl, checks, headers).inspect_err(audit_refusal)?,
-        None => None,
-    };
-    let caller = Caller::new(&broker.acl, access_key.clone(), peer, checks);
-    let known = caller
-        .check_known()
-        .map_err(|refusal| Status { code: Code::Unauthorized.into(), ..refused(refusal) })
-        .inspect_err(audit_refusal);
-    // With ACL 1.0, each call refuses an unknown caller in its own way.
-    if broker.acl.as_ref().is_some_and(|acl| acl.has_users()) {
-        known?;
-    }
+    let (caller, access_key) = authenticate(&broker, name, checks, headers, peer)?;
 
     // With access control, the address is part of the identity: any client can claim a client id, and white
     // lists grant rights to addresses.
@@ -162,6 +148,33 @@ pub fn identify(
         deadline,
         lifeline,
     })
+}
+
+/// Verifies the signature of the call `name`, and returns its caller and account. Logs a refusal.
+fn authenticate(
+    broker: &Broker,
+    name: &str,
+    checks: Checks,
+    headers: &HeaderMap,
+    peer: SocketAddr,
+) -> Result<(Caller, Option<String>), Status> {
+    let audit_refusal = |status: &Status| {
+        broker.audit.refused(name, claimed_account(headers), peer, &status.message)
+    };
+    let access_key = match &broker.acl {
+        Some(acl) => verify(acl, checks, headers).inspect_err(audit_refusal)?,
+        None => None,
+    };
+    let caller = Caller::new(&broker.acl, access_key.clone(), peer, checks);
+    let known = caller
+        .check_known()
+        .map_err(|refusal| Status { code: Code::Unauthorized.into(), ..refused(refusal) })
+        .inspect_err(audit_refusal);
+    // With ACL 1.0, each call refuses an unknown caller in its own way.
+    if broker.acl.as_ref().is_some_and(|acl| acl.has_users()) {
+        known?;
+    }
+    Ok((caller, access_key))
 }
 
 /// The full name of the request of a call, as in `authenticationWhitelist`.

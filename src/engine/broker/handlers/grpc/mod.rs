@@ -7,6 +7,7 @@ mod acknowledge;
 mod caller;
 mod calls;
 mod durations;
+mod faults;
 mod forward;
 mod gather;
 mod lite;
@@ -28,7 +29,6 @@ use crate::Broker;
 
 pub use self::calls::handle;
 pub use self::sessions::{Sessions, expire};
-pub(super) use self::status::of_code as status_of_code;
 
 /// The clients of RocketMQ 5 that `broker` serves.
 pub fn sessions(broker: &Arc<Broker>) -> Arc<Sessions> {

@@ -74,6 +74,7 @@ pub async fn run(broker: Arc<Broker>, mut stop: watch::Receiver<bool>) {
         let stop = stop.clone();
         // If a round panics, the panic is already reported, and the next round tries again.
         let round = spawn_blocking(move || {
+            working.topics.create_if_absent(HALF_TOPIC, 1, PERM_READ_WRITE, 0);
             let _round = working.transactions.checks.round.lock();
             if let Err(error) = check_if_due(&working, &|| *stop.borrow()) {
                 tracing::warn!(%error, "a round of transaction checks ended early");
@@ -109,7 +110,6 @@ fn check_if_due(broker: &Arc<Broker>, must_stop: &dyn Fn() -> bool) -> Result<u6
     if !pause.borrow().remaining(interval(broker)).is_zero() {
         return Ok(0);
     }
-    broker.topics.create_if_absent(HALF_TOPIC, 1, PERM_READ_WRITE, 0);
     let mut round = Round::start(broker, HALF_QUEUE);
     let asked = round.run(must_stop).map(|()| round.asked);
     round.save();
