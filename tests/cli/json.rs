@@ -32,6 +32,7 @@ const fn with(path: &'static str, when: &'static str, arguments: &'static str) -
 /// Views of the cluster that [`busy`] creates.
 const OF_CLUSTERS: &[Use] = &[
     plain("ps", ""),
+    plain("fault list", ""),
     plain("cluster list", ""),
     plain("cluster health", ""),
     plain("topic list", ""),
@@ -118,6 +119,7 @@ fn busy() -> (World, [NodeProcess; 2], String) {
     for line in [
         "group create skipping",
         "limit set topic Busy --receive-messages 9000",
+        "fault add send --topic Unused --close",
         "offset reset skipping Busy --to first --yes --new",
         "offset reset skipping Busy --to last --yes",
     ] {

@@ -37,8 +37,9 @@ for name in a b; do echo "brokerName=broker-$name" > conf/broker-$name.propertie
 """
 # The certificate and the two files of the page on security, each with its name in its first line.
 SECURE_FILES = r"""
-sed -n '/^ *mkdir -m 700/,/-out secure/p' "$SOURCE"/docs/security.md | bash -e
-awk '/^ *```/ { file = "" } /^ *# secure\// { file = $2 } file { sub(/^ */, ""); print > file }' "$SOURCE"/docs/security.md
+page=$(cd "$SOURCE" && realpath docs/security.md)
+sed -n '/^ *mkdir -m 700/,/-out secure/p' "$page" | bash -e
+awk '/^ *```/ { file = "" } /^ *# secure\// { file = $2 } file { sub(/^ */, ""); print > file }' "$page"
 """
 # Programs of others to which examples hand over.
 MAVEN = "printf '#!/bin/sh\\nrmq topic route Orders' > .bin/mvn; chmod +x .bin/mvn\n"

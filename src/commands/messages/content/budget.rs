@@ -102,19 +102,19 @@ pub(super) struct Budgeted;
 
 impl DataT for Budgeted {
     type V<'a> = Val;
-    type Data<'a> = Terms<'a>;
+    // Each level of an expression has a copy on the stack, so it is one reference.
+    type Data<'a> = &'a Terms<'a>;
 }
 
 /// The compiled terms of an expression, with the budget of one run.
-#[derive(Clone, Copy)]
 pub(super) struct Terms<'a> {
     pub(super) table: &'a Lut<Budgeted>,
     pub(super) budget: &'a Budget,
-    /// The source of the random values of `generate.rs`.
+    /// The source of the random values of `random.rs`.
     pub(super) random: &'a RefCell<Xoshiro256PlusPlus>,
 }
 
-impl<'a> HasLut<'a, Budgeted> for Terms<'a> {
+impl<'a> HasLut<'a, Budgeted> for &'a Terms<'a> {
     fn lut(&self) -> &'a Lut<Budgeted> {
         self.budget.check();
         self.table

@@ -208,7 +208,7 @@ impl Expression {
     ) -> Result<T, Excess> {
         Budget::spend(self.max_time, |budget| {
             let terms = Terms { table: &self.filter.lut, budget, random: &self.random };
-            let context = Ctx::<Budgeted>::new(terms, Vars::new([]));
+            let context = Ctx::<Budgeted>::new(&terms, Vars::new([]));
             let mut values = self.filter.id.run((context, input)).map(|result| {
                 result.map_err(|exception| match exception.get_err() {
                     Ok(error) => problem(&error),
