@@ -72,7 +72,9 @@ pub async fn enter(
 /// Returns an error response for a request that a page of another server may have caused.
 fn refusal(request: &Request, hosts: &[String]) -> Option<Response> {
     let header = |name| request.headers().get(name).and_then(|value| value.to_str().ok());
-    let host = header(HOST).unwrap_or_default();
+    // HTTP/2 has the host in the URI.
+    let host = header(HOST).or_else(|| request.uri().authority().map(|it| it.as_str()));
+    let host = host.unwrap_or_default();
     // Prevents DNS rebinding: a foreign page could read the console's pages if its host name resolved to
     // this machine.
     if !is_own(host, hosts) {

@@ -89,7 +89,8 @@ impl Standalone {
             let console = if self.no_console {
                 None
             } else {
-                cli.out.text(&format!("Web console: http://{address}"))?;
+                let scheme = if needs_tls { "https" } else { "http" };
+                cli.out.text(&format!("Web console: {scheme}://{address}"))?;
                 Some(SharedConsole::new(table, global, self.port, prepared.has_accounts())?)
             };
 

@@ -26,3 +26,7 @@ pub mod yaml;
 mod isolation;
 
 pub use self::text::nearest;
+
+// Only the code for other systems needs it, which the feature `portable` also builds on Linux.
+#[cfg(target_os = "linux")]
+use rand as _;

@@ -24,7 +24,7 @@ use rmq_util::nearest::nearest;
 /// its time is used up, until `rmq fault clear`, or until the server restarts. Each master counts for itself, and so
 /// does each name server. Adding the same fault again begins it anew.
 ///
-/// Most clients repeat a failed send twice, so it takes --count 3 to fail one send of an application. A delivery is a
+/// The Java clients repeat a failed send twice, so it takes --count 3 to fail one of their sends. A delivery is a
 /// response that has messages. For a consumer that pulls, an acknowledgement is the commit of an offset.
 ///
 /// Only the servers of `rmq up` and `rmq run` accept faults, and those that were started with --allow-faults.
@@ -126,6 +126,12 @@ impl Command for FaultAdd {
                     || matches!(host, FaultHost::Broker(broker) if broker.is_master() || self.target.is_one_broker())
             };
             check_allowed(servers.iter().filter(is_concerned), "faults")?;
+            // A producer can still create the topic, so a misspelling is no error.
+            if let Some(topic) = &fault.topic
+                && run.admin.topic_names().await.is_ok_and(|names| !names.contains(topic))
+            {
+                run.cli.out.note(&format!("Topic {topic} does not exist yet"));
+            }
 
             let step = |(host, list): &(FaultHost, FaultList)| {
                 let after = format!("fault {}", fault.id());

@@ -22,7 +22,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Show how far consumer groups are behind, and when they catch up
 ///
 /// Compares the rate at which each group consumes with the rate of its topics, both over the last
-/// minute. A group is up to date if it consumes its lag within 10 s. CONSUMED/s counts the messages
+/// minute. A group is up to date if it consumes its lag within 10 s, or if no unfinished message is
+/// older than that. CONSUMED/s counts the messages
 /// that members have finished, and those that the filter of the group has rejected. BEHIND is the age
 /// of the oldest unfinished message, and TREND how fast the lag grows.
 ///

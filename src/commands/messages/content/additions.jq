@@ -43,3 +43,5 @@ def scan(pattern): scan(pattern; "");
 def _values: [limit(2; fromjson)];
 def fromjson: . as $text | _values | if length == 1 then .[0] else error("\($text | tojson) is not one JSON value") end;
 def tonumber: numbers // (fromjson? | numbers) // error("\(tojson) is no number");
+# jq drops the fraction of a second.
+def todate: floor | todateiso8601;

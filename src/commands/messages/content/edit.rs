@@ -92,7 +92,9 @@ impl Content {
                 )));
             }
         };
-        self.difference(&before, &after, &decoded.body).map_err(failed)
+        let edit = self.difference(&before, &after, &decoded.body).map_err(failed)?;
+        self.has_edited.update(|has_edited| has_edited || edit != Edit::default());
+        Ok(edit)
     }
 
     /// The edit that leads from the document `before` to `after`. `body` has the bytes behind the old body.

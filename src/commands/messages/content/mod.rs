@@ -22,7 +22,7 @@ mod random;
 pub(crate) mod spreadsheet;
 
 use std::borrow::Cow;
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 
 use jaq_json::Val;
 
@@ -131,6 +131,8 @@ pub(crate) struct Content {
     pub(crate) stops_at_problems: bool,
     /// Whether `rmq produce` may read the results of `select`.
     keeps_bodies: bool,
+    /// Whether `--edit` has changed a message.
+    pub(crate) has_edited: Cell<bool>,
     undecodable: Problems,
     failed: Problems,
 }

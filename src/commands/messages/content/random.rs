@@ -15,7 +15,7 @@ pub(super) const DEFINITIONS: &str = r#"
     def one_of(choices): [choices] | _choice;
     def uuid: _uuid;
     def now_ms: now * 1000 | floor;
-    def random_time($from; $to): random($from | fromdate; $to | fromdate) | todate;
+    def random_time($from; $to): random($from | fromdate | ceil; $to | fromdate | floor) | todate;
 "#;
 
 /// The native parts of [`DEFINITIONS`].

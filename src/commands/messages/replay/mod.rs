@@ -196,7 +196,14 @@ impl Replay {
             .count()
             .await?;
         content.lock().report(cli);
-        check_whole(cli).map(|()| count)
+        check_whole(cli)?;
+        // A misspelt path would copy the data that the edit should remove.
+        if self.edit.is_some() && count > 0 && !content.lock().has_edited.get() {
+            let headline = format!("--edit changes none of {}", counted(count, "message"));
+            return Err(CommandError::usage(headline)
+                .hint("a path into the body begins with .body: 'del(.body.email)'"));
+        }
+        Ok(count)
     }
 
     async fn send(&self, cli: &Cli, copies: Source) -> CommandResult {

@@ -127,7 +127,8 @@ fn messages() -> Vec<Case> {
             .client()
             .stores("broker-a message Solo order-{a,b}-{0,1}-{0,1,2}"),
         rmq("fault add deliver --topic Orders --duplicate -c Test")
-            .sets("broker-{a,b} fault Orders effect kind", "duplicate"),
+            .sets("broker-{a,b} fault Orders effect kind", "duplicate")
+            .may_change("broker-{a,b} fault Orders *"),
         rmq("fault clear -c Test")
             .after("fault add deliver --topic Orders --duplicate -c Test")
             .removes("broker-{a,b} fault Orders *"),

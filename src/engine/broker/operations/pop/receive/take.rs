@@ -348,7 +348,9 @@ impl Take<'_> {
                 (&mut taken.messages, self.invisible_ms, self.recipient.clone())
             };
             cursor.deliver((offset, key), self.now, invisible_ms, recipient);
-            messages.push(Message { queue: id, offset, record, earlier_deliveries: deliveries });
+            // Storing a dead letter counts its last failure.
+            let earlier_deliveries = if is_dead { deliveries - 1 } else { deliveries };
+            messages.push(Message { queue: id, offset, record, earlier_deliveries });
         }
 
         if self.selection == Selection::InOrder {
