@@ -45,3 +45,11 @@ fn a_wrong_expression_sends_nothing() {
     }
     assert_eq!(stored(&world, "Orders"), 0);
 }
+
+#[test]
+fn a_random_time_can_end_now() {
+    let world = World::with_cluster();
+    world.ok("produce Orders --count 1 --generate random_time(now-1|todate;now|todate)");
+    let time = world.ok("consume Orders --count 1");
+    assert_eq!(time.trim().len(), "2027-01-01T00:00:00Z".len(), "{time}");
+}

@@ -116,6 +116,8 @@ fn expressions_are_checked_against_all_messages_before_one_is_sent() {
     let replay = "replay Orders --to Copy --speed max";
     assert_ends(&world.run(&format!(r#"{replay} --edit .body.email="x""#)), 2, "--edit fails");
     assert_ends(&world.run(&format!("{replay} --where .body.n>1")), 1, "nothing was sent");
+    let misspelt = format!("{replay} --where .body.n?>0 --edit del(.body.emial)");
+    assert_ends(&world.run(&misspelt), 2, "--edit changes none of 3 messages");
     write_file(&world, "damaged", "RMQBAK");
     let damaged = world.path().join("damaged");
     assert_ends(

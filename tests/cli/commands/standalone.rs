@@ -5,6 +5,8 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::process::Child;
 
+use hyper::client::conn::http2;
+use hyper_util::rt::{TokioExecutor, TokioIo};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
@@ -118,4 +120,19 @@ fn routes_are_refused_while_the_name_server_waits_for_its_brokers() {
 
     world.ok("namesrv-config set waitSecondsForService=0 --yes");
     assert!(world.ok("topic route DefaultCluster").contains(&world.namesrv()));
+}
+
+/// With TLS, browsers choose HTTP/2, which has no header `Host`.
+#[tokio::test]
+async fn the_console_answers_over_http_2() {
+    let world = World::without_cluster();
+    let _server = Server::start(&world, &[]);
+    let stream = tokio::net::TcpStream::connect(world.namesrv()).await.unwrap();
+    let (mut sender, connection) =
+        http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await.unwrap();
+    tokio::spawn(connection);
+    for (host, status) in [(world.namesrv(), 200), ("other.example".to_owned(), 421)] {
+        let request = hyper::Request::get(format!("http://{host}/console.js")).body(String::new());
+        assert_eq!(sender.send_request(request.unwrap()).await.unwrap().status(), status);
+    }
 }

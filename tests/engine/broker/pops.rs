@@ -188,7 +188,8 @@ async fn too_many_deliveries_make_a_dead_letter() {
     assert_eq!(bodies(&receive(&peer, header).await), [""; 0]);
     let end = || broker.broker.store().max_offset("%DLQ%G", QueueId(0)) == QueueOffset(1);
     until("the message is a dead letter", end).await;
-    assert_eq!(&broker.stored("%DLQ%G", 0)[0].body[..], b"0");
+    let letter = &broker.stored("%DLQ%G", 0)[0];
+    assert_eq!((&letter.body[..], letter.reconsume_times), (&b"0"[..], 2));
     broker.broker.stop().await;
 }
 
