@@ -30,6 +30,8 @@ const MAX_QUEUED_BYTES: usize = 8 << 20;
 const STACK: usize = 8 << 20;
 /// With a rate, the thread catches up on delays up to this length, because a thread often sleeps too long.
 const MAX_CATCH_UP: Duration = Duration::from_millis(20);
+/// Computed messages are collected for this time. Waking the command costs more than computing one.
+const COLLECTING: Duration = Duration::from_millis(1);
 
 /// A structured format of the input.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -52,6 +54,8 @@ pub(crate) struct Source {
     pub(crate) total: Option<u64>,
     /// Time between two messages; `None` without a rate.
     interval: Option<Duration>,
+    /// Whether the next message always follows without a wait for input.
+    is_computed: bool,
 }
 
 impl From<Payload> for Source {
@@ -60,7 +64,7 @@ impl From<Payload> for Source {
         let mut line = 1;
         let next =
             move |number, _: &mut u64| Ok(payload.next_at(number, &mut line)?.map(Into::into));
-        Self { next: Box::new(next), total, interval: None }
+        Self { next: Box::new(next), total, interval: None, is_computed: false }
     }
 }
 
@@ -73,7 +77,18 @@ impl Source {
         let next = move |number, _: &mut u64| {
             if total.is_some_and(|total| number > total) { Ok(None) } else { next(number) }
         };
-        Self { next: Box::new(next), total, interval: None }
+        Self { next: Box::new(next), total, interval: None, is_computed: false }
+    }
+
+    /// Like [`Source::from_fn`], for a function that never blocks.
+    pub(crate) fn computed(
+        total: u64,
+        mut next: impl FnMut(u64) -> CommandResult<Incoming> + Send + 'static,
+    ) -> Self {
+        Self {
+            is_computed: true,
+            ..Self::from_fn(Some(total), move |number| next(number).map(Some))
+        }
     }
 
     /// Reads `input`, which errors call `name`. Only plain lines can do without `encoding`.
@@ -119,7 +134,7 @@ impl Source {
                 })
             }
         };
-        Self { next, total: None, interval: None }
+        Self { next, total: None, interval: None, is_computed: false }
     }
 
     /// Limits the source to `rate` messages a second. It does not catch up after the input was slower.
@@ -140,7 +155,12 @@ impl Source {
             }
             Ok(Some(message))
         };
-        Self { next: Box::new(next), total: self.total, interval: self.interval }
+        Self {
+            next: Box::new(next),
+            total: self.total,
+            interval: self.interval,
+            is_computed: self.is_computed,
+        }
     }
 }
 
@@ -162,8 +182,16 @@ struct InputState {
     messages: VecDeque<Incoming>,
     /// Total size of the bodies in `messages`.
     len: usize,
+    /// Whether the command was woken for `messages`.
+    is_announced: bool,
     /// Set by the thread at the end of the input, or by the command when it needs no more messages.
     end: Option<CommandResult>,
+}
+
+impl InputState {
+    fn is_full(&self) -> bool {
+        self.messages.len() >= MAX_QUEUED || self.len >= MAX_QUEUED_BYTES
+    }
 }
 
 // Programs rely on these traits. No code of the caller runs while the shared state is locked.
@@ -182,8 +210,10 @@ impl Input {
         if let Err(error) =
             std::thread::Builder::new().stack_size(STACK).spawn(move || queue.fill(source))
         {
-            shared
-                .put(Err(CommandError::io("starting the thread that reads the messages", &error)));
+            shared.put(
+                Err(CommandError::io("starting the thread that reads the messages", &error)),
+                true,
+            );
         }
         Self { shared, taken: VecDeque::new() }
     }
@@ -203,6 +233,7 @@ impl Input {
                 if !state.messages.is_empty() {
                     std::mem::swap(&mut state.messages, &mut self.taken);
                     state.len = 0;
+                    state.is_announced = false;
                     self.shared.has_capacity.notify_one();
                     break;
                 }
@@ -234,6 +265,7 @@ impl InputQueue {
         let mut line = 0;
         let mut due = Instant::now();
         let mut first_read = None;
+        let mut woken = Instant::now();
         for number in 1.. {
             let read = (source.next)(number, &mut line);
             match (&read, source.interval) {
@@ -249,7 +281,12 @@ impl InputQueue {
                 }
                 _ => {}
             }
-            if !self.put(read) {
+            let collects = source.is_computed && source.interval.is_none();
+            let wakes = !collects || woken.elapsed() >= COLLECTING;
+            if collects && wakes {
+                woken = Instant::now();
+            }
+            if !self.put(read, wakes) {
                 return;
             }
         }
@@ -265,11 +302,9 @@ impl InputQueue {
     }
 
     /// Passes the result of a read to the command, and waits for free capacity. Returns whether to continue reading.
-    fn put(&self, read: CommandResult<Option<Incoming>>) -> bool {
+    /// Unless it `wakes` the command, that happens only at the end, or when the queue is full.
+    fn put(&self, read: CommandResult<Option<Incoming>>, wakes: bool) -> bool {
         let mut state = self.state.lock();
-        if state.messages.is_empty() {
-            self.has_messages.notify_one();
-        }
         match read {
             Ok(Some(message)) => {
                 state.len += message.record.body.len();
@@ -278,10 +313,12 @@ impl InputQueue {
             end => state.end = Some(end.map(drop)),
         }
 
-        self.has_capacity.wait_while(&mut state, |state| {
-            state.end.is_none()
-                && (state.messages.len() >= MAX_QUEUED || state.len >= MAX_QUEUED_BYTES)
-        });
+        if !state.is_announced && (wakes || state.is_full() || state.end.is_some()) {
+            state.is_announced = true;
+            self.has_messages.notify_one();
+        }
+
+        self.has_capacity.wait_while(&mut state, |state| state.end.is_none() && state.is_full());
         state.end.is_none()
     }
 }

@@ -35,11 +35,13 @@ pub(super) struct Frequent<V> {
     amounts: HashMap<V, Amount, RandomState>,
     /// No forgotten value has appeared more often.
     forgotten: u64,
+    /// Forgotten values, whose memory the next new ones take.
+    spare: Vec<V>,
 }
 
 impl<V> Default for Frequent<V> {
     fn default() -> Self {
-        Self { amounts: HashMap::default(), forgotten: 0 }
+        Self { amounts: HashMap::default(), forgotten: 0, spare: Vec::new() }
     }
 }
 
@@ -56,10 +58,17 @@ impl<V: Hash + Ord> Frequent<V> {
         if self.amounts.len() >= MAX_VALUES {
             let mut bounds = Vec::from_iter(self.amounts.values().map(Amount::upper_bound));
             self.forgotten = *bounds.select_nth_unstable(MAX_VALUES / 2).1;
-            self.amounts.retain(|_, amount| amount.upper_bound() > self.forgotten);
+            let rare = self.amounts.extract_if(|_, amount| amount.upper_bound() <= self.forgotten);
+            self.spare.extend(rare.map(|(value, _)| value));
         }
-        self.amounts
-            .insert(value.to_owned(), Amount { messages: 1, bytes, missed: self.forgotten });
+        let owned = match self.spare.pop() {
+            Some(mut spare) => {
+                value.clone_into(&mut spare);
+                spare
+            }
+            None => value.to_owned(),
+        };
+        self.amounts.insert(owned, Amount { messages: 1, bytes, missed: self.forgotten });
     }
 
     /// The number of different values; `None` if they are too many to count.

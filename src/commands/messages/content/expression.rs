@@ -142,7 +142,9 @@ impl Expression {
             .map_err(|errors| wrong(errors.first().and_then(|(_, error)| syntax_problem(error))))?;
 
         let functions = jaq_core::funs().chain(jaq_std::funs()).chain(jaq_json::funs());
-        let functions = functions.chain(own_functions()).chain(random::functions());
+        let functions = functions
+            .chain(own_functions())
+            .chain(random::functions().into_iter().filter(|_| dialect != Dialect::Message));
 
         let compiled = Compiler::default().with_funs(functions).compile(modules);
         compiled

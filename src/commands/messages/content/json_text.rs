@@ -15,7 +15,8 @@ const LARGE: f64 = 1e17;
 /// Returns the JSON of `value`. Ends the expression if that has more than `max_len` bytes: a small value can
 /// contain another one many times.
 pub(super) fn json_text(value: &Val, max_len: usize) -> Result<String, Error> {
-    let mut text = String::new();
+    // Saves most small values from growing step by step.
+    let mut text = String::with_capacity(64);
     append(value, &mut text, max_len)?;
     Ok(text)
 }

@@ -305,9 +305,7 @@ impl Produce {
         let source = match (&self.generate, self.input) {
             (Some(code), _) => {
                 let generator = Generator::new(code, self.seed.unwrap_or_else(rand::random))?;
-                Source::from_fn(self.count.or(Some(1)), move |number| {
-                    generator.message(number).map(Some)
-                })
+                Source::computed(self.count.unwrap_or(1), move |number| generator.message(number))
             }
             (None, None) => self.payload(cli, encoding)?.into(),
             (None, Some(format)) => {
