@@ -75,6 +75,7 @@ SITUATIONS = {
     "doctor config": FILES,
     "freeze": BOTH,
     "group clients": MEMBER,
+    "group lag": UP + NO_DEAD_LETTERS,
     "group running-info": MEMBER,
     "kv": UP + "rmq namesrv-config set orderMessageEnable=true\nrmq topic order TopicTest --set broker-a:4",
     "message consume-directly": MEMBER,
@@ -92,6 +93,7 @@ SITUATIONS = {
     "store": FILES,
     "thaw": BOTH + "rmq freeze broker-a",
     "topic order": UP + "rmq namesrv-config set orderMessageEnable=true\nrmq topic order TopicTest --set broker-a:4",
+    "transaction": UP + "rmq produce Orders x --transaction unknown --key order-17",
     "up": NOTHING,
     "README.md": NOTHING,
     "docs/backup.md": UP + "rmq down --name two --purge --yes; rmq up --name two; rmq context add spare -n 127.0.0.1:9976\n" + UP,
@@ -101,7 +103,7 @@ SITUATIONS = {
     "docs/failover.md": NOTHING,
     "docs/first-steps.md": NOTHING,
     "docs/scaling.md": "rmq up --masters 3 --set autoJoinCluster=false",
-    "docs/testing.md": BOTH + FILE + MAVEN + "rmq backup create monday.rmq\n"
+    "docs/testing.md": BOTH + FILE + MAVEN + NO_DEAD_LETTERS + "rmq backup create monday.rmq\n"
     "rmq consume Orders --group billing > /dev/null &",
     "docs/console.md": NO_CONSOLE,
     "docs/security.md": 'cp "$SOURCE"/examples/secure-group/* .; ./make-certificates DNS:localhost,IP:127.0.0.1' + SECURE_FILES,
@@ -141,6 +143,7 @@ ONLY_UNDERSTOOD = {
     "cluster node add": "tests/cli/commands/cluster_node.rs",
     "cluster node replace": "tests/cli/commands/cluster_node.rs",
     "cluster recover": "tests/cli/commands/cluster_recover.rs",
+    "transaction recheck": "tests/cli/commands/transaction.rs",
     "store convert": "tests/engine/store/dledger.rs",
 }
 
