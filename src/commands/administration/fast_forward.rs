@@ -52,10 +52,11 @@ impl Command for FastForward {
             let masters = self.target.view_of_masters(&admin).await?.require_all()?;
             let servers =
                 admin.faults_on(masters.iter().cloned().map(FaultHost::Broker).collect()).await?;
-            if let Some(gap) = admin.take_gaps().gaps.first() {
-                return Err(CommandError::new(Kind::Unreachable, "nothing has advanced")
-                    .because(&gap.failure.message));
-            }
+            cli.out.ending_with_gaps(Ok(())).map_err(|error| CommandError {
+                kind: Kind::Unreachable,
+                headline: "nothing has advanced".to_owned(),
+                ..error
+            })?;
             check_allowed(servers.iter(), "fast-forward")?;
             cli.confirm_on(&masters, None)?;
 

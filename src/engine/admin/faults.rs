@@ -47,15 +47,7 @@ impl FaultHost {
 impl Admin {
     /// The faults of each of `hosts` that responds. The others become gaps. A server of Apache allows no faults.
     pub async fn faults_on(&self, hosts: Vec<FaultHost>) -> Result<Vec<(FaultHost, FaultList)>> {
-        let survey = async |host: &FaultHost| {
-            let request = Request::of(match host {
-                FaultHost::Broker(_) => RequestCode::SurveyFaults,
-                FaultHost::NameServer(_) => RequestCode::SurveyRouteFaults,
-            });
-            let list = self.body_of(host.address(), None, &request, self.timeout()).await;
-            none_if_unsupported(list).map(Option::unwrap_or_default)
-        };
-        let responses = join_all(hosts.iter().map(survey)).await;
+        let responses = join_all(hosts.iter().map(|host| self.faults_of(host))).await;
         // The responses of name servers must not turn the failure of all brokers into a gap.
         let (brokers, name_servers): (Vec<_>, Vec<_>) = hosts
             .into_iter()
@@ -70,7 +62,16 @@ impl Admin {
         Ok(lists)
     }
 
-    /// Makes `change` on `host`, and checks it against the faults in the response.
+    async fn faults_of(&self, host: &FaultHost) -> Result<FaultList> {
+        let request = Request::of(match host {
+            FaultHost::Broker(_) => RequestCode::SurveyFaults,
+            FaultHost::NameServer(_) => RequestCode::SurveyRouteFaults,
+        });
+        let list = self.body_of(host.address(), None, &request, self.timeout()).await;
+        none_if_unsupported(list).map(Option::unwrap_or_default)
+    }
+
+    /// Makes `change` on `host`, and reads it back.
     pub async fn change_faults(&self, host: &FaultHost, change: &FaultChange) -> Outcome {
         let (code, server) = match host {
             FaultHost::Broker(broker) => (RequestCode::ChangeFaults, broker.clone()),
@@ -86,15 +87,17 @@ impl Admin {
                 FaultChange::Clear(faults) => list.are_allowed && !faults.iter().any(has),
             }
         };
-        server.outcome(
-            match self.body_of(&server.address, server.named(), &request, self.timeout()).await {
-                Ok(list) if is_made(&list) => None,
-                Ok(_) => {
-                    Some(Failure::because("the server has accepted the change, but not made it"))
-                }
-                Err(error) => Some(error.into()),
-            },
-        )
+        let changing = async {
+            self.session
+                .ask_within(&server.address, server.named(), &request, self.timeout())
+                .await?;
+            self.faults_of(host).await
+        };
+        server.outcome(match changing.await {
+            Ok(list) if is_made(&list) => None,
+            Ok(_) => Some(Failure::because("the server has accepted the change, but not made it")),
+            Err(error) => Some(error.into()),
+        })
     }
 
     /// Advances what waits on `master` by `time`. The request is sent once: a second one would advance it again.

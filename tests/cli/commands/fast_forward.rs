@@ -89,6 +89,7 @@ fn interrupted(world: &World, round: u64, victim: &str) {
     }
 
     let mut running = start_in_background(world, "fast-forward 1h");
+    #[expect(clippy::disallowed_methods, reason = "each round kills at another moment")]
     std::thread::sleep(Duration::from_millis(40 + 60 * round));
     world.ok(&format!("kill {victim}"));
     until("the command ends", || running.0.try_wait().unwrap().is_some());

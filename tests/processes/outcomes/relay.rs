@@ -52,8 +52,9 @@ impl Call {
     }
 
     /// Whether the request starts work that leaves no state to read back in a sound, new store.
+    /// What a fast-forward delivers depends on the time, so only its response says what it has done.
     pub fn is_trigger(self) -> bool {
-        self.begins_with("CLEAN_ DELETE_EXPIRED SCRUB_ TRIGGER_")
+        self.begins_with("CLEAN_ DELETE_EXPIRED FAST_FORWARD SCRUB_ TRIGGER_")
     }
 
     fn begins_with(self, starts: &str) -> bool {

@@ -128,7 +128,7 @@ impl Command for FaultAdd {
             check_allowed(servers.iter().filter(is_concerned), "faults")?;
             // A producer can still create the topic, so a misspelling is no error.
             if let Some(topic) = &fault.topic
-                && run.admin.topic_names().await.is_ok_and(|names| !names.contains(topic))
+                && run.admin.for_auxiliary_query().topic_names().await.is_ok_and(|names| !names.contains(topic))
             {
                 run.cli.out.note(&format!("Topic {topic} does not exist yet"));
             }

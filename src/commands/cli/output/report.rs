@@ -57,7 +57,11 @@ impl Printer {
 
     fn take_gaps(&self) -> ResultSummary {
         self.print_recorded_warnings();
-        std::mem::take(&mut *self.gaps.lock())
+        let mut log = self.gaps.lock();
+        let gaps = std::mem::take(&mut *log);
+        // A later error can mention these brokers too.
+        log.names.clone_from(&gaps.names);
+        gaps
     }
 
     /// Turns the gaps so far into warnings, for a preview and for a result that does not depend on them.

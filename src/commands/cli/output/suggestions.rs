@@ -6,8 +6,9 @@ use crate::common_args::GlobalArgs;
 use rmq_util::text::escaping::quoted;
 
 /// First words of the suggested commands that connect to one cluster.
-const CONNECTING: &str = "acl apply bench broker client cluster consume dlq doctor export find \
-    group kv limit message namesrv-config offset produce stats topic";
+const CONNECTING: &str = "acl apply bench broker client cluster consume dlq doctor events export \
+    fast-forward fault find group kv limit message namesrv-config offset produce replay stats topic \
+    transaction";
 
 /// Adds the options of `global` that choose the cluster to each command in `text`.
 pub(crate) fn for_same_cluster(text: &str, global: &GlobalArgs) -> String {
@@ -60,6 +61,7 @@ mod tests {
             ("`rmq up`, or `rmq doctor`", "`rmq up`, or `rmq doctor -n 'a:1;b:1'`"),
             ("rmq group delete -- -g", "rmq group delete -n 'a:1;b:1' -- -g"),
             ("rmq find 'a -- b'", "rmq find 'a -- b' -n 'a:1;b:1'"),
+            ("rmq transaction list", "rmq transaction list -n 'a:1;b:1'"),
             ("rmq broker --set a=b", "rmq broker --set a=b"),
             ("rmq doctor --context own", "rmq doctor --context own"),
         ] {
