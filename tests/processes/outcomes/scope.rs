@@ -70,8 +70,9 @@ fn in_both_clusters(named: &Case) -> Option<Case> {
 fn only_in_test(named: &Case) -> Option<Case> {
     let mut case = in_both_clusters(named)?;
     let names_an_object = case.line.split(' ').any(|word| ["Orders", "billing"].contains(&word));
-    // A creation could be meant for either cluster.
-    if case.line.contains(" create ") || !names_an_object || case.line == named.line {
+    // A creation could be meant for either cluster, and so could a fault, which needs no existing topic.
+    let is_for_either = case.line.contains(" create ") || case.begins_with("fault add");
+    if is_for_either || !names_an_object || case.line == named.line {
         return None;
     }
     case.setup.has_namesakes = false;
