@@ -133,6 +133,7 @@ fn messages() -> Vec<Case> {
             .after("fault add deliver --topic Orders --duplicate -c Test")
             .removes("broker-{a,b} fault Orders *"),
         rmq("fast-forward 3h -c Test")
+            .sets("broker-{a,b} trigger FAST_FORWARD", "done")
             .stores("broker-a message Orders later-a")
             .stores("broker-b message Orders later-b"),
         rmq("message recall #later-a #later-b -c Test").removes("broker-{a,b} timer Orders *"),

@@ -74,9 +74,13 @@ pub async fn run(broker: Arc<Broker>, mut stop: watch::Receiver<bool>) {
         let stop = stop.clone();
         // If a round panics, the panic is already reported, and the next round tries again.
         let round = spawn_blocking(move || {
-            working.topics.create_if_absent(HALF_TOPIC, 1, PERM_READ_WRITE, 0);
             let _round = working.transactions.checks.round.lock();
-            if let Err(error) = check_if_due(&working, &|| *stop.borrow()) {
+            // A fast-forward may have run this round meanwhile.
+            if !is_due(&working) {
+                return;
+            }
+            working.topics.create_if_absent(HALF_TOPIC, 1, PERM_READ_WRITE, 0);
+            if let Err(error) = check(&working, &|| *stop.borrow()) {
                 tracing::warn!(%error, "a round of transaction checks ended early");
             }
         });
@@ -99,21 +103,23 @@ pub fn fast_forward(
     let checks = &broker.transactions.checks;
     let _round = checks.round.lock();
     checks.pause.send_modify(|pause| pause.skipped += Duration::from_millis(ms.unsigned_abs()));
-    counts.checked = check_if_due(broker, &|| !*broker.pops.is_ready.borrow())?;
+    if is_due(broker) {
+        counts.checked = check(broker, &|| !*broker.pops.is_ready.borrow())?;
+    }
     Ok(())
 }
 
-/// Runs a round if its time has come, and returns the number of transactions about which it has asked. The caller
-/// holds the lock of the rounds. Blocks.
-fn check_if_due(broker: &Arc<Broker>, must_stop: &dyn Fn() -> bool) -> Result<u64, NotDelivered> {
-    let pause = &broker.transactions.checks.pause;
-    if !pause.borrow().remaining(interval(broker)).is_zero() {
-        return Ok(0);
-    }
+fn is_due(broker: &Broker) -> bool {
+    broker.transactions.checks.pause.borrow().remaining(interval(broker)).is_zero()
+}
+
+/// Runs a round, and returns the number of transactions about which it has asked. The caller holds the lock of the
+/// rounds. Blocks.
+fn check(broker: &Arc<Broker>, must_stop: &dyn Fn() -> bool) -> Result<u64, NotDelivered> {
     let mut round = Round::start(broker, HALF_QUEUE);
     let asked = round.run(must_stop).map(|()| round.asked);
     round.save();
-    pause.send_replace(Pause::begin());
+    broker.transactions.checks.pause.send_replace(Pause::begin());
     asked
 }
 
