@@ -55,18 +55,18 @@ pub struct Replay {
     /// Topic to send to [default: TOPIC]
     #[arg(long, value_name = "TOPIC")]
     to: Option<String>,
-    /// Only messages stored since this time, such as 14:00 or 10m
+    /// Only messages since this time: 14:00, 10m
     #[arg(long, value_name = "TIME", value_parser = time)]
     from: Option<TimestampMs>,
     /// Only messages stored before this time
     #[arg(long, value_name = "TIME", value_parser = time)]
     until: Option<TimestampMs>,
-    /// Pace, such as 2x, or max for no pauses
+    /// Pace, such as 2x or max
     #[arg(long, value_name = "FACTOR", default_value = "1x", value_parser = speed)]
     speed: f64,
     #[command(flatten)]
     filter: FilterArgs,
-    /// jq expression that changes each copy: '.body.email = "x"'
+    /// jq expression that changes each copy
     #[arg(long, value_name = "EXPR")]
     edit: Option<String>,
     /// Check and count the messages, and send nothing
