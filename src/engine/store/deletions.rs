@@ -3,10 +3,12 @@
 //! A deletion is a purge record (`purges.rs`). A consumer that has read the deleted topic then has a position
 //! at or before the first message of a new topic with that name.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::queues::deleted_topics::Deletion;
+use super::upkeep::QueueEnd;
 use super::{Queue, Store, StoreError};
 use rmq_protocol::names::{PhysicalOffset, QueueId, QueueOffset, TopicName};
 
@@ -40,6 +42,22 @@ impl Store {
 
     fn queues_of(&self, topic: &str) -> impl Iterator<Item = Arc<Queue>> {
         self.queue_ids(topic).into_iter().filter_map(move |id| self.find_queue(topic, id))
+    }
+
+    /// The last deletions of the topics in `ends`, for [`Store::adopt_deletions`] of another copy of the log.
+    pub fn deletions_among(&self, ends: &[QueueEnd]) -> Vec<Deletion> {
+        let topics = BTreeSet::from_iter(ends.iter().map(|(topic, ..)| topic));
+        let list = &self.queues.deleted_topics;
+        topics.into_iter().filter_map(|topic| list.with_deletion(topic, Deletion::clone)).collect()
+    }
+
+    /// Learns those `deletions` whose records are before the start of this copy of the log. Blocks.
+    pub fn adopt_deletions(&self, deletions: Vec<Deletion>) -> Result<(), StoreError> {
+        let list = &self.queues.deleted_topics;
+        for deletion in deletions.into_iter().filter(|it| it.log_end <= self.log.min()) {
+            list.add_deletion(deletion);
+        }
+        list.save()
     }
 
     /// The deletions that [`Store::end_deletions`] can end.

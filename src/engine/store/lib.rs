@@ -79,6 +79,7 @@ pub use self::log::records::has_lost_records;
 pub use self::log::scan::{EndCause, resembles_lost_sector};
 pub use self::purges::{Purge, Purger, RETENTION_RECORDS, topics_behind};
 pub use self::queues::consume_queue::queue::Queue;
+pub use self::queues::deleted_topics::Deletion;
 pub use self::read::query::IndexQuery;
 pub use self::recovery::ownership::{check_format, was_served};
 pub use self::recovery::recover::RecoveryReport;

@@ -11,7 +11,7 @@ use rmq_protocol::names::{PhysicalOffset, QueueId, QueueOffset, TopicName};
 const LARGEST_END: i64 = 1 << 56;
 
 /// A queue, and the offset of its next message.
-type QueueEnd = (TopicName, QueueId, QueueOffset);
+pub(super) type QueueEnd = (TopicName, QueueId, QueueOffset);
 
 impl Store {
     /// Finds and repairs damage.

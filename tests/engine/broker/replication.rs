@@ -20,8 +20,9 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
 use crate::broker::delays::message;
-use crate::broker::support::TestBroker;
+use crate::broker::support::{TestBroker, TestClient};
 use crate::support::async_connection::AsyncPeer;
+use crate::support::requests::{committed, create_topic, field, request};
 use crate::support::waiting::PATIENCE;
 use crate::support::waiting::Wait;
 use crate::support::waiting::in_task::until;
@@ -568,6 +569,11 @@ async fn a_promoted_slave_continues_a_queue_whose_messages_it_never_had() {
     let common = format!("namesrvAddr={}\n", namesrv.local_addr());
     let master = TestBroker::start(roots[0].path(), &common).await;
     (0..10).for_each(|_| _ = master.store("Quiet", 0, b"old", ""));
+    let operator = TestClient::new(&master.address);
+    assert_eq!(operator.call(create_topic("Deleted")).await.code, 0);
+    (0..4).for_each(|_| _ = master.store("Deleted", 0, b"old", ""));
+    let deletion = request(RequestCode::DeleteTopicInBroker, "topic=Deleted");
+    assert_eq!(operator.call(deletion).await.code, 0);
     (0..3).for_each(|_| _ = master.store("Busy", 0, &[0; 600_000], ""));
     master.dispatched();
     let first_file = roots[0].path().join("commitlog").join(format!("{:020}", 0));
@@ -583,4 +589,10 @@ async fn a_promoted_slave_continues_a_queue_whose_messages_it_never_had() {
     let promoted = slave.restart(roots[1].path(), "").await;
     assert_eq!(promoted.store("Quiet", 0, b"new", "").queue_offset.0, 10);
     assert_eq!(promoted.stored("Quiet", 0)[0].body, "new");
+
+    // A new group reads a topic that was created again from its first message.
+    let operator = TestClient::new(&promoted.address);
+    assert_eq!(operator.call(create_topic("Deleted")).await.code, 0);
+    (0..2).for_each(|_| _ = promoted.store("Deleted", 0, b"new", ""));
+    assert_eq!(field(&operator.call(committed("New", ("Deleted", 0))).await, "offset"), Some(4));
 }

@@ -37,6 +37,7 @@ pub fn write_entry(broker: &Broker, changes: &Changes, selection: Selection, ent
     added.locks = broker.order_locks.owners((!is_whole).then_some(&progress.locks));
     if scope == Scope::All {
         added.queue_ends = broker.store.queue_ends();
+        added.deletions = broker.store.deletions_among(&added.queue_ends);
     }
 
     let known = changes.consumers.lock();
@@ -67,6 +68,7 @@ pub fn apply_entry(
     drop(known);
 
     broker.store.continue_queues(&added.queue_ends)?;
+    broker.store.adopt_deletions(mem::take(&mut added.deletions))?;
     deleted
 }
 

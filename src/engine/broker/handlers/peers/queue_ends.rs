@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use rmq_protocol::bodies::Body;
 use rmq_protocol::names::{PhysicalOffset, QueueId, QueueOffset, TopicName};
-use rmq_store::Store;
+use rmq_store::{Deletion, Store};
 
 /// Field of GET_ALL_CONSUMER_OFFSET (43) that asks for a [`Page`], with the number of its first queue.
 /// Other brokers ignore the field.
@@ -20,6 +20,8 @@ const PAGE_LEN: usize = 50_000;
 #[serde(default, rename_all = "camelCase")]
 pub struct Page {
     pub queue_ends: Vec<(TopicName, QueueId, QueueOffset)>,
+    /// Where the deleted namesakes of these topics ended.
+    pub deletions: Vec<Deletion>,
     /// A position in the commit log after all messages that `queue_ends` counts.
     pub log_end: PhysicalOffset,
     pub has_more: bool,
@@ -33,7 +35,8 @@ impl Page {
         let mut all = store.queue_ends();
         all.sort();
         let has_more = all.len().saturating_sub(from) > PAGE_LEN;
-        let queue_ends = all.into_iter().skip(from).take(PAGE_LEN).collect();
-        Self { queue_ends, log_end: store.max_physical_offset(), has_more }
+        let queue_ends = Vec::from_iter(all.into_iter().skip(from).take(PAGE_LEN));
+        let deletions = store.deletions_among(&queue_ends);
+        Self { queue_ends, deletions, log_end: store.max_physical_offset(), has_more }
     }
 }

@@ -368,9 +368,13 @@ impl Round<'_> {
         if let QueueEnds::Copied(all) = ends
             && all.log_end <= self.broker.store.max_physical_offset()
         {
-            let all = mem::take(&mut all.queue_ends);
+            let Page { queue_ends, deletions, .. } = mem::take(all);
             *ends = QueueEnds::Missing;
-            match self.blocking(move |broker| broker.store.continue_queues(&all)).await? {
+            let adopting = self.blocking(move |broker| {
+                broker.store.continue_queues(&queue_ends)?;
+                broker.store.adopt_deletions(deletions)
+            });
+            match adopting.await? {
                 Ok(()) => *ends = QueueEnds::Adopted,
                 Err(error) => {
                     tracing::warn!(%error, "the ends of the master's queues are not adopted")
@@ -389,6 +393,7 @@ impl Round<'_> {
             all.log_end = page.log_end;
             all.has_more = page.has_more && !page.queue_ends.is_empty();
             all.queue_ends.extend(page.queue_ends);
+            all.deletions.extend(page.deletions);
         }
         Ok(all)
     }

@@ -21,6 +21,7 @@ use rmq_protocol::bodies::groups::offsets::ConsumerOffsetTable;
 use rmq_protocol::bodies::users::UserTable;
 use rmq_protocol::message::compression::{Compression, deflate};
 use rmq_protocol::names::{GroupName, PhysicalOffset, QueueId, QueueOffset, TopicName};
+use rmq_store::Deletion;
 
 /// The changes that the leader puts into its next entry.
 pub struct Selection {
@@ -117,6 +118,9 @@ pub struct Added {
     pub losses: Option<LossList>,
     /// For members whose log begins after the last message of a queue.
     pub queue_ends: Vec<(TopicName, QueueId, QueueOffset)>,
+    /// For members whose log begins after the deletion of a topic.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub deletions: Vec<Deletion>,
     /// The ages of the topics in the entry.
     #[serde(skip_serializing_if = "AgeTable::is_empty")]
     pub(super) topic_ages: AgeTable,
