@@ -79,6 +79,24 @@ async fn a_slave_that_is_promoted_before_its_next_copy_has_the_moves_and_deletio
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_new_slave_drops_the_offsets_of_a_group_that_was_deleted_in_its_absence() {
+    let (mut master, names) = master().await;
+    master.fill().await;
+    let mut former = slave_of(&master, &names).await;
+    former.stop().await;
+
+    // The table of a former follower has no state of a slave.
+    let table = r#"{"offsetTable":{"T@Deleted":{0:3},"T@G":{0:4}}}"#;
+    fs::write(former.path("config/consumerOffset.json"), table).unwrap();
+    fs::remove_file(former.path("config/consumerOffset.json.sealed")).unwrap();
+    former.start().await;
+    until("the slave drops the offsets", || former.offset("Deleted").is_none()).await;
+    assert_eq!(former.offset("G"), Some(4));
+    former.stop().await;
+    master.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_older_table_gets_the_later_moves_unless_an_operator_has_restored_it() {
     let (mut master, names) = master().await;
     master.fill().await;

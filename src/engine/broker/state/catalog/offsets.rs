@@ -105,6 +105,10 @@ impl Offsets {
             saving: Mutex::default(),
         };
 
+        let is_slave = config.is_slave() && !config.enable_dleger_commit_log;
+        // A former master or follower has no offsets of groups that consume only on it.
+        let is_new_slave = is_slave && master_versions.is_none();
+        let master_keys = offset_table.keys().filter(|_| is_new_slave).cloned().collect();
         let dropped = offsets.adopt(ConsumerOffsetTable { offset_table });
         offsets.fences.adopt_guards(guards, &|_| true);
         offsets.fences.adopt_checks(&saved.unchecked_groups, &|_| true);
@@ -115,12 +119,10 @@ impl Offsets {
         let version = saved.losses_version.unwrap_or(0);
         offsets.losses.replace(VersionedLosses { version, losses: saved.losses });
 
-        let is_slave = config.is_slave() && !config.enable_dleger_commit_log;
         if is_slave {
             let parts = saved.consumed_on_slave.into_iter();
             let consumed = parts.map(|part| (part.place.clone(), part)).collect();
-            *offsets.on_slave.lock() =
-                SlaveProgress { consumed, master_versions, ..SlaveProgress::default() };
+            *offsets.on_slave.lock() = SlaveProgress { consumed, master_versions, master_keys };
         }
 
         // The next save removes dropped entries from the file, and the state of a former slave.
