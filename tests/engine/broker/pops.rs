@@ -537,3 +537,18 @@ async fn the_switch_for_expressions_applies_to_pulls_only() {
     assert_eq!(bodies(&receive(&peer, filtered).await), ["0", "1"]);
     broker.broker.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_retry_reaches_its_group_whatever_its_tag_is_unless_it_was_moved_unread() {
+    let root = tempfile::tempdir().unwrap();
+    let broker = broker_with(root.path(), 0).await;
+    broker.broker.topics().create_if_absent("%RETRY%G", 1, 6, 0);
+    let retry = "TAGS\u{1}other\u{2}RETRY_TOPIC\u{1}T\u{2}";
+    broker.store("%RETRY%G", 0, b"moved", &format!("{retry}RMQ_ORIGIN\u{1}unread:b:0:0\u{2}"));
+    broker.store("%RETRY%G", 0, b"resent", retry);
+
+    let header =
+        PopMessageHeader { expression: Some("paid".into()), poll_time: 0, ..pop(32, FOREVER) };
+    assert_eq!(bodies(&receive(&TestClient::new(&broker.address), header).await), ["resent"]);
+    broker.broker.stop().await;
+}

@@ -10,6 +10,7 @@ use crate::acl::Actions;
 use crate::state::appends::{NotPut, Outcome};
 use crate::state::waiting::workers::Class;
 use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
+use rmq_protocol::bodies::growing::MOVED_UNREAD;
 use rmq_protocol::bodies::policy::retention_of;
 use rmq_protocol::message::properties::{property, property_value, with_properties};
 use rmq_protocol::message::record::{MAX_PROPERTIES_LEN, MAX_TOPIC_LEN, Record, RecordLimit};
@@ -157,4 +158,11 @@ fn fewest_properties(record: &Record<'_>) -> String {
         [(property::CLUSTER, None), (property::MSG_REGION, None), (property::RETRY_TOPIC, topic)];
     let with_topic = with_properties(record.properties, &changes);
     if with_topic.len() <= MAX_PROPERTIES_LEN { with_topic } else { record.properties.to_owned() }
+}
+
+/// Whether `record` in a retry topic is no retry, but an unread message that `rmq broker retire` has moved. The
+/// filters of a group apply only to these: any other message there was meant for the group.
+pub fn is_moved_unread(record: &Record<'_>) -> bool {
+    let origin = property_value(record.properties, property::COPY_ORIGIN);
+    record.reconsume_times <= 0 && origin.is_some_and(|origin| origin.starts_with(MOVED_UNREAD))
 }

@@ -4,9 +4,9 @@
 //! filters. Members that pull subscribe to everything in their retry topic, and would get them all.
 
 use crate::Broker;
-use rmq_protocol::bodies::growing::MOVED_UNREAD;
+use crate::operations::retry::is_moved_unread;
 use rmq_protocol::headers::messages::pull::PullMessageHeader;
-use rmq_protocol::message::properties::{property, property_values};
+use rmq_protocol::message::properties::{property, property_value};
 use rmq_protocol::message::record::Record;
 use rmq_protocol::names::RETRY_TOPIC_PREFIX;
 use rmq_store::{ReadResult, ReadStatus};
@@ -27,14 +27,8 @@ pub fn remove_unwanted(broker: &Broker, header: &PullMessageHeader<'_>, read: &m
 
 fn is_unwanted(broker: &Broker, group: &str, bytes: &[u8]) -> bool {
     let Ok(record) = Record::decode(bytes) else { return false };
-    let names = [property::COPY_ORIGIN, property::RETRY_TOPIC];
-    let [Some(origin), Some(topic)] = property_values(record.properties, names) else {
-        return false;
-    };
-    // A message that was retried has passed the filter before.
-    if !origin.starts_with(MOVED_UNREAD) || record.reconsume_times > 0 {
-        return false;
-    }
+    let topic = property_value(record.properties, property::RETRY_TOPIC);
+    let Some(topic) = topic.filter(|_| is_moved_unread(&record)) else { return false };
     let members = broker.consumers.filters(group, topic);
     let mut filters = members.iter().filter_map(|member| member.filter.as_ref()).peekable();
     // Without a known filter, the message is delivered.

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use crate::filter::message_filter::MessageFilter;
 use crate::operations::dead_letter::Failure;
 use crate::operations::losses::LossCounter;
+use crate::operations::retry::is_moved_unread;
 use crate::state::catalog::offsets::Offsets;
 use crate::state::pop::Progress;
 use crate::state::pop::cursor::{Cursor, Plan, PlanRequest, Recipient, Selection, Takers};
@@ -275,8 +276,12 @@ impl Take<'_> {
             && (has_passed_filter || self.filter.wants_record(bytes))
         {
             Step::Deliver(bytes.clone())
+        } else if let Some(takers) = self.takers(bytes) {
+            Step::LeaveFor(takers)
+        } else if is_retry && !is_moved_unread(&record) {
+            Step::Deliver(bytes.clone())
         } else {
-            self.takers(bytes).map_or(Step::Reject, Step::LeaveFor)
+            Step::Reject
         };
         Some((record.queue_offset, key.map_or(0, string_hash), step))
     }
