@@ -50,6 +50,18 @@ fn changes_members_moves_and_losses_are_merged_and_outlast_a_restart() {
 }
 
 #[test]
+fn the_events_of_a_former_leader_are_missing_while_it_is_down() {
+    let world = World::without_cluster();
+    world.ok("up --topology dledger");
+    world.ok("cluster transfer-leader RaftNode00 --to n0");
+    world.ok("events");
+    world.ok("kill broker-n0");
+    until("another member leads", || world.run("topic create Orders").status.success());
+    assert_ends(&world.run("events"), 4, "their events are missing");
+    world.ok("down --purge --yes");
+}
+
+#[test]
 fn an_account_sees_its_own_topics_and_nobody_sees_secrets() {
     let world = World::with_accounts();
     for line in

@@ -111,6 +111,13 @@ impl EventReader {
                 let time = time.local_text("%Y-%m-%d %H:%M:%S");
                 self.admin.warn(format!("{} has deleted its events before {time}", node.name));
             }
+            // Name servers forget a leader as soon as another member takes its place.
+            let registered = nodes.iter().filter(|other| other.name == node.name).count();
+            if registered < list.members && vanished.iter().all(|gone| gone.name != node.name) {
+                let cause =
+                    format!("members of {} are down, and their events are missing", node.name);
+                self.admin.add_gap_once(Gap::because(&cause));
+            }
             if list.has_more {
                 complete_since = complete_since.max(list.events.first().map(|event| event.time));
             }

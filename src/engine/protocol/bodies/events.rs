@@ -111,6 +111,8 @@ pub struct EventList {
     pub kept_since: Option<TimestampMs>,
     /// The end of the range on the clock of the broker. The next poll begins here.
     pub until: TimestampMs,
+    /// The number of members in the failover group of the broker, each with its own events; 0 without a group.
+    pub members: usize,
 }
 
 impl_body!(EventList);

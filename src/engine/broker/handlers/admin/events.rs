@@ -44,6 +44,7 @@ pub fn list(
     let surplus = list.events.len().saturating_sub(count);
     list.events.drain(..surplus);
     list.has_more = surplus > 0;
+    list.members = broker.group.get().map_or(0, |group| group.member.members().len());
 
     if !sees_all {
         // A topic of the account can be deleted, so an event about it counts too.
