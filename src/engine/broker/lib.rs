@@ -103,6 +103,7 @@ pub struct Broker {
     transactions: Transactions,
     /// Online consumer groups.
     consumers: Consumers,
+    broadcasters: state::online::broadcasters::Broadcasters,
     /// SQL92 filters of consumer groups.
     filters: Arc<Filters>,
     /// Access control; `None` if it is off.
@@ -133,7 +134,7 @@ pub struct Broker {
     faults: Faults,
     tls: Arc<ServerTls>,
     gate: Arc<Gate>,
-    held_groups: operations::namespaces::HeldGroups,
+    namespaces: operations::namespaces::Namespaces,
     /// Registration with the name servers.
     registration: Registration,
     /// Replication progress of the slaves.

@@ -1,6 +1,7 @@
 //! Tests clients that name their namespace in each request, as Java's `namespaceV2` does.
 
 use rmq_protocol::bodies::Body;
+use rmq_protocol::bodies::groups::heartbeat::MessageModel;
 use rmq_protocol::bodies::lists::KvTable;
 use rmq_protocol::frame::{Frame, Request};
 use rmq_protocol::request::codes::RequestCode;
@@ -122,6 +123,29 @@ async fn a_group_enters_its_namespace_when_it_has_read_all_and_then_skips_nothin
     assert_eq!((next, skipping.len()), (0, 0));
     assert_eq!(messages(&call_in("dev", &dev, pull("billing", QUEUE, 0)).await).len(), 3);
     assert_eq!(held().await, None);
+    broker.broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_broadcasting_member_leaves_its_position_in_the_plain_topic() {
+    let dir = tempfile::tempdir().unwrap();
+    let broker = TestBroker::start(dir.path(), "").await;
+    let (operator, dev) = (TestClient::new(&broker.address), TestClient::new(&broker.address));
+    all_succeed(&operator, [create_topic("Orders")]).await;
+    let mut heartbeat = consumer("dev", "cache", &["Orders"]);
+    heartbeat.consumer_data_set[0].message_model = MessageModel::Broadcasting;
+    let heartbeat = || Request::of(RequestCode::HeartBeat).with_body(heartbeat.encode());
+    call_in("dev", &dev, heartbeat()).await;
+
+    all_succeed(&operator, [create_topic("dev%Orders")]).await;
+    for number in 0..3 {
+        call_in("dev", &dev, send(QUEUE, number, format!("new {number}"))).await;
+    }
+    broker.dispatched();
+    call_in("dev", &dev, heartbeat()).await;
+    let (next, skipping) = pulled(&call_in("dev", &dev, pull("cache", QUEUE, 2)).await).unwrap();
+    assert_eq!((next, skipping.len()), (0, 0));
+    assert_eq!(messages(&call_in("dev", &dev, pull("cache", QUEUE, 0)).await).len(), 3);
     broker.broker.stop().await;
 }
 

@@ -223,6 +223,7 @@ impl Acl {
     pub(super) fn use_rules(&self, editing: &mut Editing, rules: Rules) {
         let rules = Arc::new(rules);
         let old = std::mem::replace(&mut *self.rules.write(), rules.clone());
+        *self.replaced_at.lock() = Some(Instant::now());
         if let Some(member) = &self.confirmed {
             let deleted = old.accounts.keys().filter(|name| !rules.accounts.contains_key(*name));
             editing.deleted.retain(|_, at| at.elapsed() < REPEAT_WINDOW);

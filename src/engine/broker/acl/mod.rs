@@ -33,7 +33,7 @@ use std::io;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
@@ -104,6 +104,8 @@ pub struct Acl {
     /// `None` without `aclEnable`. The rules are then empty.
     home: Option<PathBuf>,
     rules: RwLock<Arc<Rules>>,
+    /// When `rules` were last replaced.
+    replaced_at: Mutex<Option<Instant>>,
     /// `None` without ACL 2.0.
     user_auth: Option<UserAuth>,
     /// `strictAuthorization`.
@@ -166,6 +168,7 @@ impl Acl {
         Self {
             home,
             rules,
+            replaced_at: Mutex::default(),
             user_auth: None,
             is_strict: false,
             trusted: None,
@@ -177,6 +180,12 @@ impl Acl {
                 format!("{:x}", rand::random::<u128>()),
             ),
         }
+    }
+
+    /// Whether an account, a user or a right has changed since `time`.
+    pub(super) fn has_changed_since(&self, time: Instant) -> bool {
+        let of_users = self.user_auth.as_ref().and_then(|auth| *auth.users.replaced_at.lock());
+        of_users.max(*self.replaced_at.lock()) >= Some(time)
     }
 
     /// Whether `aclEnable` is on.

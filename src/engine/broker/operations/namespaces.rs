@@ -21,14 +21,40 @@ use rmq_util::text::escaping::quoted;
 /// Maximum number of held groups that are remembered for the doctor.
 const MAX_HELD: usize = 64;
 
-/// The plain topics and groups that were refused a namespace. Its lock also orders the moves.
-#[derive(Default)]
-pub struct HeldGroups(Mutex<BTreeSet<(String, String)>>);
+/// Maximum number of missing topics that are remembered.
+const MAX_MISSING: usize = 1024;
 
-/// Whether clients use `full_topic` instead of the plain topic. That stays so after its deletion: while it is
-/// created again, their messages must not go to a topic that other namespaces share.
-pub fn has_topic(broker: &Broker, full_topic: &str) -> bool {
+/// What the broker has seen of clients with a namespace since its start.
+#[derive(Default)]
+pub struct Namespaces {
+    /// The plain topics and groups that were refused a namespace. Its lock also orders the moves.
+    held: Mutex<BTreeSet<(String, String)>>,
+    /// The full names of topics in whose place clients have used the plain ones.
+    missing: Mutex<BTreeSet<String>>,
+}
+
+/// Whether a client uses `full_topic` instead of the `plain` topic. That stays so after its deletion: while it is
+/// created again, messages must not go to a topic that other namespaces share.
+pub fn uses_own_topic(broker: &Broker, full_topic: &str, plain: &str) -> bool {
+    let has_own = has_topic(broker, full_topic);
+    if !has_own && broker.topics.get(plain).is_some() {
+        let mut missing = broker.namespaces.missing.lock();
+        if missing.len() < MAX_MISSING && !missing.contains(full_topic) {
+            missing.insert(full_topic.to_owned());
+        }
+    }
+    has_own
+}
+
+fn has_topic(broker: &Broker, full_topic: &str) -> bool {
     broker.topics.get(full_topic).is_some() || broker.store.was_deleted(full_topic)
+}
+
+/// The topics whose creation would take clients away from a plain topic.
+pub fn missing(broker: &Broker) -> Vec<String> {
+    let mut missing = broker.namespaces.missing.lock();
+    missing.retain(|topic| !has_topic(broker, topic));
+    missing.iter().cloned().collect()
 }
 
 /// Lets the plain `group` consume the plain `topic` in `namespace`.
@@ -48,7 +74,7 @@ pub fn enter(
         return Ok(());
     }
 
-    let mut held = broker.held_groups.0.lock();
+    let mut held = broker.namespaces.held.lock();
     if let Some((unread_topic, count)) = unread(broker, topic, group) {
         if held.len() < MAX_HELD && held.insert((topic.to_owned(), group.to_owned())) {
             tracing::warn!(group, topic, %namespace, "unread messages keep a group out of its namespace");
@@ -85,7 +111,7 @@ fn unread(broker: &Broker, topic: &str, group: &str) -> Option<(String, i64)> {
 
 /// `TOPIC@GROUP` for the unread messages that keep groups out of their namespaces.
 pub fn held(broker: &Broker) -> Vec<String> {
-    let held = broker.held_groups.0.lock().clone();
+    let held = broker.namespaces.held.lock().clone();
     let key =
         |(topic, group): &(String, String)| Some(key_of(&unread(broker, topic, group)?.0, group));
     held.iter().filter_map(key).collect()

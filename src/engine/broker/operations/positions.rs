@@ -16,6 +16,7 @@ use crate::state::catalog::fences::{History, QueueEnds};
 use crate::state::catalog::light_offsets::Reader;
 use crate::state::catalog::losses::GroupQueue;
 use crate::state::catalog::reading_modes::ReadingMode;
+use crate::state::online::broadcasters::Position;
 use rmq_protocol::headers::messages::pull::PullMessageHeader;
 use rmq_protocol::light::is_light_queue;
 use rmq_protocol::message::sys_flag;
@@ -76,6 +77,16 @@ pub fn check_pull(
 ) -> Option<Redirect> {
     let offsets = &broker.offsets;
     let place @ (group, topic, queue) = (&*header.consumer_group, &*header.topic, header.queue_id);
+    if let Some(position) = broker.broadcasters.begin(connection.id(), place)
+        && let first = broker.store.min_offset(topic, queue)
+        && header.queue_offset > first
+    {
+        return Some(match position {
+            Position::Missing => Redirect::Continue(first),
+            // Only a restart lowers the offset that the member has saved.
+            Position::Foreign => Redirect::Restart(first),
+        });
+    }
     if offsets.fences.lets_through(place, connection.id()) {
         return None;
     }

@@ -1,5 +1,6 @@
 //! Adds clients to their consumer and producer groups, and removes them.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use super::caller::Refusal;
@@ -8,6 +9,7 @@ use crate::filter::filters::Filters;
 use crate::state::catalog::SYS_FLAG_UNIT_SUB;
 use crate::state::catalog::reading_modes::{ReadingMode, SeenMode};
 use crate::state::catalog::system_topics::{PERM_READ_WRITE, plain_topic};
+use crate::state::online::broadcasters::{KnownQueues, Position, Subscriptions};
 use crate::state::online::consumers::Consumers;
 use crate::state::online::members::Member;
 use crate::state::waiting::busy::{OVERLOAD, busy};
@@ -51,6 +53,9 @@ pub fn join(
     // that finds no route asks again only after 30 s.
     broker.announcer().create_all(retry_topics.collect());
 
+    let connection = &member.connection;
+    broker.broadcasters.record(connection.id(), broadcast_queues(broker, connection, &groups));
+
     let now = TimestampMs::now();
     for (group, settings) in groups.into_iter().zip(settings) {
         let notify = config.notify_consumer_ids_changed_enable
@@ -79,6 +84,40 @@ pub fn join(
         disconnected(broker, &member.connection);
     }
     Ok(())
+}
+
+/// The present queues of the topics that the broadcasting ones among `groups` subscribe to. Empty on a slave,
+/// which cannot tell which queues a member has begun on the master.
+fn broadcast_queues(
+    broker: &Broker,
+    connection: &Connection,
+    groups: &[ConsumerData],
+) -> Subscriptions {
+    let mut all = Subscriptions::new();
+    let mut add = |group: GroupName, topic: TopicName, at_start, position| {
+        let queues = KnownQueues { at_start, begun: BTreeSet::new(), position };
+        all.entry(group).or_default().insert(topic, queues);
+    };
+    let counts = |group: &&ConsumerData| {
+        group.message_model == MessageModel::Broadcasting && !broker.config().is_slave()
+    };
+    for ConsumerData { group_name: group, subscription_data_set, .. } in
+        groups.iter().filter(counts)
+    {
+        for topic in subscription_data_set.iter().map(|wanted| &wanted.topic) {
+            let queues = broker.topics.get(topic).map_or(0, |settings| settings.read_queue_nums);
+            add(group.clone(), topic.clone(), queues, Position::Missing);
+
+            // The member moves into its namespace when that gets the topic.
+            if let Some(namespace) = connection.namespace.get()
+                && namespace.plain(topic).is_none()
+            {
+                let position = if queues > 0 { Position::Foreign } else { Position::Missing };
+                add(namespace.full(group).into(), namespace.full(topic).into(), 0, position);
+            }
+        }
+    }
+    all
 }
 
 /// Remembers that `group` reads `topics` in `mode`. Ignores topics that this broker does not have.
@@ -118,6 +157,7 @@ pub fn adopt_modes(broker: &Broker, modes: &GroupModes) {
 /// `notifyConsumerIdsChangedEnable` of the broker is on; the setting of the group does not count
 /// (`broker.md` 5.6).
 pub fn leave(broker: &Broker, connection: &Connection) {
+    broker.broadcasters.forget(connection.id());
     broker.producers.closed(connection.id());
     let notify = broker.config().notify_consumer_ids_changed_enable;
     let ended = broker.consumers.closed(connection.id(), notify);
@@ -131,6 +171,7 @@ pub fn leave(broker: &Broker, connection: &Connection) {
 pub fn disconnected(broker: &Broker, connection: &Connection) {
     if connection.is_relayed() {
         broker.consumers.keep_closed(connection.id(), until_next_heartbeat());
+        broker.broadcasters.forget(connection.id());
         broker.producers.closed(connection.id());
     } else {
         leave(broker, connection);

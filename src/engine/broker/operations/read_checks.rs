@@ -3,6 +3,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Instant;
 
 use crate::Broker;
 use crate::config::keys::BrokerConfig;
@@ -119,6 +120,23 @@ pub fn check(
 
     let filter = filter(&broker.consumers, &broker.filters, config, header, &group, mode)?;
     Ok((topic, group, filter))
+}
+
+/// Whether a request that has waited since it `arrived` may have lost its right to `topic` or `group`. It then ends
+/// without messages, and the next request of its client passes all checks, including that of the signature.
+pub fn may_have_lost_rights(broker: &Broker, arrived: Instant, topic: &str, group: &str) -> bool {
+    let is_closed = |group: Arc<SubscriptionGroupConfig>| {
+        !group.consume_enable || group.forbidden_topics.contains(topic)
+    };
+    has_other_accounts(broker, arrived)
+        || broker.config().broker_permission & PERM_READ == 0
+        || broker.groups.get(group).is_some_and(is_closed)
+        || broker.topics.get(topic).is_some_and(|topic| topic.perm & PERM_READ == 0)
+}
+
+/// The part of [`may_have_lost_rights`] that [`check`] does not cover.
+pub fn has_other_accounts(broker: &Broker, arrived: Instant) -> bool {
+    broker.acl.as_ref().is_some_and(|acl| acl.has_changed_since(arrived))
 }
 
 /// Creates the consumer group of a pull, or returns the refusal if that is not allowed. Blocks on

@@ -220,6 +220,7 @@ impl Broker {
         };
         let Listener { broker: owner, timers, pops, .. } = listener.clone();
         let store = open_store(disk, &live_config, listener)?;
+        groups.store.get_or_init(|| store.clone());
         let audit = Audit::new(config.root());
         let broker = Arc::new(Self {
             topics,
@@ -233,6 +234,7 @@ impl Broker {
             transactions: Transactions::default(),
             new_topics,
             consumers: Consumers::new(config.group_address.is_some(), Some(audit.clone())),
+            broadcasters: Default::default(),
             filters,
             registration: Registration::of(&config, wake, acl.clone())?,
             acl,
@@ -254,7 +256,7 @@ impl Broker {
             live_config,
             long_polls,
             keeping_up: Default::default(),
-            held_groups: Default::default(),
+            namespaces: Default::default(),
             relayed: MemoryBudget::new(limits::RELAYED),
             held_responses: MemoryBudget::new(limits::HELD_RESPONSES),
             oneway_backlogs: OnewayBacklogs::new(limits::HELD_ONEWAY_SENDS),

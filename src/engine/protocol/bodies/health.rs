@@ -28,6 +28,7 @@ const BROADCASTS_AHEAD: &str = "broadcastsAhead";
 const NAMESRV_UNREACHED: &str = "namesrvUnreached";
 const REFUSED_STRANGERS: &str = "refusedStrangers";
 const HELD_IN_NAMESPACES: &str = "heldInNamespaces";
+const MISSING_IN_NAMESPACES: &str = "missingInNamespaces";
 const OPEN_PATHS: &str = "pathsOpenToOthers";
 const CERTIFICATE_EXPIRES: &str = "certificateExpires";
 const ACTIVE_FAULTS: &str = "activeFaults";
@@ -86,6 +87,8 @@ pub struct HealthReport {
     pub open_paths: Vec<String>,
     /// `TOPIC@GROUP` for the groups that cannot move into a namespace, because they have unread messages.
     pub held_in_namespaces: Vec<String>,
+    /// `NAMESPACE%TOPIC` for the plain topics that clients have used, because their namespace lacks them.
+    pub missing_in_namespaces: Vec<String>,
     /// The faults of `rmq fault add` that can still strike, as text for users.
     pub active_faults: Vec<String>,
     /// Why this member of a failover group does not vote.
@@ -215,6 +218,7 @@ impl HealthReport {
         put(NAMESRV_UNREACHED, list(&self.unreached_name_servers, ";"));
         put(REFUSED_STRANGERS, list(&self.refused_strangers, ";"));
         put(HELD_IN_NAMESPACES, list(&self.held_in_namespaces, ","));
+        put(MISSING_IN_NAMESPACES, list(&self.missing_in_namespaces, ","));
         put(OPEN_PATHS, list(&self.open_paths, ";"));
         put(ACTIVE_FAULTS, list(&self.active_faults, ";"));
         put(CERTIFICATE_EXPIRES, self.certificate_expires.map(|time| time.0.to_string()));
@@ -278,6 +282,7 @@ impl HealthReport {
             unreached_name_servers: list(NAMESRV_UNREACHED, ';'),
             refused_strangers: list(REFUSED_STRANGERS, ';'),
             held_in_namespaces: list(HELD_IN_NAMESPACES, ','),
+            missing_in_namespaces: list(MISSING_IN_NAMESPACES, ','),
             open_paths: list(OPEN_PATHS, ';'),
             active_faults: list(ACTIVE_FAULTS, ';'),
             certificate_expires: parse(info, CERTIFICATE_EXPIRES)?.map(TimestampMs),
@@ -343,6 +348,7 @@ mod tests {
             certificate_expires: Some(TimestampMs(7)),
             refused_strangers: names(&["203.0.113.7", "2001:db8::1"]),
             held_in_namespaces: names(&["T@g"]),
+            missing_in_namespaces: names(&["n%T"]),
             open_paths: names(&["/a", "/b"]),
             active_faults: names(&["a", "b"]),
             abstention: Some("why".into()),
@@ -357,10 +363,11 @@ mod tests {
             pairs.join(" "),
             "activeFaults=a;b certificateExpires=7 damagedBytes=1 groupAbstains=why groupFormerVoters=n0,n1 \
              groupMembersDiverged=n1 groupSlowLinks=n2:900 heldInNamespaces=T@g logHeldForGroup=g \
-             logHeldForTopic=T lostMessages=4 lostMessagesAt=T namesrvUnreached=n:1;n:2 \
-             pathsOpenToOthers=/a;/b purgesMissed=true rebuiltQueueEntries=3 \
-             refusedStrangers=203.0.113.7;2001:db8::1 repairedBytes=2 replicationStopped=true \
-             scrubPasses=5 scrubRemainingBytes=6 tablesLost=c tablesMended=a,b tablesUnsaved=d"
+             logHeldForTopic=T lostMessages=4 lostMessagesAt=T missingInNamespaces=n%T \
+             namesrvUnreached=n:1;n:2 pathsOpenToOthers=/a;/b purgesMissed=true \
+             rebuiltQueueEntries=3 refusedStrangers=203.0.113.7;2001:db8::1 repairedBytes=2 \
+             replicationStopped=true scrubPasses=5 scrubRemainingBytes=6 tablesLost=c \
+             tablesMended=a,b tablesUnsaved=d"
         );
     }
 

@@ -19,6 +19,8 @@ pub const HAS_MORE: &str = "hasMore";
 pub const AT_NEXT_START: &str = "atNextStart";
 /// With this field, GET_SUBSCRIPTIONGROUP_CONFIG (352) does not create a missing group.
 pub const EXISTING_ONLY: &str = "existingOnly";
+/// In the response to such a request: the milliseconds since the broker has created the group.
+pub const CREATED_AGO: &str = "createdAgo";
 /// With this field, the response to GET_ALL_TOPIC_CONFIG (21) also has the ages of the topics.
 pub const WITH_AGES: &str = "withAges";
 

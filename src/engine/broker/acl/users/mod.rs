@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
+use std::time::Instant;
 
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
@@ -80,6 +81,8 @@ pub struct Users {
     /// The users in the configuration.
     initial: Vec<Arc<User>>,
     table: ArcSwap<Table>,
+    /// When `table` was last replaced.
+    pub(super) replaced_at: Mutex<Option<Instant>>,
     /// Held during a change. Contains [`UsersFile::deleted`].
     editing: Mutex<BTreeSet<String>>,
     /// Called after each change.
@@ -110,6 +113,7 @@ impl Users {
             file,
             initial: initial.into_iter().map(Arc::new).collect(),
             table: ArcSwap::from_pointee(table_of(&table).map_err(unusable)?),
+            replaced_at: Mutex::default(),
             editing: Mutex::new(deleted),
             changed: OnceLock::new(),
         };
@@ -310,6 +314,7 @@ impl Users {
 
     fn publish(&self, new: Table) {
         self.table.store(Arc::new(new));
+        *self.replaced_at.lock() = Some(Instant::now());
         if let Some(listener) = self.changed.get() {
             listener();
         }

@@ -22,8 +22,9 @@ use rmq_protocol::bodies::lists::GroupsToDelete;
 use rmq_protocol::bodies::policy::{ACCOUNT_LIMITS, OwnerKind, is_policy};
 use rmq_protocol::frame::{Frame, Response};
 use rmq_protocol::headers::groups::{DeleteSubscriptionGroupHeader, GroupHeader};
-use rmq_protocol::headers::rmq_only::{EXISTING_ONLY, WITH_AGES};
+use rmq_protocol::headers::rmq_only::{CREATED_AGO, EXISTING_ONLY, WITH_AGES};
 use rmq_protocol::names::{GroupName, check_len};
+use rmq_protocol::request::ext::FieldList;
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_remoting::connection::Connection;
 
@@ -106,7 +107,7 @@ fn merged_settings(
         consume_timeout_minute: requested.consume_timeout_minute.or(before.consume_timeout_minute),
         group_retry_policy: requested.group_retry_policy.or(before.group_retry_policy),
         group_sys_flag: requested.group_sys_flag.or(before.group_sys_flag),
-        created_at: before.created_at,
+        creation: before.creation,
         // Only the requests 353 and 401 change these.
         forbidden_topics: before.forbidden_topics,
         pop_topics: before.pop_topics,
@@ -239,7 +240,7 @@ fn remove(
 pub fn all(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Response {
     let mut table = SubscriptionGroupConfig::to_file(&broker.groups.snapshot());
     if !matches!(request.fields().get(WITH_AGES), Ok(Some(_))) {
-        table.subscription_group_table.values_mut().for_each(|group| group.created_at = None);
+        table.subscription_group_table.values_mut().for_each(|group| group.creation = None);
     }
     Response::with_body(table.encode())
 }
@@ -247,7 +248,8 @@ pub fn all(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Response {
 /// GET_SUBSCRIPTIONGROUP_CONFIG (352) of RocketMQ 5.
 pub fn get(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Response, Response> {
     let GroupHeader { group } = request.header()?;
-    let settings = if matches!(request.fields().get(EXISTING_ONLY), Ok(Some(_))) {
+    let is_from_rmq = matches!(request.fields().get(EXISTING_ONLY), Ok(Some(_)));
+    let settings = if is_from_rmq {
         broker.groups.get(&group)
     } else {
         broker.groups.get_or_create(&broker.config(), &group)
@@ -256,5 +258,9 @@ pub fn get(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Resp
         let remark = format!("No group in this broker. group: {group}");
         Response::refuse(ResponseCode::SubscriptionGroupNotExist, remark)
     })?;
-    Ok(Response::with_body(settings.encode()))
+    let response = Response::with_body(settings.encode());
+    let Some(creation) = settings.creation.filter(|_| is_from_rmq) else { return Ok(response) };
+    let mut fields = FieldList::default();
+    fields.set(CREATED_AGO, broker.store.now().since(creation.time).to_string());
+    Ok(response.and_fields(fields))
 }

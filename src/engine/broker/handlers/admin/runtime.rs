@@ -104,6 +104,7 @@ fn health(broker: &Broker, request: &Frame) -> HealthReport {
         certificate_expires: broker.tls.expires(),
         refused_strangers: broker.gate.refused(),
         held_in_namespaces: namespaces::held(broker),
+        missing_in_namespaces: namespaces::missing(broker),
         open_paths: open_paths(&broker.config()),
         active_faults: broker.faults.active(),
         abstention: member.and_then(|member| member.abstention()),

@@ -47,7 +47,9 @@ pub fn topic(broker: &Broker, _: &Arc<Connection>, request: &Frame) -> Result<Re
     };
 
     await_dispatch(&broker.store);
-    let queues = queues_of(&broker.config(), &topic, settings.write_queue_nums);
+    // RocketMQ 4 leaves out the queues that are only readable.
+    let readable = if reads_fields_of_5(request) { settings.read_queue_nums } else { 0 };
+    let queues = queues_of(&broker.config(), &topic, settings.write_queue_nums.max(readable));
     let offset_table = queues.map(|queue| {
         let min_offset = broker.store.min_offset(&topic, queue.queue_id).max(QueueOffset(0));
         let max_offset = broker.store.max_offset(&topic, queue.queue_id).max(QueueOffset(0));

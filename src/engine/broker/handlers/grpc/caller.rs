@@ -37,6 +37,7 @@ pub struct Call {
     /// For the calls that keep a path alive: its name (`forward/paths.rs`).
     pub path: Option<ClientId>,
     pub headers: HeaderMap,
+    pub arrived: Instant,
     /// When the client times out.
     pub deadline: Option<Instant>,
     /// The connection on which the call has arrived at this broker.
@@ -84,6 +85,7 @@ pub fn identify(
     name: &str,
     headers: &HeaderMap,
 ) -> Result<Call, Status> {
+    let arrived = Instant::now();
     let text = |name: &str| headers.get(name)?.to_str().ok();
     let Some(broker) = sessions.request_sink.broker.upgrade() else {
         return Err(status(Code::InternalServerError, "the broker is stopping"));
@@ -145,6 +147,7 @@ pub fn identify(
         origin,
         path,
         headers,
+        arrived,
         deadline,
         lifeline,
     })

@@ -247,6 +247,7 @@ async fn receive_here(
             owner: if request.auto_renew { call.path.clone() } else { None },
             attempt: request.attempt_id.as_deref().map(Into::into),
         },
+        arrived: call.arrived,
         deadline,
     };
 

@@ -51,6 +51,10 @@ pub fn serve(broker: &Arc<Broker>, connection: &Arc<Connection>, request: Frame)
     });
 }
 
+fn arrival(request: &Frame) -> Instant {
+    request.arrived.unwrap_or_else(Instant::now)
+}
+
 /// The end of a wait of `poll_ms` that begins now.
 fn deadline(poll_ms: i64) -> Instant {
     Instant::now() + Duration::from_millis(u64::try_from(poll_ms).unwrap_or(0)).min(LONGEST_WAIT)
@@ -83,6 +87,7 @@ async fn deliver(
             owner: header.renewed_for.as_deref().map(ClientId::from),
             attempt: header.attempt_id.as_deref().map(Into::into),
         },
+        arrived: arrival(request),
         deadline: deadline(header.poll_time),
     };
 

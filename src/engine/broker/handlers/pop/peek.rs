@@ -5,7 +5,7 @@ use std::future::ready;
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::deadline;
+use super::{arrival, deadline};
 use crate::Broker;
 use crate::config::keys::BrokerConfig;
 use crate::operations::lite::receive::until_deliverable;
@@ -165,7 +165,7 @@ pub async fn notify(
         client_id,
     } = request.header()?;
     let subscription = unfiltered_subscription(connection, &topic, &consumer_group, queue_id);
-    let deadline = deadline(poll_time);
+    let (arrived, deadline) = (arrival(request), deadline(poll_time));
     if is_lite_consumer == Some(true) {
         let id = client_id.as_deref().unwrap_or_default().into();
         let client = Client { id, connection: connection.clone(), evict: Arc::new(|_| {}) };
@@ -175,6 +175,7 @@ pub async fn notify(
             in_order: None,
             starts_at_first: false,
             recipient: Recipient::default(),
+            arrived,
             deadline,
             account: None,
         };
@@ -198,9 +199,9 @@ pub async fn notify(
     };
 
     let found = poll(
-        &broker.pops,
+        broker,
         [&progress_in_topic, &retries],
-        deadline,
+        arrived..deadline,
         &|| connection.is_closed(),
         check_for_message,
     )

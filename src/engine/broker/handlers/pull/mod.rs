@@ -28,7 +28,9 @@ use crate::handlers::faults;
 use crate::operations::blocking::run_blocking;
 use crate::operations::policies::limits::{account_of, for_pulling};
 use crate::operations::positions;
-use crate::operations::read_checks::{NotServed, ReadMode::Pull, check, create_group, read_limits};
+use crate::operations::read_checks::{
+    NotServed, ReadMode::Pull, check, create_group, has_other_accounts, read_limits,
+};
 use crate::state::catalog::fences::fence::Redirect;
 use crate::state::waiting::busy::{OVERLOAD, busy};
 use crate::state::waiting::long_poll::{HeldPull, refuse, refuse_all};
@@ -156,6 +158,9 @@ fn run(
     let header: PullMessageHeader<'_> = frame.header()?;
 
     broker.long_polls.check_open()?;
+    if attempt == Attempt::Woken {
+        check_accounts(broker, frame, &header)?;
+    }
     let config = broker.config();
     let (topic_config, group, filter) = check(broker, &config, &header, connection.peer(), Pull)?;
     if is_light_queue(&header.topic) {
@@ -228,6 +233,23 @@ fn run(
     let reply = reply_header(&config, &group, &read);
     record_suggested_slave(broker, connection, &header, &reply);
     Ok(Outcome::PullResponse(PullResponse { form, code, header: reply, read }))
+}
+
+/// Lets the consumer repeat a held pull that was admitted by accounts which have changed since.
+fn check_accounts(
+    broker: &Broker,
+    frame: &Frame,
+    header: &PullMessageHeader<'_>,
+) -> Result<(), Response> {
+    if !frame.arrived.is_some_and(|arrived| has_other_accounts(broker, arrived)) {
+        return Ok(());
+    }
+    Err(if header.sys_flag & sys_flag::PULL_SUSPEND == 0 {
+        // A tool would treat an empty response as the end of the queue.
+        busy("the accounts have changed while the pull was held")
+    } else {
+        redirect(broker, header, Redirect::Continue(header.queue_offset))
+    })
 }
 
 /// `None` if the read may have to wait for the disk.

@@ -82,7 +82,7 @@ impl Names<'_> {
     fn has_topic(&self, topic: &str) -> bool {
         match topic.strip_prefix(RETRY_TOPIC_PREFIX) {
             Some(group) => self.has_group(group),
-            None => namespaces::has_topic(self.broker, &self.namespace.full(topic)),
+            None => namespaces::uses_own_topic(self.broker, &self.namespace.full(topic), topic),
         }
     }
 

@@ -44,6 +44,7 @@ pub fn become_master(broker: &Broker) {
     // Apache.
     positions::take_over(broker);
     limit_offsets_to_log(broker);
+    broker.groups.limit_creations_to(broker.store.max_physical_offset());
     lite::follow::begin_groups_of_apache(broker);
     broker.pops.is_ready.send_replace(true);
     apache_deliveries::take_over(broker);

@@ -19,7 +19,7 @@ use crate::operations::pop::receive::{
     DEAD_LETTER_INVISIBLE_MS, LONGEST_INVISIBLE_MS, MAX_MESSAGES, Message, ReceiveOptions,
     Subscription, admit, not_serving,
 };
-use crate::operations::read_checks::read_limits;
+use crate::operations::read_checks::{may_have_lost_rights, read_limits};
 use crate::operations::retry::move_to_dead_letters;
 use crate::state::lite::Reading;
 use crate::state::lite::backlog::{Batch, Name, in_cursor};
@@ -124,6 +124,7 @@ async fn admitted(
         invisible_ms: options.invisible_ms.clamp(0, LONGEST_INVISIBLE_MS),
         recipient: Recipient { owner: options.recipient.owner, attempt },
         account: options.account,
+        arrived: options.arrived,
     });
     request.repeat_lost_response();
     Ok(request)
@@ -131,8 +132,8 @@ async fn admitted(
 
 /// Calls `search` whenever messages may have become deliverable, until it finds some.
 ///
-/// Returns `None` at the deadline, or when the client, its topic or its group is gone. Fails if
-/// this broker stops being the master.
+/// Returns `None` at the deadline, when the client may have lost its rights, or when it, its topic or its group
+/// is gone. Fails if this broker stops being the master.
 async fn search_until<T, F: Future<Output = SearchResult<T>>>(
     request: &Request,
     deadline: Instant,
@@ -163,6 +164,12 @@ async fn search_until<T, F: Future<Output = SearchResult<T>>>(
             () = tokio::time::sleep_until(until.into()) => {}
             _ = is_ready.wait_for(|ready| !*ready) => {}
         }
+        let Request { broker, arrived, parent, group, .. } = request;
+        if may_have_lost_rights(broker, *arrived, parent, &group.group_name) {
+            // Another request must get the wake-up.
+            signal.notify_one();
+            return Ok(None);
+        }
     }
 }
 
@@ -180,6 +187,7 @@ struct Request {
     invisible_ms: i64,
     recipient: Recipient,
     account: Option<String>,
+    arrived: Instant,
 }
 
 /// The result of an attempt to take messages from one name.

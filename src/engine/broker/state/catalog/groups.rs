@@ -5,7 +5,7 @@
 //! `autoCreateSubscriptionGroup` is off.
 
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use super::settings::{Settings, Snapshot};
 use super::table_file::TableFolder;
@@ -14,11 +14,12 @@ use crate::config::keys::BrokerConfig;
 use rmq_protocol::bodies::data_version::DataVersion;
 use rmq_protocol::bodies::groups::assignment::{ReceiveMode, ReceiveModeBody, ReceiveModes};
 use rmq_protocol::bodies::groups::subscription_group::{
-    SubscriptionGroupConfig, SubscriptionGroupTable,
+    Creation, SubscriptionGroupConfig, SubscriptionGroupTable,
 };
 use rmq_protocol::bodies::topic_config::MAX_QUEUES;
 use rmq_protocol::name_rules::{BUILT_IN_GROUPS, SYSTEM_GROUP_PREFIX, is_system_group};
-use rmq_protocol::names::{GroupName, check_len};
+use rmq_protocol::names::{GroupName, PhysicalOffset, check_len};
+use rmq_store::Store;
 
 /// Whether `group` belongs to the broker or its tools.
 pub fn is_built_in(group: &str) -> bool {
@@ -28,6 +29,8 @@ pub fn is_built_in(group: &str) -> bool {
 /// The consumer groups and their settings.
 pub struct Groups {
     table: VersionedTable<SubscriptionGroupConfig>,
+    /// The store in whose log groups are created. It is opened after the tables.
+    pub(crate) store: OnceLock<Arc<Store>>,
 }
 
 impl Groups {
@@ -35,7 +38,7 @@ impl Groups {
         let built_in =
             BUILT_IN_GROUPS.map(|name| (GroupName::from(name), SubscriptionGroupConfig::new(name)));
         let file = folder.file("subscriptionGroup.json");
-        Ok(Self { table: VersionedTable::open_file(file, built_in)? })
+        Ok(Self { table: VersionedTable::open_file(file, built_in)?, store: OnceLock::new() })
     }
 
     /// The settings of `group`, if it has any.
@@ -74,8 +77,25 @@ impl Groups {
 
     /// The default settings for a `group` that is created now.
     pub(crate) fn new_group(&self, group: &str) -> SubscriptionGroupConfig {
-        let created_at = Some(self.table.file.disk().now());
-        SubscriptionGroupConfig { created_at, ..SubscriptionGroupConfig::new(group) }
+        let creation = self
+            .store
+            .get()
+            .map(|store| Creation { log_end: store.max_physical_offset(), time: store.now() });
+        SubscriptionGroupConfig { creation, ..SubscriptionGroupConfig::new(group) }
+    }
+
+    /// Moves the creations that are after the end of the log to that `end`. Blocks.
+    pub(crate) fn limit_creations_to(&self, end: PhysicalOffset) {
+        self.table.change(|groups| {
+            let mut is_changed = false;
+            for group in groups.values_mut() {
+                if let Some(creation) = group.creation.filter(|creation| creation.log_end > end) {
+                    Arc::make_mut(group).creation = Some(Creation { log_end: end, ..creation });
+                    is_changed = true;
+                }
+            }
+            is_changed
+        });
     }
 
     /// Creates or replaces the settings of a group.

@@ -1,5 +1,6 @@
 //! The clients that are connected, and the queues that they have locked.
 
+pub mod broadcasters;
 pub mod consumers;
 mod last_tags;
 mod left_topics;

@@ -13,9 +13,9 @@ use rmq_protocol::bodies::lists::GroupList;
 use rmq_protocol::bodies::route::{BrokerData, TopicRouteData};
 use rmq_protocol::bodies::stats::ConsumeStats;
 use rmq_protocol::bodies::topic_config::TopicConfig;
-use rmq_protocol::frame::Request;
+use rmq_protocol::frame::{Frame, Request};
 use rmq_protocol::headers::groups::{GetConsumeStatsHeader, GroupHeader};
-use rmq_protocol::headers::rmq_only::EXISTING_ONLY;
+use rmq_protocol::headers::rmq_only::{CREATED_AGO, EXISTING_ONLY};
 use rmq_protocol::headers::topics::TopicHeader;
 use rmq_protocol::names::{BrokerName, GroupName, TopicName};
 use rmq_protocol::request::codes::RequestCode;
@@ -82,12 +82,31 @@ impl Others {
         group: &GroupName,
         account: Option<Credentials>,
     ) -> Result<Arc<SubscriptionGroupConfig>, NoResponse> {
+        decoded(&self.ask_for_group(address, group, account).await?)?.ok_or(NoResponse)
+    }
+
+    /// The milliseconds since the broker at `address` has created `group`, if it tells that.
+    pub async fn age_of_group(
+        &self,
+        address: &str,
+        group: &GroupName,
+        account: Option<Credentials>,
+    ) -> Option<i64> {
+        let response = self.ask_for_group(address, group, account).await.ok()?;
+        response.fields().get(CREATED_AGO).ok()??.parse().ok()
+    }
+
+    async fn ask_for_group(
+        &self,
+        address: &str,
+        group: &GroupName,
+        account: Option<Credentials>,
+    ) -> Result<Frame, NoResponse> {
         let header = GroupHeader { group: group.clone() };
         let mut request = Request::with_header(RequestCode::GetGroupConfig, &header);
         request.fields.set(EXISTING_ONLY, true.to_string());
         let client = Client::between_nodes(account, self.tls.clone());
-        let response = client.call(address, &request, REQUEST_TIMEOUT).await.or(Err(NoResponse))?;
-        decoded(&response)?.ok_or(NoResponse)
+        client.call(address, &request, REQUEST_TIMEOUT).await.or(Err(NoResponse))
     }
 
     /// The groups that have offsets in `topic` on the broker at `address`. Not cached.

@@ -9,7 +9,7 @@ use super::retry_policy::GroupRetryPolicy;
 use crate::bodies::data_version::DataVersion;
 use crate::bodies::impl_body;
 use crate::bodies::topic_config::PERM_READ;
-use crate::names::{GroupName, TopicName};
+use crate::names::{GroupName, PhysicalOffset, TopicName};
 use rmq_util::clock::TimestampMs;
 
 /// Attribute with the percentage of a group's requests that receive high priorities first.
@@ -36,10 +36,10 @@ pub struct SubscriptionGroupConfig {
     /// Minutes for which a consumer may work on a message (RocketMQ 5).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub consume_timeout_minute: Option<i32>,
-    /// When this master has created the group. Only brokers of rmq exchange it, in `createdAt` of the table.
+    /// Only brokers of rmq exchange it, in `creations` of the table.
     #[serde(skip)]
     #[doc(hidden)]
-    pub created_at: Option<TimestampMs>,
+    pub creation: Option<Creation>,
     /// Topics that the group must not read (request 353). The table lists them in `forbiddenTable`.
     #[serde(skip)]
     pub forbidden_topics: BTreeSet<TopicName>,
@@ -64,6 +64,17 @@ pub struct SubscriptionGroupConfig {
     pub which_broker_when_consume_slowly: i64,
 }
 
+/// When a master has created a group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[doc(hidden)]
+pub struct Creation {
+    /// Later messages of this master are from this log offset on, whatever its clock has done.
+    pub log_end: PhysicalOffset,
+    /// For other masters, which have other logs.
+    pub time: TimestampMs,
+}
+
 impl Default for SubscriptionGroupConfig {
     /// The defaults of Apache's class, which also apply to missing fields.
     fn default() -> Self {
@@ -75,7 +86,7 @@ impl Default for SubscriptionGroupConfig {
             consume_from_min_enable: true,
             consume_message_orderly: false,
             consume_timeout_minute: None,
-            created_at: None,
+            creation: None,
             forbidden_topics: BTreeSet::new(),
             group_name: GroupName::default(),
             group_retry_policy: None,
@@ -119,7 +130,7 @@ pub struct SubscriptionGroupTable {
 struct StoredTable {
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(skip)]
-    created_at: BTreeMap<GroupName, TimestampMs>,
+    creations: BTreeMap<GroupName, Creation>,
     /// Version of the table.
     data_version: DataVersion,
     /// Permission bits that groups lack, by group and topic.
@@ -138,8 +149,8 @@ impl From<StoredTable> for SubscriptionGroupTable {
                 groups.entry(name.clone()).or_insert_with(new).forbidden_topics.insert(topic);
             }
         }
-        for (name, time) in stored.created_at {
-            groups.entry(name).and_modify(|group| group.created_at = Some(time));
+        for (name, creation) in stored.creations {
+            groups.entry(name).and_modify(|group| group.creation = Some(creation));
         }
         Self { data_version: stored.data_version, subscription_group_table: groups }
     }
@@ -148,15 +159,15 @@ impl From<StoredTable> for SubscriptionGroupTable {
 impl From<SubscriptionGroupTable> for StoredTable {
     fn from(table: SubscriptionGroupTable) -> Self {
         let mut forbidden_table = BTreeMap::<_, BTreeMap<_, _>>::new();
-        let mut created_at = BTreeMap::new();
+        let mut creations = BTreeMap::new();
         for (name, group) in &table.subscription_group_table {
-            created_at.extend(group.created_at.map(|time| (name.clone(), time)));
+            creations.extend(group.creation.map(|creation| (name.clone(), creation)));
             for topic in &group.forbidden_topics {
                 forbidden_table.entry(name.clone()).or_default().insert(topic.clone(), PERM_READ);
             }
         }
         let SubscriptionGroupTable { data_version, subscription_group_table } = table;
-        Self { created_at, data_version, forbidden_table, subscription_group_table }
+        Self { creations, data_version, forbidden_table, subscription_group_table }
     }
 }
 

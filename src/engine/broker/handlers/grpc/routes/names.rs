@@ -27,7 +27,7 @@ pub fn plain_name(resource: Option<&Resource>) -> &str {
 pub async fn topic_name(call: &Call, topic: Option<&Resource>) -> String {
     let full = full_name(topic);
     let plain = plain_name(topic);
-    let is_inside = full == plain || namespaces::has_topic(&call.broker, &full);
+    let is_inside = full == plain || namespaces::uses_own_topic(&call.broker, &full, plain);
     if !is_inside && !exists(call, &full).await && exists(call, plain).await {
         plain.to_owned()
     } else {

@@ -11,6 +11,7 @@ mod peek;
 mod take;
 
 use std::net::SocketAddr;
+use std::ops::Range;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -22,13 +23,15 @@ use crate::operations::policies::limits;
 use crate::operations::pop::roster::roster;
 use crate::operations::presence::record_mode;
 use crate::operations::progress::beginning::Beginning;
-use crate::operations::read_checks::{NotServed, ReadMode, check, create_group, read_limits};
+use crate::operations::read_checks::{
+    NotServed, ReadMode, check, create_group, may_have_lost_rights, read_limits,
+};
 use crate::operations::retry::move_to_dead_letters;
 use crate::operations::state_logs::cursors;
 use crate::state::catalog::reading_modes::ReadingMode;
+use crate::state::pop::Progress;
 use crate::state::pop::cursor::{Cursor, Delivery, MAX_ATTEMPT_ID_LEN, Recipient, Selection};
 use crate::state::pop::member_filters::{FilterRequest, OpenRequest, Roster};
-use crate::state::pop::{Pops, Progress};
 use crate::state::waiting::busy::{OVERLOAD, busy};
 use crate::state::waiting::gathering::Arriving;
 use crate::stats::counter::Count;
@@ -76,6 +79,8 @@ pub struct ReceiveOptions {
     /// Whether a new group begins with the oldest message, and not with recent ones.
     pub starts_at_first: bool,
     pub recipient: Recipient,
+    /// A time before the rights of the consumer were checked.
+    pub arrived: Instant,
     /// End of the wait for a message.
     pub deadline: Instant,
     /// The account whose rate limits apply.
@@ -149,13 +154,13 @@ pub async fn receive(
     options: ReceiveOptions,
     connection: &Arc<Connection>,
 ) -> Result<Option<Receipt>, Response> {
-    let deadline = options.deadline;
+    let (arrived, deadline) = (options.arrived, options.deadline);
     let request = admitted(broker, subscription, options, connection).await?;
     request.take_back_lost_response();
     if let Some(pause) = request.pause_to_gather(deadline) {
         tokio::time::sleep(pause).await;
     }
-    request.poll(connection, deadline, || request.search()).await
+    request.poll(connection, arrived..deadline, || request.search()).await
 }
 
 /// Checks a request for messages, and records the filter of its consumer.
@@ -291,15 +296,16 @@ pub type SearchResult<T> = Result<T, Option<TimestampMs>>;
 /// Searches with `search` until it finds something. Searches again when a message arrives in one of
 /// `sources` or becomes visible.
 ///
-/// Returns `None` at the deadline, when the client `is_gone`, when a source is deleted, or when
-/// this broker stops being the master.
+/// Returns `None` at the deadline, when the client `is_gone` or may have lost its rights, when a source is
+/// deleted, or when this broker stops being the master.
 pub async fn poll<T, F: Future<Output = SearchResult<T>>>(
-    pops: &Pops,
+    broker: &Broker,
     sources: [&Arc<Progress>; 2],
-    deadline: Instant,
+    Range { start: arrived, end: deadline }: Range<Instant>,
     is_gone: &(dyn Fn() -> bool + Sync),
     search: impl Fn() -> F,
 ) -> Option<T> {
+    let pops = &broker.pops;
     let [main, retries] = sources;
     let mut is_ready = pops.is_ready.subscribe();
     // Arriving messages wake requests only while some are counted as waiting.
@@ -332,6 +338,9 @@ pub async fn poll<T, F: Future<Output = SearchResult<T>>>(
             () = retried => {}
             () = tokio::time::sleep_until(until.into()) => {}
             _ = is_ready.wait_for(|ready| !*ready) => {}
+        }
+        if may_have_lost_rights(broker, arrived, &main.topic, &main.group) {
+            return None;
         }
     }
 }
@@ -379,14 +388,14 @@ impl Request {
     async fn poll<T, F: Future<Output = SearchResult<T>>>(
         &self,
         connection: &Connection,
-        deadline: Instant,
+        time: Range<Instant>,
         search: impl Fn() -> F,
     ) -> Result<Option<T>, Response> {
         let Broker { consumers, pops, .. } = &*self.broker;
         let has_left =
             || self.was_member && !consumers.is_member(&self.main.group, self.connection);
         let is_gone = || connection.is_closed() || has_left();
-        match poll(pops, [&self.main, &self.retries], deadline, &is_gone, search).await {
+        match poll(&self.broker, [&self.main, &self.retries], time, &is_gone, search).await {
             None if !*pops.is_ready.borrow() => Err(not_serving()),
             found => Ok(found),
         }
@@ -550,7 +559,7 @@ impl Request {
         let beginning = if self.starts_at_first || *topic == self.retries.topic {
             Beginning::First
         } else {
-            Beginning::of(broker, &progress.group, topic)
+            Beginning::of(broker, &progress.group, topic).in_cluster(broker, &progress.group, topic)
         };
 
         let mut has_started = false;

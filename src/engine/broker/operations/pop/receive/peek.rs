@@ -22,9 +22,9 @@ pub async fn until_deliverable(
     options: ReceiveOptions,
     connection: &Arc<Connection>,
 ) -> Result<Option<()>, Response> {
-    let deadline = options.deadline;
+    let time = options.arrived..options.deadline;
     let request = admitted(broker, subscription, options, connection).await?;
-    request.poll(connection, deadline, || ready(request.peek())).await
+    request.poll(connection, time, || ready(request.peek())).await
 }
 
 impl Request {
