@@ -105,6 +105,17 @@ fn a_group_follows_the_side_on_which_it_has_changed() {
 }
 
 #[test]
+fn a_group_that_has_no_offset_in_the_source_any_more_stays_where_it_is_in_the_target() {
+    let (source, target) = source_and_target();
+    assert_ends(&finish(&source, &target, ""), 0, "");
+    commit_billing(&target, 95);
+    source.ok("group delete billing --yes");
+    source.ok("group create billing");
+    assert_ends(&finish(&source, &target, ""), 0, "");
+    assert_eq!(billing_lag(&target), 5);
+}
+
+#[test]
 fn a_message_in_the_way_of_a_group_is_refused_or_named() {
     let (source, target) = source_and_target();
     target.ok("topic create Orders --queues 1");

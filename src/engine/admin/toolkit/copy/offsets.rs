@@ -199,11 +199,11 @@ impl ClusterHandle {
             unused.remove(&name);
             let current = offsets.get(reader).copied();
             let in_source = source.offsets.get(reader).copied();
-            let mut last = records.all.get(&name).copied();
-            if last.is_none() && in_source.is_none() {
-                // A group that has never had an offset in the source is unchanged there.
-                last = Some(Progress::default());
-            }
+            // A missing offset is no move in the source, even if the group has had one before a deletion.
+            let last = match in_source {
+                Some(_) => records.all.get(&name).copied(),
+                None => Some(Progress::default()),
+            };
             let boot = boots[broker_name];
             let Decision { offset, has_moved, repeats, progress } =
                 copied.decide(in_source.unwrap_or(0), current.unwrap_or(0), last, boot);
