@@ -117,6 +117,27 @@ fn a_narrower_backup_leaves_the_rest_of_the_earlier_one_in_force() {
 }
 
 #[test]
+fn a_topic_is_restored_and_replayed_once_from_a_chain_in_which_a_backup_lacks_it() {
+    let source = with_billing_in(&["Orders", "Reminders"]);
+    produce_numbered(&source, "Reminders", 0..3);
+    source.ok("backup create 1.rmq");
+    source.ok("backup create 2.rmq --since 1.rmq --topic Orders");
+    produce_numbered(&source, "Reminders", 3..5);
+    source.ok("backup create 3.rmq --since 2.rmq --topic *");
+    let target = World::with_cluster();
+
+    let files = "1.rmq 2.rmq 3.rmq";
+    assert_ends(&source.run(&restore_line(&format!("{files} --topic Typo"), &target)), 3, "Typo");
+    source.ok(&restore_line(&format!("{files} --topic Reminders --rename Reminders=Old"), &target));
+    assert_eq!(bodies(&target, "Old"), bodies(&source, "Reminders"));
+
+    source.ok("topic create Copy --queues 1");
+    let backups = files.replace(' ', " --from-backup ");
+    source.ok(&format!("replay Reminders --from-backup {backups} --to Copy --speed max"));
+    assert_eq!(bodies(&source, "Copy"), bodies(&source, "Reminders"));
+}
+
+#[test]
 fn a_partial_backup_leaves_the_delayed_messages_of_its_missing_master_in_force() {
     let source = two_masters_with_orders("");
     source.ok("topic create Reminders --queues 1 --broker broker-b");

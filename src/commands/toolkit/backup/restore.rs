@@ -14,6 +14,7 @@ use rmq_admin::toolkit::backup::chain::ReplacedQueues;
 use rmq_admin::toolkit::backup::restore::{Chain, Options, Restore, Restored};
 use rmq_admin::toolkit::compare::{Recording, Scope, Source};
 use rmq_admin::toolkit::copy::Meter;
+use rmq_admin::toolkit::copy::catalog::Catalog;
 use rmq_admin::toolkit::copy::names::Names;
 use rmq_admin::toolkit::coverage::Coverage;
 use rmq_admin::toolkit::transfer::cluster_handle::ClusterHandle;
@@ -93,9 +94,9 @@ impl BackupRestore {
     async fn restore(&self, cli: &Cli, rows: &mut Vec<RestoreRow>) -> CommandResult {
         let target = self.cluster.connect(cli, Coverage::default()).await?;
 
-        self.check_files(cli).await?;
+        let is_checked = self.check_files(cli).await?;
 
-        let mut progress = RestoreProgress::default();
+        let mut progress = RestoreProgress { is_checked, ..RestoreProgress::default() };
         for (at, path) in self.files.iter().enumerate() {
             rows.push(self.restore_one(cli, &target, at, path, &mut progress).await?);
         }
@@ -104,6 +105,7 @@ impl BackupRestore {
             recording,
             mut omissions,
             last: Restored { mut too_late, mut transactions, carried, .. },
+            ..
         } = progress;
 
         if self.dry_run {
@@ -148,9 +150,11 @@ impl BackupRestore {
         omissions.end(cli, checked)
     }
 
-    /// Checks all files and their order, before anything changes.
-    async fn check_files(&self, cli: &Cli) -> CommandResult {
+    /// Checks all files and their order, before anything changes. Returns whether the names in the options
+    /// are checked too, which a pipe prevents.
+    async fn check_files(&self, cli: &Cli) -> CommandResult<bool> {
         let mut previous: Option<Header> = None;
+        let mut catalog = Some(Catalog::default());
         for (at, path) in self.files.iter().enumerate() {
             let header = if is_file(path) { Some(verify(cli, path).await?.header) } else { None };
             if let (Some(header), Some(previous)) = (&header, &previous) {
@@ -165,9 +169,16 @@ impl BackupRestore {
                     refuse_replaced(replaced, &self.files[..at], path).await?;
                 }
             }
+            catalog = header.as_ref().zip(catalog).map(|(new, earlier)| new.catalog_after(earlier));
             previous = header;
         }
-        Ok(())
+        let Some(catalog) = catalog else { return Ok(false) };
+        self.options().check(catalog)?;
+        Ok(true)
+    }
+
+    fn options(&self) -> Options {
+        Options { patterns: self.patterns.clone(), names: self.names(), ..Options::default() }
     }
 
     fn names(&self) -> Names {
@@ -185,7 +196,7 @@ impl BackupRestore {
     ) -> CommandResult<RestoreRow> {
         // In a dry run, the target lacks the earlier files.
         let appends = self.append || (self.dry_run && at > 0);
-        let options = Options { patterns: self.patterns.clone(), names: self.names(), appends };
+        let options = Options { appends, is_checked: progress.is_checked, ..self.options() };
         let file = open(path).await?;
         warn_of_partial(cli, file.header());
         let mut restore =
@@ -282,6 +293,8 @@ struct RestoreProgress {
     recording: Recording,
     omissions: Omissions,
     last: Restored,
+    /// See [`Options::is_checked`].
+    is_checked: bool,
 }
 
 /// A restored file.

@@ -16,7 +16,7 @@ use super::format::{Block, Decoder};
 use crate::toolkit::transfer::error::Result;
 use crate::toolkit::transfer::reading::records;
 use rmq_protocol::message::received::{ReceivedMessage, decode_records};
-use rmq_protocol::names::{MessageQueue, TopicName};
+use rmq_protocol::names::{MessageQueue, QueueOffset, TopicName};
 use rmq_util::clock::TimestampMs;
 
 /// Size in bytes from which records of a queue are written and read together.
@@ -35,6 +35,8 @@ pub struct TopicExtract {
     times: Range<TimestampMs>,
     file: Arc<Mutex<File>>,
     queues: BTreeMap<MessageQueue, VecDeque<Part>>,
+    /// The offset and the store time of the last message of each queue in the added backups.
+    last: BTreeMap<MessageQueue, (QueueOffset, TimestampMs)>,
 }
 
 impl TopicExtract {
@@ -44,11 +46,14 @@ impl TopicExtract {
             times,
             file: Arc::new(Mutex::new(tempfile::tempfile()?)),
             queues: BTreeMap::new(),
+            last: BTreeMap::new(),
         })
     }
 
     /// Checks all of `backup`, and adds its messages. Backups must be added in their order. Blocks.
     pub fn add(&mut self, mut backup: Decoder<impl Read>) -> Result<()> {
+        // A backup has a queue from its start if the backup before it lacks the queue.
+        let earlier = self.last.clone();
         while let Some(block) = backup.next_block()? {
             let Block::Messages(span, bytes) = block else { continue };
             let queue = &backup.header().spans[span].queue;
@@ -57,8 +62,15 @@ impl TopicExtract {
             }
 
             let mut part = Vec::new();
+            let (known, mut last) = (earlier.get(queue), None);
             for (record, bytes) in records(&bytes) {
-                if self.times.contains(&record.store_timestamp) {
+                let (offset, stored) = (record.queue_offset, record.store_timestamp);
+                // A queue that was replaced has later messages at the same offsets.
+                if known.is_some_and(|known| offset <= known.0 && stored <= known.1) {
+                    continue;
+                }
+                last = Some((offset, stored));
+                if self.times.contains(&stored) {
                     part.extend_from_slice(bytes);
                 }
                 if part.len() >= PART_LEN {
@@ -68,6 +80,7 @@ impl TopicExtract {
             if !part.is_empty() {
                 self.write(queue, &part)?;
             }
+            self.last.extend(last.map(|last| (queue.clone(), last)));
         }
         Ok(())
     }

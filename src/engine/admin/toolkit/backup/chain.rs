@@ -45,7 +45,7 @@ impl Header {
     }
 
     /// The catalog of this backup, with the part of `earlier` that stays in force.
-    pub(crate) fn catalog_after(&self, earlier: Catalog) -> Catalog {
+    pub fn catalog_after(&self, earlier: Catalog) -> Catalog {
         let superseded = self.supersedes(&earlier);
         let mut catalog = self.catalog.clone();
         let mut groups = BTreeSet::new();

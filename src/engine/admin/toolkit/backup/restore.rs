@@ -39,6 +39,17 @@ pub struct Options {
     pub names: Names,
     /// Whether the topics may have other messages.
     pub appends: bool,
+    /// Whether [`Options::check`] has accepted the whole chain. A single file may then lack what they name.
+    pub is_checked: bool,
+}
+
+impl Options {
+    /// Fails if the `catalog` of a chain lacks a topic or a group that these options name.
+    pub fn check(&self, mut catalog: Catalog) -> Result<()> {
+        catalog.check_patterns(&self.patterns)?;
+        catalog.select(&self.patterns);
+        self.names.clone().complete(&mut catalog).map(drop)
+    }
 }
 
 /// What a restore has done.
@@ -181,8 +192,12 @@ impl Restore {
     ) -> Result<Self> {
         let mut catalog = header.catalog.clone();
         let mut names = options.names.clone();
-        catalog.check_patterns(&options.patterns)?;
+        if !options.is_checked {
+            options.check(catalog.clone())?;
+        }
         catalog.select(&options.patterns);
+        names.topics.retain(|old, _| catalog.topics.contains_key(old.as_str()));
+        names.groups.retain(|old, _| catalog.groups.contains_key(old.as_str()));
         // This also removes from `catalog` the retry and dead-letter topics of groups that keep
         // their names, but consume a renamed topic.
         let (left_out, empty_left_out) =
