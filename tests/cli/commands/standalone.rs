@@ -13,7 +13,7 @@ use serde_json::Value;
 use crate::common::output::json;
 use crate::common::processes::send_signal;
 use crate::support::waiting::until;
-use crate::world::World;
+use crate::world::{World, assert_ends};
 
 /// A running server. Dropping it kills the process.
 struct Server(Child);
@@ -100,6 +100,30 @@ fn a_broker_without_a_file_stays_drained_until_that_is_undone() {
         server = Server::start(&world, &["--set", "brokerName=a"]);
         assert_eq!(world.tried("produce Orders x").is_ok(), accepts, "{line}");
     }
+}
+
+#[test]
+fn an_account_that_cannot_mark_dead_letters_on_the_name_server_resends_none() {
+    let world = World::without_cluster();
+    let user = r#"initAuthenticationUser={"username":"root","password":"root-secret"}"#;
+    let _server = Server::start(&world, &["--set", "authorizationEnabled=true", "--set", user]);
+    let run = |account: &str, line: &str| {
+        world.run(&format!("{line} --access-key {account} --secret-key {account}-secret"))
+    };
+    for line in [
+        "group create billing",
+        "topic create %DLQ%billing %RETRY%billing --queues 1",
+        "produce %DLQ%billing m%i --count 3",
+        "acl set shop --secret shop-secret --allow Topic:*=All --allow Group:*=All --allow Cluster:*=Get,List",
+    ] {
+        assert_ends(&run("root", line), 0, "");
+    }
+
+    // A letter after a pending one is marked on the name server.
+    let refused = run("shop", "dlq resend billing --body m2 --yes");
+    assert_ends(&refused, 6, "nothing was sent");
+    assert!(refused.stdout.is_empty());
+    assert_ends(&run("shop", "dlq resend billing --all --yes"), 0, "");
 }
 
 #[test]

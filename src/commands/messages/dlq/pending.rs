@@ -10,7 +10,8 @@ use crate::message::text_filter::TextFilter;
 use rmq_admin::Admin;
 use rmq_admin::messages::cursor::Cursor;
 use rmq_admin::messages::dead_letters::Handled;
-use rmq_cli::error::{CommandError, CommandResult};
+use rmq_admin::servers::outcome::Failure;
+use rmq_cli::error::{CommandError, CommandResult, Kind};
 use rmq_cli::invocation::Cli;
 use rmq_cli::output::stream::Listing;
 use rmq_cli::values::{Start, time};
@@ -111,22 +112,41 @@ impl Marks {
         }
     }
 
+    /// Fails if this account could not mark the `chosen` letters. A second run would then send them again.
+    pub(super) async fn check_storable(&self, chosen: &SelectedLetters) -> CommandResult {
+        const HEADLINE: &str = "the messages cannot be marked as handled, so nothing was sent";
+        for (queue, letters) in &chosen.queues {
+            let Some(handled) = self.queues.get(queue) else { continue };
+            stored(self.admin.rehearse_storing(queue, handled, letters).await, HEADLINE)?;
+        }
+        Ok(())
+    }
+
     pub(super) async fn store(&mut self) -> CommandResult {
         const HEADLINE: &str = "some of the handled messages still count as pending";
         for (queue, handled) in self.queues.iter_mut() {
             if !self.changed.contains(queue) {
                 continue;
             }
-            let stored = self.admin.store_handled(queue, handled).await.map_err(|error| {
-                let error = CommandError::from(error);
-                CommandError { headline: HEADLINE.into(), cause: Some(error.headline), ..error }
-            })?;
-            if let Some(failure) = stored {
-                return Err(CommandError::failed(HEADLINE).because(failure.message));
-            }
+            stored(self.admin.store_handled(queue, handled).await, HEADLINE)?;
             self.changed.remove(queue);
         }
         Ok(())
+    }
+}
+
+/// Turns each failure of storing marks into an error with this `headline`.
+fn stored(result: Result<Option<Failure>>, headline: &str) -> CommandResult {
+    match result {
+        Ok(None) => Ok(()),
+        Ok(Some(failure)) => {
+            let kind = if failure.refused { Kind::Refused } else { Kind::Failed };
+            Err(CommandError::new(kind, headline).because(failure.message))
+        }
+        Err(error) => {
+            let error = CommandError::from(error);
+            Err(CommandError { headline: headline.into(), cause: Some(error.headline), ..error })
+        }
     }
 }
 
