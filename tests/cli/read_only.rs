@@ -18,6 +18,7 @@ fn a_read_only_context_refuses_changes_sends_and_commits() {
         "produce Orders x",
         "consume Orders --group billing --idle 1s",
         "consume Orders --group billing --exit-at-end",
+        "consume Orders --group fresh --exit-at-end --no-commit",
         "topic create Fresh",
         "topic purge Orders --yes",
         "group update billing --retries 1",

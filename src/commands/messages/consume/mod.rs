@@ -18,7 +18,7 @@ use futures_util::StreamExt;
 
 use self::live_group::{GroupUse, Role, instance_name, leave_resets};
 use self::printer::MessagePrinter;
-use self::probe::{Probe, check_enabled};
+use self::probe::{Probe, check_enabled, check_not_created};
 use self::progress::Progress;
 use self::tail::Printed;
 use super::answering::Replier;
@@ -321,6 +321,9 @@ impl Consume {
 
     /// Checks the topics and the group before the first message is requested.
     async fn check_before_start(&self, cli: &Cli, probe: &mut Probe) -> CommandResult {
+        if let Some(group) = &self.group {
+            check_not_created(cli, self.client_config(cli)?, group).await?;
+        }
         if self.within.is_some() && !self.exit_at_end && self.until.is_none() {
             probe.find_late_topics().await?;
             for topic in &probe.late {

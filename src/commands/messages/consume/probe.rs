@@ -142,3 +142,18 @@ pub(super) async fn check_enabled(cli: &Cli, config: ClientConfig, group: &str) 
     Err(CommandError::new(Kind::Refused, headline)
         .hint(format!("rmq group describe {}", quoted(&group))))
 }
+
+/// Fails if `group` does not exist and the context is read-only, because a broker creates a group at its first request.
+pub(super) async fn check_not_created(
+    cli: &Cli,
+    config: ClientConfig,
+    group: &str,
+) -> CommandResult {
+    let group = with_namespace(config.namespace.as_deref(), group);
+    if !config.is_read_only || cli.side_admin(config).known_groups().await.has(&group) {
+        return Ok(());
+    }
+    let headline =
+        format!("the context is read-only, and consuming would create the group `{group}`");
+    Err(CommandError::new(Kind::Refused, headline).hint("leave out --group"))
+}
