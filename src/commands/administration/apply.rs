@@ -126,6 +126,9 @@ impl Apply {
             if let Err(error) = self.check_queues(plan) {
                 cli.out.warn(&format!("{}; this needs --fewer-queues", error.headline));
             }
+            if let Err(error) = refuse_online_groups(plan) {
+                cli.out.warn(&error.headline);
+            }
             let differences = counted(planned.len(), "difference");
             let error = CommandError::failed(format!("the cluster has {differences}"));
             return if self.check { Err(error) } else { Ok(()) };
@@ -133,6 +136,7 @@ impl Apply {
 
         // All checks and confirmations come before the first change.
         self.check_queues(plan)?;
+        refuse_online_groups(plan)?;
         confirm_stranding(cli, &plan.stranding, false)?;
         confirm_deletions(cli, plan, wanted)?;
         if !plan.expiring.is_empty() {
@@ -159,6 +163,15 @@ fn refuse_fewer_queues(plan: &Plan) -> CommandResult {
     Err(CommandError::failed(format!("topic {name} would get fewer queues ({})", settings.join(", ")))
         .because("the messages in the removed queues could not be consumed; nothing was changed")
         .hint("first lower `queues` and keep `readQueues`; when the queues are consumed, use `rmq apply --fewer-queues`"))
+}
+
+/// Members would create their group again, and without its offsets they can skip messages.
+fn refuse_online_groups(plan: &Plan) -> CommandResult {
+    let Some(group) = plan.online_groups.first() else { return Ok(()) };
+    Err(CommandError::usage(format!(
+        "consumer group {group} has members online, so --prune cannot delete it"
+    ))
+    .hint("stop the members, or add the group to the files"))
 }
 
 fn confirm_deletions(cli: &Cli, plan: &Plan, wanted: &Wanted) -> CommandResult {

@@ -152,6 +152,10 @@ fn hint(error: &ClientError) -> Option<String> {
 
 fn obstacle_hint(error: &ClientError, obstacle: Obstacle) -> &'static str {
     match obstacle {
+        Obstacle::Handshake if format!("{error:?}").contains("UnsupportedCertVersion") => {
+            "the server's certificate has X.509 version 1; issue it again with an extension, such as \
+             subjectAltName, which makes it version 3"
+        }
         Obstacle::Handshake => {
             "--ca FILE names the authority that signed the servers' certificates; --insecure \
              checks nothing"

@@ -105,6 +105,12 @@ impl Omissions {
             "Apache 5 moves the offset of a group when it delivers a message",
             "stop the consumers, wait for the invisible time, and run the command again",
         );
+        self.count(
+            "unread messages in removed queues that are left out",
+            unsettled.in_removed_queues.unsigned_abs(),
+            "their topic has got fewer queues",
+            "raise --read-queues with `rmq topic update`, and run the command again",
+        );
         for broker in &unsettled.with_light_queues {
             self.add(
                 format!("the light queues of {broker} are left out, with their offsets"),

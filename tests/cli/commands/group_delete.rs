@@ -5,6 +5,7 @@ use std::process::Stdio;
 use crate::common::clusters::two_masters_with_orders;
 use crate::common::files::{POLICIES, apply_text};
 use crate::common::output::code_and_text;
+use crate::common::processes::run_with_input;
 use crate::support::node_process::NodeProcess;
 use crate::support::waiting::until;
 use crate::world::{World, assert_ends};
@@ -18,6 +19,22 @@ fn deleting_a_group_on_one_broker_leaves_the_dead_letters_of_the_other() {
     until("the letters are readable", || world.ok("dlq export billing").lines().count() == 4);
     world.ok("group delete billing --broker broker-a --topics --yes");
     assert_eq!(world.ok("dlq export billing").lines().count(), 2);
+}
+
+#[test]
+fn the_topics_of_a_group_are_named_and_none_of_another_group_is_deleted() {
+    let world = World::with_cluster();
+    world.ok("topic create Orders %RETRY%shop %RETRY%shop_Orders --queues 1");
+    world.ok("group create shop");
+    world.ok("produce %RETRY%shop retry --delay-level 18");
+    until("the retry waits", || !world.ok("message waiting --list -o name").is_empty());
+    assert_ends(&world.run("group delete shop --dry-run"), 0, "1 waiting retry");
+
+    let preview = world.run("group delete shop --topics --dry-run");
+    assert_ends(&preview, 0, "Would delete topic %RETRY%shop\n");
+    world.ok("group delete shop --topics --yes");
+    let topics = world.ok("topic list %RETRY%* -o name");
+    assert_eq!(topics, "%RETRY%shop_Orders\n");
 }
 
 #[test]
@@ -63,6 +80,8 @@ fn with_members_online_the_user_decides_about_the_offsets() {
     until("the member is online", || world.run("group clients billing").status.success());
 
     assert_ends(&world.run("group delete billing --yes"), 2, "--keep-offsets");
+    let pruning = run_with_input(&world, "apply -f - --prune --yes", b"groups: {}");
+    assert_ends(&pruning, 2, "billing has members online");
     assert_ends(&world.run("group delete billing --keep-offsets --yes"), 0, "1 member online");
 }
 

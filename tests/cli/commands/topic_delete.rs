@@ -1,7 +1,7 @@
-//! Checks that `rmq topic create` and `rmq topic delete` validate several topics before they change
-//! any.
+//! Checks what `rmq topic create` and `rmq topic delete` examine before they change any topic.
 
 use crate::common::output::values_at;
+use crate::support::waiting::until;
 use crate::world::{World, assert_ends};
 
 #[test]
@@ -38,4 +38,20 @@ fn with_if_exists_a_missing_topic_is_no_error() {
     );
     world.ok("topic delete Missing Orders --if-exists --yes");
     assert_eq!(world.ok("topic list Kept* Order* -o name"), "Kept\n");
+}
+
+#[test]
+fn a_preview_names_the_waiting_messages() {
+    let world = World::with_cluster();
+    world.ok("topic create Orders");
+    world.ok("produce Orders later --delay 2h --count 2");
+    world.ok("produce Orders half --transaction unknown");
+    until("the transaction is open", || world.ok("message waiting").contains("open transaction"));
+    let preview = world.run("topic delete Orders --dry-run");
+    assert_ends(&preview, 0, "delayed messages of topic Orders on broker-a are never delivered: 2");
+    assert_ends(
+        &preview,
+        0,
+        "open transactions of topic Orders on broker-a are never delivered: 1",
+    );
 }

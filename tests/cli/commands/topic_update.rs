@@ -1,8 +1,9 @@
 //! Checks the warnings and confirmations of `rmq topic update`.
 
 use crate::common::apache_broker::{SKIPPED_TO_END, run_on_apache};
+use crate::common::clusters::with_billing;
 use crate::common::messages::until_stored;
-use crate::common::output::code_and_text;
+use crate::common::output::{code_and_text, jsonl_rows};
 use crate::common::processes::run_with_input;
 use crate::support::waiting::until;
 use crate::world::{World, assert_ends};
@@ -41,6 +42,37 @@ fn queues_with_unconsumed_messages_are_removed_only_after_a_confirmation() {
     }
     world.ok("offset reset billing Orders --to last --yes");
     world.ok("topic update Orders --queues 2");
+    world.ok("backup create consumed.rmq");
+}
+
+#[test]
+fn closed_queues_are_shown_and_a_backup_reports_unread_messages_in_removed_ones() {
+    let world = with_billing();
+    world.ok("topic update Orders --write-queues 1");
+    assert_eq!(world.ok("mqadmin topicStatus -t Orders").matches("broker-a").count(), 2);
+    world.ok("topic update Orders --queues 1 --yes");
+    assert_ends(&world.run("backup create all.rmq"), 4, "in removed queues that are left out: 3");
+}
+
+#[test]
+fn a_second_run_of_an_addition_of_a_master_examines_the_order_again() {
+    let world = World::without_cluster();
+    world.ok("up --masters 2");
+    world.ok("topic create Orders --type fifo --queues 1");
+    world.ok("produce Orders old --message-group a --count 2");
+    world.ok("produce Orders old --message-group b --count 2");
+    world.ok("topic delete Orders --yes");
+    world.ok("topic create Orders --type fifo --queues 1 --broker broker-a");
+    world.ok("offset reset billing Orders --new --to first --yes");
+    world.ok("produce Orders new --message-group a");
+    // This is what an interrupted run leaves.
+    let broker = jsonl_rows(&world, "broker list").remove(1)["address"].clone();
+    let creation = "updateTopic -t Orders -r 1 -w 0 -a +message.type=FIFO";
+    world.ok(&format!("mqadmin {creation} -b {}", broker.as_str().unwrap()));
+
+    assert_ends(&world.run("topic create Orders --like broker-a"), 2, "Orders");
+    let done = world.ok("topic create Orders --like broker-a --yes");
+    assert!(done.contains("done"), "{done}");
 }
 
 #[test]

@@ -21,7 +21,7 @@ use rmq_cli::target::TargetArgs;
 use rmq_cli::values::counted;
 use rmq_client::error::ClientError;
 use rmq_protocol::bodies::stats::ConsumeStats;
-use rmq_protocol::names::{GroupName, dead_letter_topic, is_group_topic};
+use rmq_protocol::names::{GroupName, TopicName, dead_letter_topic, is_group_topic, retry_topic};
 use rmq_util::tasks::join_all;
 use rmq_util::text::escaping::quoted;
 
@@ -96,32 +96,54 @@ fn deleted_offsets(group: &GroupName, holders: &[Holder]) -> BTreeSet<Missed> {
         .collect()
 }
 
-/// Deletes the retry topics and the dead-letter topic of `group` on those of `masters` that have them.
-async fn delete_topics(
-    run: &ChangeRun<'_>,
+/// The retry topics and the dead-letter topic of `group`, each with those of `masters` that have it.
+async fn topics_of(
+    admin: &Admin,
     masters: &[BrokerAt],
     group: &GroupName,
-) -> CommandResult {
+    holders: &[Holder],
+) -> CommandResult<Vec<(TopicName, Vec<BrokerAt>)>> {
     // The caller has already reported the absent masters that the deletion affects.
-    let side = run.admin.for_auxiliary_query();
+    let side = admin.for_auxiliary_query();
     let mut retries = side.retry_topics().await?;
     for gap in side.take_gaps().gaps {
-        run.admin.add_gap(gap);
+        admin.add_gap(gap);
     }
-    retries.retain(|(_, owner)| owner == group);
+    // `%RETRY%GROUP_TOPIC` can be left of a deleted group `GROUP_TOPIC`. Then this group has no offset there.
+    let queues = || holders.iter().flat_map(|holder| holder.progress.offset_table.keys());
+    retries.retain(|(topic, owner)| {
+        let is_ambiguous = topic[retry_topic(owner).len()..].starts_with('_');
+        owner == group && (!is_ambiguous || queues().any(|queue| queue.topic == *topic))
+    });
 
+    let mut found = Vec::new();
     for topic in retries.into_iter().map(|(topic, _)| topic).chain([dead_letter_topic(group)]) {
-        let mut holders = run.admin.routed_masters(&topic).await?;
-        holders.retain(|holder| masters.contains(holder));
-        if holders.is_empty() {
-            continue;
+        let mut routed = admin.routed_masters(&topic).await?;
+        routed.retain(|master| masters.contains(master));
+        if !routed.is_empty() {
+            found.push((topic, routed));
         }
-
-        let deleted = run.admin.delete_topic_on(&holders, &topic).await?;
-        conclude_outcomes(&[deleted.brokers, deleted.name_servers].concat())?;
-        run.cli.out.note(&format!("Deleted topic {topic}"));
     }
-    Ok(())
+    Ok(found)
+}
+
+/// Says which messages of `group` nobody has consumed yet.
+async fn note_messages(run: &ChangeRun<'_>, group: &GroupName, holders: &[Holder]) {
+    let note = |what: String| run.cli.out.note(&format!("Consumer group {group} has {what}"));
+    let unread = holders.iter().map(|holder| holder.progress.lag()).sum::<i64>();
+    if unread > 0 {
+        note(counted(unread as usize, "unread message"));
+    }
+    if !run.is_reviewed() {
+        return;
+    }
+    match run.admin.for_auxiliary_query().waiting_retries(group, usize::MAX).await {
+        Ok(0) => {}
+        Ok(1) => note("1 waiting retry, which stays with its retry topic".to_owned()),
+        Ok(count) => note(format!("{count} waiting retries, which stay with its retry topic")),
+        Err(error) if error.is_beyond_account_or_version() => {}
+        Err(error) => run.cli.out.warn(&format!("waiting retries are not counted: {error}")),
+    }
 }
 
 impl GroupDelete {
@@ -159,20 +181,26 @@ impl GroupDelete {
                 cli.out.warn(&format!("the offsets on {} stay, because {reason}", master.name));
             }
         }
-        let unread = holders.iter().map(|holder| holder.progress.lag()).sum::<i64>();
-        if unread > 0 {
-            let messages = counted(unread as usize, "unread message");
-            cli.out.note(&format!("Consumer group {group} has {messages}"));
-        }
+        note_messages(run, &group, &holders).await;
+        masters.retain(|master| holders.iter().any(|it| it.master.cluster == master.cluster));
+        let topics = if self.topics {
+            topics_of(admin, &masters, &group, &holders).await?
+        } else {
+            Vec::new()
+        };
         if self.dry_run {
+            topics
+                .iter()
+                .for_each(|(topic, _)| cli.out.note(&format!("Would delete topic {topic}")));
             return cli.out.list(&plan);
         }
 
         run.confirm_with_cluster_check(&servers_of(&plan), Some(&self.question(&holders)))?;
         // The group is deleted last: after an interruption, the same command finds its topics through it.
-        if self.topics {
-            masters.retain(|master| holders.iter().any(|it| it.master.cluster == master.cluster));
-            delete_topics(run, &masters, &group).await?;
+        for (topic, routed) in &topics {
+            let deleted = admin.delete_topic_on(routed, topic).await?;
+            conclude_outcomes(&[deleted.brokers, deleted.name_servers].concat())?;
+            cli.out.note(&format!("Deleted topic {topic}"));
         }
 
         let outcomes = admin.change_servers(deletions).await;

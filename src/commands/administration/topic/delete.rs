@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::several::{self, TopicChange, WITH_SEVERAL};
 use super::state_of;
-use super::unread::warn_of_deletion;
+use super::unread::warn_of_deletions;
 use crate::missing::nothing_to_delete;
 use rmq_admin::for_many;
 use rmq_admin::servers::BrokerAt;
@@ -123,11 +123,7 @@ impl TopicDelete {
             return nothing_to_delete(cli, self.if_exists, error);
         }
         if run.is_reviewed() {
-            for (topic, masters) in &holders {
-                for master in masters {
-                    warn_of_deletion(cli, admin, master, topic).await?;
-                }
-            }
+            warn_of_deletions(cli, admin, &holders).await?;
         }
         if self.dry_run {
             return several::print(cli, &self.topics, plan);

@@ -30,14 +30,17 @@ pub(crate) fn confirm_stranding(
     stranding: &Stranding,
     is_preview: bool,
 ) -> CommandResult {
-    stranding.risks.iter().chain(&stranding.losses).for_each(|text| cli.out.warn(text));
+    let Stranding { risks, losses, left_behind, .. } = stranding;
+    risks.iter().chain(losses).chain(left_behind).for_each(|text| cli.out.warn(text));
     for topic in &stranding.reordered {
         cli.out.warn(&format!("message groups of {topic} move to other queues, where new messages can overtake unconsumed ones; to keep their order, stop the producers until `rmq group lag` shows no lag"));
     }
     if is_preview {
         Ok(())
-    } else if !stranding.losses.is_empty() {
+    } else if !losses.is_empty() {
         cli.confirm("Remove the queues with these messages?")
+    } else if !left_behind.is_empty() {
+        cli.confirm("Move these clients into their namespace, without these messages?")
     } else if !stranding.reordered.is_empty() {
         cli.confirm("Move these message groups?")
     } else {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use rmq_admin::Admin;
 use rmq_admin::servers::BrokerAt;
+use rmq_admin::topics::stranded::Stranding;
 use rmq_cli::error::{CommandError, CommandResult};
 use rmq_cli::invocation::Cli;
 use rmq_cli::values::counted;
@@ -22,15 +23,26 @@ pub(super) fn warning(master: &BrokerAt, Unread { group, messages, is_kept }: &U
     format!("{} loses {messages} on {}{mark}", one_line(group), master.name)
 }
 
-/// Warns of the groups that have not read all messages of `topic`, which `master` is to delete.
-pub(super) async fn warn_of_deletion(
+/// Warns of the unread and the waiting messages of the topics that `holders` are to delete.
+pub(super) async fn warn_of_deletions(
     cli: &Cli,
     admin: &Admin,
-    master: &BrokerAt,
-    topic: &TopicName,
+    holders: &BTreeMap<TopicName, Vec<BrokerAt>>,
 ) -> CommandResult {
-    for unread in unread_before(admin, master, topic, None).await? {
-        cli.out.warn(&format!("in topic {topic}, {}", warning(master, &unread)));
+    let mut waiting = Stranding::default();
+    for (topic, masters) in holders {
+        for master in masters {
+            for unread in unread_before(admin, master, topic, None).await? {
+                cli.out.warn(&format!("in topic {topic}, {}", warning(master, &unread)));
+            }
+            waiting.add_deletion(admin, master, topic).await;
+        }
+    }
+    waiting.losses.iter().for_each(|loss| cli.out.warn(loss));
+    if !waiting.risks.is_empty() {
+        cli.out.warn(
+            "delayed messages and open transactions, which are deleted too, cannot all be counted",
+        );
     }
     Ok(())
 }

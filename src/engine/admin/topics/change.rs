@@ -194,10 +194,13 @@ impl Admin {
         Ok(updates)
     }
 
-    /// Sets [`TopicUpdate::holders`] in the `updates` that create a topic. They must be sorted by topic.
+    /// Sets [`TopicUpdate::holders`] in the `updates` that create a topic, or find it without writable queues, as
+    /// an interrupted creation leaves it. They must be sorted by topic.
     #[doc(hidden)]
     pub async fn find_holders(&self, updates: &mut [TopicUpdate]) -> Result<()> {
-        let mut creations = Vec::from_iter(updates.iter_mut().filter(|own| own.old.is_none()));
+        let is_closed = |old: &TopicConfig| old.write_queue_nums == 0;
+        let creations = updates.iter_mut().filter(|own| own.old.as_ref().is_none_or(is_closed));
+        let mut creations = Vec::from_iter(creations);
         let mut topics = Vec::from_iter(creations.iter().map(|own| own.new.topic.clone()));
         topics.dedup();
         let found = for_many(topics, |topic| {

@@ -3,6 +3,8 @@
 
 use crate::Admin;
 use crate::servers::BrokerAt;
+use crate::toolkit::transfer::cluster_handle::ClusterHandle;
+use crate::toolkit::transfer::tables::queues_of;
 use rmq_client::error::{ClientError, Result};
 use rmq_protocol::bodies::topic_config::TopicConfig;
 use rmq_protocol::names::TopicName;
@@ -30,6 +32,23 @@ impl Holders {
 }
 
 impl Admin {
+    /// Whether an interrupted creation has left `topic` on `master`: no queue is writable, and none has ever had
+    /// a message. The second condition tells it from a topic that an operator has closed.
+    #[doc(hidden)]
+    pub async fn is_unopened(&self, master: &BrokerAt, topic: &TopicConfig) -> Result<bool> {
+        if topic.write_queue_nums > 0 {
+            return Ok(false);
+        }
+        let cluster = ClusterHandle::of_broker(self.clone(), master);
+        for queue in queues_of(&master.name, topic) {
+            let (_, end) = cluster.ends(&queue).await?;
+            if end > cluster.origin(&queue).await? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
     /// The masters in the route of `topic`. `None` if it has no route.
     pub(super) async fn holders_of(&self, topic: &TopicName) -> Result<Option<Holders>> {
         let admin = self.for_auxiliary_query();

@@ -1,7 +1,6 @@
 //! `rmq topic create --like`: give a topic to the masters that lack it, with its settings on one broker.
 
 use crate::topic::{confirm_stranding, state, with_type};
-use rmq_admin::servers::BrokerAt;
 use rmq_admin::topics::change::TopicUpdate;
 use rmq_admin::topics::stranded::Stranding;
 use rmq_cli::change::ChangeRun;
@@ -9,7 +8,7 @@ use rmq_cli::error::{CommandError, CommandResult};
 use rmq_cli::output::changes::ChangeRow;
 use rmq_cli::target::TargetArgs;
 use rmq_protocol::bodies::topic_config::TopicConfig;
-use rmq_protocol::names::{MessageQueue, QueueId, QueueOffset, TopicName};
+use rmq_protocol::names::TopicName;
 use rmq_util::text::escaping::quoted;
 
 /// Copies the settings that `topics` have on the broker `source` into the `updates` that create a topic.
@@ -36,7 +35,7 @@ pub(super) async fn plan(
 
         let before = update.old.as_ref().map(summary);
         let is_missing = match &update.old {
-            Some(old) => is_unfinished(run, &update.master, old).await?,
+            Some(old) => run.admin.is_unopened(&update.master, old).await?,
             None => true,
         };
         if is_missing {
@@ -60,29 +59,6 @@ pub(super) async fn plan(
 
     confirm_stranding(run.cli, &stranding, run.is_preview)?;
     Ok(rows)
-}
-
-/// Whether an interrupted run has left `topic` on `master`: no queue is writable. An operator who has closed the
-/// queues has left the same settings, but also messages.
-async fn is_unfinished(
-    run: &ChangeRun<'_>,
-    master: &BrokerAt,
-    topic: &TopicConfig,
-) -> CommandResult<bool> {
-    if topic.write_queue_nums > 0 {
-        return Ok(false);
-    }
-    for queue_id in (0..topic.read_queue_nums).map(QueueId) {
-        let queue = MessageQueue {
-            topic: topic.topic_name.clone(),
-            broker_name: master.name.clone(),
-            queue_id,
-        };
-        if run.admin.session().max_offset(&queue).await? > QueueOffset(0) {
-            return Ok(false);
-        }
-    }
-    Ok(true)
 }
 
 fn summary(topic: &TopicConfig) -> String {

@@ -10,7 +10,6 @@ use super::limits::Limits;
 use super::orders::KnownBrokers;
 use super::rights::Account;
 use super::{Group, Topic};
-use crate::Admin;
 use crate::access::users::UserChange;
 use crate::namesrv::ORDER_TOPIC_CONFIG;
 use crate::servers::{BrokerAt, Target};
@@ -20,13 +19,14 @@ use crate::toolkit::masters::object::Kind;
 use crate::topics::change::TopicSpec;
 use crate::topics::holders::Holders;
 use crate::topics::stranded::Stranding;
+use crate::{Admin, for_many};
 use rmq_client::error::{ClientError, Result};
 use rmq_protocol::bodies::acl::PlainAccessConfig;
 use rmq_protocol::bodies::groups::subscription_group::SubscriptionGroupConfig;
 use rmq_protocol::bodies::policy::{Owner, OwnerKind};
 use rmq_protocol::bodies::topic_config::TopicConfig;
 use rmq_protocol::frame::Request;
-use rmq_protocol::names::{TopicName, is_group_topic};
+use rmq_protocol::names::{GroupName, TopicName, is_group_topic};
 
 /// What happens to a topic, a group or another object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, schemars::JsonSchema)]
@@ -92,6 +92,8 @@ pub struct Plan {
     pub stranding: Stranding,
     /// The topics and groups whose messages would expire sooner.
     pub expiring: BTreeSet<Owner>,
+    /// The groups that would be deleted, but have members online.
+    pub online_groups: BTreeSet<GroupName>,
     /// The topics for which the files name the brokers.
     placed_topics: BTreeSet<String>,
 }
@@ -212,7 +214,25 @@ impl Plan {
             prune && !is_signer
         });
         plan.warnings.dedup();
+        plan.find_online_groups(admin).await?;
         Ok(plan)
+    }
+
+    async fn find_online_groups(&mut self, admin: &Admin) -> Result<()> {
+        let deletions = self.changes.iter().filter(|it| matches!(it.step, Step::DeleteGroup));
+        let deletions =
+            deletions.map(|it| (GroupName::from(&*it.difference.name), it.address.clone()));
+        let found = for_many(Vec::from_iter(deletions), |(group, address)| {
+            let admin = admin.clone();
+            async move { (admin.members_at(&group, &address).await, group) }
+        });
+        for (members, group) in found.await {
+            let members = admin.if_available("whether groups have members", members)?.flatten();
+            if members.is_some_and(|online| !online.connection_set.is_empty()) {
+                self.online_groups.insert(group);
+            }
+        }
+        Ok(())
     }
 
     /// The changes that an absent master misses.

@@ -59,6 +59,8 @@ pub struct Unsettled {
     pub hides_transactions: bool,
     /// Apache 5 has moved the offsets of their groups past them.
     pub unacknowledged: i64,
+    /// Their queues were removed from their topics before all groups had read them.
+    pub in_removed_queues: i64,
     /// Descriptions of broker state that no request can read.
     pub hidden: Vec<String>,
     /// The brokers with light queues that a copy does not have.
@@ -75,7 +77,8 @@ impl ClusterHandle {
             return Ok(Unsettled::default());
         }
 
-        let mut all = Unsettled::default();
+        let in_removed_queues = self.unread_in_removed_queues(catalog).await?;
+        let mut all = Unsettled { in_removed_queues, ..Unsettled::default() };
         // Transactions whose topic cannot be read have the empty name, and always count.
         let is_copied = |t: &str| t.is_empty() || catalog.topics.contains_key(t);
         for broker in self.brokers() {
@@ -109,6 +112,20 @@ impl ClusterHandle {
             }
         }
         Ok(all)
+    }
+
+    async fn unread_in_removed_queues(&self, catalog: &Catalog) -> Result<i64> {
+        let copied = BTreeSet::from_iter(catalog.queues());
+        let mut slowest = BTreeMap::new();
+        for GroupOffset { queue, offset, .. } in &catalog.offsets {
+            if !copied.contains(queue) {
+                let lowest = slowest.entry(queue.clone()).or_insert(*offset);
+                *lowest = *offset.min(lowest);
+            }
+        }
+        let ends = self.all_ends(slowest.keys().cloned().collect()).await?;
+        let unread = slowest.into_values().zip(ends);
+        Ok(unread.map(|(offset, (min, max))| max.since(offset.max(min)).max(0)).sum())
     }
 
     /// Reads the catalog from all masters.

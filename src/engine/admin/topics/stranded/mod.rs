@@ -1,5 +1,7 @@
 //! Finds the messages that a change of a topic would make unreadable for consumers, or put out of order.
 
+mod namespaces;
+
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -21,7 +23,11 @@ pub struct Stranding {
     pub losses: Vec<String>,
     /// The topics with unconsumed messages whose message groups move. That needs a confirmation too.
     pub reordered: BTreeSet<TopicName>,
+    /// The messages that clients leave in a plain topic when their namespace gets it. That needs one too.
+    pub left_behind: Vec<String>,
     pub risks: Vec<String>,
+    /// The topics that the namespaces of its clients lack on each master, by its address.
+    missing_in_namespaces: BTreeMap<String, Vec<String>>,
     /// The offsets of each master, by its address. They are read once for all topics.
     committed: BTreeMap<String, Committed>,
     /// The number of delayed messages for each queue of each master, likewise.
@@ -44,11 +50,13 @@ impl Stranding {
             self.risks.push(format!("{place} has write queues that consumers do not read"));
         }
 
-        let Some(old) = old else { return };
+        let Some(old) = old else { return self.add_creation(admin, master, &new.topic).await };
         let queues = old.read_queue_nums;
         if new.read_queues < queues {
             // Transactions come first: a message that is committed meanwhile then counts as unconsumed.
-            self.add_transactions(admin, master, &new.topic, &place).await;
+            let risk = format!("open transactions of {place} may commit into the removed queues");
+            let open = self.open_transactions(admin, master, &new.topic, &risk).await;
+            self.losses.extend(open);
             let count = self.unconsumed(admin, master, &new.topic, new.read_queues..queues).await;
             self.losses.extend(describe_unreadable(&place, count));
             let count = self.delayed(admin, master, &new.topic, new.read_queues).await;
@@ -92,6 +100,7 @@ impl Stranding {
     pub async fn add_master(&mut self, admin: &Admin, holders: &Holders, new: &TopicSpec) {
         if holders.has_ordered_messages
             && new.perm & PERM_WRITE != 0
+            && new.write_queues > 0
             && !self.reordered.contains(&new.topic)
             && self.has_unconsumed_anywhere(admin, &new.topic).await
         {
@@ -99,16 +108,29 @@ impl Stranding {
         }
     }
 
-    /// Reports the open transactions of `topic`, whose messages keep the queue that their producer has
-    /// chosen. They are known only by topic, so those for the remaining queues count too.
-    async fn add_transactions(
+    /// Examines the deletion of `topic` on `master`, for the messages that are not in its queues yet.
+    pub async fn add_deletion(&mut self, admin: &Admin, master: &BrokerAt, topic: &TopicName) {
+        let fate = format!("of topic {topic} on {} are never delivered", master.name);
+        let open = self
+            .open_transactions(admin, master, topic, &format!("open transactions {fate}"))
+            .await;
+        self.losses.extend(open);
+        match self.delayed(admin, master, topic, 0).await {
+            Ok(0) => {}
+            Ok(count) => self.losses.push(format!("delayed messages {fate}: {count}")),
+            Err(error) => self.risks.push(format!("delayed messages {fate}: {error}")),
+        }
+    }
+
+    /// Describes the open transactions of `topic` with the text `risk`, if it has any. They are known only by
+    /// topic, not by queue.
+    async fn open_transactions(
         &mut self,
         admin: &Admin,
         master: &BrokerAt,
         topic: &TopicName,
-        place: &str,
-    ) {
-        let risk = format!("open transactions of {place} may commit into the removed queues");
+        risk: &str,
+    ) -> Option<String> {
         let by_topic = match self.transactions.entry(master.address.clone()) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(new) => {
@@ -121,23 +143,18 @@ impl Stranding {
                     // An account that manages topics need not have the right to read transactions.
                     Err(error) if error.is_beyond_account_or_version() => {
                         self.risks.push(format!("{risk}: {error}"));
-                        return;
+                        return None;
                     }
-                    Err(error) => {
-                        self.losses.push(format!("{risk}: {error}"));
-                        return;
-                    }
+                    Err(error) => return Some(format!("{risk}: {error}")),
                 }
             }
         };
 
-        if let Some(count) = by_topic.get(topic) {
-            self.losses.push(format!("{risk}: {count}"));
-        }
         // Transactions whose topic cannot be read have the empty name.
         if let Some(count) = by_topic.get("") {
             self.risks.push(format!("{risk}: up to {count}"));
         }
+        by_topic.get(topic).map(|count| format!("{risk}: {count}"))
     }
 
     /// Whether any master may have unconsumed messages of `topic`. A change on one master also moves the
