@@ -31,6 +31,7 @@ use crate::broker::support::{TestBroker, TestClient};
 use crate::support::gated_disk::Gate;
 use crate::support::requests::set_policy;
 use crate::support::waiting::Wait;
+use crate::support::waiting::in_task::until;
 
 const LITE_PUSH_CONSUMER: i32 = 5;
 const SIMPLE_CONSUMER: i32 = 3;
@@ -355,6 +356,9 @@ async fn a_subscription_reaches_every_broker_of_the_parent() {
     let root = tempfile::tempdir().unwrap();
     let keys = format!("namesrvAddr={}\nbrokerName=broker-b\n{QUICK}", scene.namesrv.local_addr());
     let other = TestBroker::start(root.path(), &keys).await;
+    // Only the topics of a registered broker are in the routes when their creation is confirmed.
+    let servers = || other.broker.registration().status();
+    until("the broker is registered", || servers().into_values().any(|knows| knows)).await;
     for request in [parent(4, ""), group(GROUP, 2, &[("lite.sub.model", "Exclusive")])] {
         assert_eq!(
             TestClient::new(&other.address).call(request).await.response_code(),
