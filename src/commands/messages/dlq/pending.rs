@@ -163,7 +163,7 @@ pub(super) struct SelectedLetters {
 }
 
 impl SelectedLetters {
-    fn add(&mut self, group: &str, queue: MessageQueue, letter: ReceivedMessage) {
+    pub(super) fn add(&mut self, group: &str, queue: MessageQueue, letter: ReceivedMessage) {
         self.count += 1;
         self.has_lite_messages |= letter.property(property::LITE_TOPIC).is_some();
         self.sources.insert((queue.broker_name.clone(), letter.consumed_topic(group).into()));

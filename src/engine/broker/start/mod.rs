@@ -207,8 +207,7 @@ impl Broker {
         let store_host = advertised(&config)?;
         let OpenedTables { topics, groups, offsets, delay, filters, users, acl, wake } =
             OpenedTables::open(&*disk, &config)?;
-        let new_topics = Arc::<NewTopics>::default();
-        let stats = Arc::new(Stats::new());
+        let (new_topics, stats) = (Arc::<NewTopics>::default(), Arc::new(Stats::new()));
         let listener = Listener {
             is_sync_master: config.broker_role == BrokerRole::SyncMaster,
             broker: Arc::default(),
@@ -220,7 +219,6 @@ impl Broker {
         };
         let Listener { broker: owner, timers, pops, .. } = listener.clone();
         let store = open_store(disk, &live_config, listener)?;
-        groups.store.get_or_init(|| store.clone());
         let audit = Audit::new(config.root());
         let broker = Arc::new(Self {
             topics,
@@ -277,6 +275,7 @@ impl Broker {
         wakeups: Wakeups,
     ) -> Result<(), StartError> {
         let unstarted = Unstarted(self);
+        self.groups.store.get_or_init(|| self.store.clone());
         light::index::begin(self, wakeups);
         let config = self.config();
         // A store that was used must have tables, so missing ones count as lost.

@@ -157,10 +157,7 @@ fn run(
 ) -> Result<Outcome, NotServed> {
     let header: PullMessageHeader<'_> = frame.header()?;
 
-    broker.long_polls.check_open()?;
-    if attempt == Attempt::Woken {
-        check_accounts(broker, frame, &header)?;
-    }
+    check_admitted(broker, frame, &header, attempt)?;
     let config = broker.config();
     let (topic_config, group, filter) = check(broker, &config, &header, connection.peer(), Pull)?;
     if is_light_queue(&header.topic) {
@@ -235,13 +232,16 @@ fn run(
     Ok(Outcome::PullResponse(PullResponse { form, code, header: reply, read }))
 }
 
-/// Lets the consumer repeat a held pull that was admitted by accounts which have changed since.
-fn check_accounts(
+/// Refuses a pull while the broker stops. Lets the consumer repeat a held one if the accounts have changed since.
+fn check_admitted(
     broker: &Broker,
     frame: &Frame,
     header: &PullMessageHeader<'_>,
+    attempt: Attempt,
 ) -> Result<(), Response> {
-    if !frame.arrived.is_some_and(|arrived| has_other_accounts(broker, arrived)) {
+    broker.long_polls.check_open()?;
+    let held_since = frame.arrived.filter(|_| attempt == Attempt::Woken);
+    if !held_since.is_some_and(|arrived| has_other_accounts(broker, arrived)) {
         return Ok(());
     }
     Err(if header.sys_flag & sys_flag::PULL_SUSPEND == 0 {
