@@ -38,7 +38,8 @@ def fill(address: str, topics: list[str]) -> None:
     """Gives four queues of each topic five messages and an offset. A command for each topic would take minutes."""
 
     def frames_for(topic: str) -> list[bytes]:
-        commit = {"consumerGroup": "billing", "topic": topic, "commitOffset": 2}
+        # The first offset of an operator would wait for a save of all offsets.
+        commit = {"consumerGroup": "billing", "topic": topic, "commitOffset": 2, "isProgress": "true"}
         sends = [send(topic, queue, b"m" * 128) for queue in range(4)] * 5
         return sends + [frame(15, {**commit, "queueId": queue}) for queue in range(4)]
 
