@@ -109,7 +109,8 @@ async fn topics_of(
     for gap in side.take_gaps().gaps {
         admin.add_gap(gap);
     }
-    // `%RETRY%GROUP_TOPIC` can be left of a deleted group `GROUP_TOPIC`. Then this group has no offset there.
+    // `%RETRY%A_B` has the POP retries of group A in topic B, or the retries of a deleted group A_B.
+    // Only in the first case does A have an offset there.
     let queues = || holders.iter().flat_map(|holder| holder.progress.offset_table.keys());
     retries.retain(|(topic, owner)| {
         let is_ambiguous = topic[retry_topic(owner).len()..].starts_with('_');

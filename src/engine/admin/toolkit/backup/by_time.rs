@@ -62,7 +62,8 @@ impl TopicExtract {
             }
 
             let mut part = Vec::new();
-            let (known, mut last) = (earlier.get(queue), None);
+            let known = earlier.get(queue);
+            let mut last = None;
             for (record, bytes) in records(&bytes) {
                 let (offset, stored) = (record.queue_offset, record.store_timestamp);
                 // A queue that was replaced has later messages at the same offsets.

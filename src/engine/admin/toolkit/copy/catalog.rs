@@ -59,7 +59,7 @@ pub struct Unsettled {
     pub hides_transactions: bool,
     /// Apache 5 has moved the offsets of their groups past them.
     pub unacknowledged: i64,
-    /// Their queues were removed from their topics before all groups had read them.
+    /// Unread messages in the queues that a topic has lost when it got fewer of them.
     pub in_removed_queues: i64,
     /// Descriptions of broker state that no request can read.
     pub hidden: Vec<String>,

@@ -6,9 +6,10 @@ use super::Stranding;
 use crate::Admin;
 use crate::servers::BrokerAt;
 use crate::toolkit::transfer::cluster_handle::ClusterHandle;
-use rmq_client::error::Result;
+use rmq_client::error::{ClientError, Result};
 use rmq_protocol::bodies::health::HealthReport;
 use rmq_protocol::names::{TopicName, is_group_topic, retry_topic};
+use rmq_protocol::request::codes::RequestCode;
 
 impl Stranding {
     /// Examines the creation of `topic` on `master`.
@@ -54,22 +55,17 @@ impl Stranding {
         }
     }
 
-    /// Whether clients have used a plain topic on `master` in place of `topic`. Only rmq's brokers allow that.
+    /// Whether clients have used a plain topic on `master` in place of `topic`.
     async fn is_missing(&mut self, admin: &Admin, master: &BrokerAt, topic: &str) -> bool {
         let missing = match self.missing_in_namespaces.entry(master.address.clone()) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(new) => {
-                let cluster = ClusterHandle::of_broker(admin.clone(), master);
-                let statistics = cluster.runtime_statistics(&master.name).await;
-                if let Err(error) = &statistics
-                    && !error.is_beyond_account_or_version()
-                {
-                    let unknown = "clients with a namespace may leave messages in a plain topic";
-                    self.risks.push(format!("{unknown} on {}: {error}", master.name));
-                }
-                let health =
-                    statistics.ok().and_then(|all| HealthReport::from_runtime_info(&all).ok());
-                new.insert(health.map(|health| health.missing_in_namespaces).unwrap_or_default())
+                let missing = missing_on(admin, master).await.unwrap_or_else(|error| {
+                    let risk = "clients with a namespace may leave messages in a plain topic";
+                    self.risks.push(format!("{risk} on {}: {error}", master.name));
+                    Vec::new()
+                });
+                new.insert(missing)
             }
         };
         missing.iter().any(|name| name == topic)
@@ -102,4 +98,16 @@ impl Stranding {
         }
         Ok(count)
     }
+}
+
+/// See [`HealthReport::missing_in_namespaces`]. Only rmq's brokers give a client the plain topic instead.
+async fn missing_on(admin: &Admin, master: &BrokerAt) -> Result<Vec<String>> {
+    if !admin.abilities(&master.address).await?.is_rmq() {
+        return Ok(Vec::new());
+    }
+    let cluster = ClusterHandle::of_broker(admin.clone(), master);
+    let health = HealthReport::from_runtime_info(&cluster.runtime_statistics(&master.name).await?);
+    let code = RequestCode::GetBrokerRuntimeInfo;
+    let health = health.map_err(|error| ClientError::bad_response(code, &master.address, error))?;
+    Ok(health.missing_in_namespaces)
 }

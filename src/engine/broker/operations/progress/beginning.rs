@@ -26,7 +26,7 @@ pub enum Beginning {
     /// The group has never read, and begins with the messages that came after its creation.
     Creation {
         here: PhysicalOffset,
-        /// The earliest creation on another master. This one may have been down then.
+        /// When the first of the other masters has created the group. This master may have missed that.
         elsewhere: Option<TimestampMs>,
     },
     /// At the newest message, unless the queue is young.

@@ -14,7 +14,7 @@ use rmq_protocol::names::{GroupName, QueueId, TopicName};
 pub struct KnownQueues {
     /// The number of queues when the member subscribed.
     pub at_start: i32,
-    /// Later queues that the member has begun.
+    /// The queues that were added since, and from which the member has pulled.
     pub begun: BTreeSet<QueueId>,
     /// What the member brings to each further queue.
     pub position: Position,
