@@ -17,7 +17,7 @@ BACKUPS = "rmq backup create monday.rmq; rmq backup create tuesday.rmq --since m
 COPIED = EMPTY_SECOND + BACKUPS + "rmq backup restore monday.rmq tuesday.rmq --context spare"
 NO_DEAD_LETTERS = "rmq topic delete %DLQ%billing %DLQ%my-group --yes\n"
 GROUP = NOTHING + "rmq up --topology dledger\n"
-USERS = """--set authenticationEnabled=true --set 'initAuthenticationUser={"username":"admin","password":"secret"}'"""
+USERS = """--set authorizationEnabled=true --set 'initAuthenticationUser={"username":"admin","password":"secret"}'"""
 SIGNED = "--access-key admin --secret-key secret"
 WITH_USERS = f"rmq up {USERS}; rmq context add apache -n 127.0.0.1:9876 {SIGNED} --use\n"
 ACCOUNTS = """
