@@ -231,6 +231,8 @@ fn a_damaged_message_is_reported_and_stops_a_group() {
         assert!(stderr.contains("offset=1") && stderr.contains("Zlib"), "{stderr}");
         assert_eq!(read.status.code(), Some(1), "{stderr}");
     }
+    // The reader can have met the damaged message already, but has skipped nothing.
+    assert_eq!(world.ok("consume Damaged --group h --from first --count 1"), "before\n");
 }
 
 #[test]

@@ -186,6 +186,16 @@ pub(crate) fn stored() -> Response {
 
 /// Builds the record of a stored message with `offset` in its queue.
 pub(crate) fn record(topic: &str, offset: i64, body: &str, properties: &str) -> Vec<u8> {
+    flagged_record(topic, offset, body, properties, 0)
+}
+
+pub(crate) fn flagged_record(
+    topic: &str,
+    offset: i64,
+    body: &str,
+    properties: &str,
+    sys_flag: i32,
+) -> Vec<u8> {
     let host = SocketAddr::from(([127, 0, 0, 1], 10911));
     let record = Record {
         body_crc: body_crc(body.as_bytes()),
@@ -193,7 +203,7 @@ pub(crate) fn record(topic: &str, offset: i64, body: &str, properties: &str) -> 
         flag: 0,
         queue_offset: QueueOffset(offset),
         physical_offset: PhysicalOffset(1000 + offset),
-        sys_flag: 0,
+        sys_flag,
         born_timestamp: TimestampMs(1),
         born_host: host,
         store_timestamp: TimestampMs(2),

@@ -14,12 +14,13 @@ use rmq_protocol::bodies::Body;
 use rmq_protocol::frame::{Frame, Request, Response};
 use rmq_protocol::headers::clients::ConsumerGroupHeader;
 use rmq_protocol::headers::offsets::OffsetResponseHeader;
+use rmq_protocol::message::sys_flag;
 use rmq_protocol::names::QueueOffset;
 use rmq_protocol::request::codes::RequestCode;
 use rmq_protocol::request::responses::ResponseCode;
 
 use crate::client::fake::{
-    Fake, broker, config, field, name_server, pulled, record, route, stored,
+    Fake, broker, config, field, flagged_record, name_server, pulled, record, route, stored,
 };
 use crate::support::waiting::in_task::eventually;
 
@@ -63,6 +64,30 @@ async fn a_new_group_begins_at_the_first_message() {
     .await;
     let (mut consumer, _namesrv) = consumer_of(&broker, Filter::All).await;
     assert_eq!(next(&mut consumer).await.message.body, "first");
+}
+
+#[tokio::test]
+async fn nothing_is_delivered_or_committed_past_a_message_at_which_the_consumer_stops() {
+    let damaged = flagged_record("T", 1, "no zlib stream", "", sys_flag::COMPRESSED);
+    let queue = [record("T", 0, "before", ""), damaged, record("T", 2, "after", "")];
+    let pull =
+        move |offset| (offset < 3).then(|| pulled(FOUND, 3, queue[offset as usize..].concat()));
+    let broker = broker("T", pull, |_| None).await;
+    let topics = route(&[("a", broker.address())], 1);
+    let namesrv = name_server(vec![("T", topics.clone()), ("%RETRY%G", topics)]).await;
+    let mut settings =
+        PushConfig::new(config(&[namesrv.address()]), "G").subscribe("T", Filter::All);
+    settings.stops_at_unreadable = true;
+
+    let mut consumer = PushConsumer::start(settings).await.unwrap();
+    let before = next(&mut consumer).await;
+    assert_eq!(before.message.body, "before");
+    before.ack();
+    consumer.watch_unreadable().changed().await.unwrap();
+    let after = tokio::time::timeout(Duration::from_millis(300), consumer.next()).await;
+    assert!(after.is_err(), "a later message is delivered");
+    consumer.close().await.unwrap();
+    assert_eq!(committed(&broker).as_deref(), Some("1"));
 }
 
 #[tokio::test]

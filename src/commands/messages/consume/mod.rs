@@ -414,7 +414,7 @@ impl Consume {
         config.orderly = self.orderly;
         config.trace = self.trace.then(|| TRACE_TOPIC.into());
         config.commit = !self.no_commit;
-        config.keeps_unreadable = self.commits();
+        config.stops_at_unreadable = self.commits();
 
         config.start_at = match self.from.unwrap_or(Start::Last) {
             Start::First => StartAt::First,
@@ -489,7 +489,7 @@ impl Consume {
             }
         };
 
-        shown.skipped = consumer.unreadable();
+        shown.skipped = self.skipped(consumer.unreadable());
         probe.refusal = consumer.take_refusal();
         let committed = consumer.close().await;
         if let Some(replier) = replier {
@@ -613,9 +613,14 @@ impl Consume {
             };
         }
 
-        shown.skipped = consumer.unreadable();
+        shown.skipped = self.skipped(consumer.unreadable());
         progress.store().await?;
         outcome
+    }
+
+    /// How many of the `unreadable` messages were skipped. A group stops before such a message.
+    fn skipped(&self, unreadable: u64) -> u64 {
+        if self.commits() { 0 } else { unreadable }
     }
 
     /// Without an end, the command promises no complete result, so its gaps are warnings too.

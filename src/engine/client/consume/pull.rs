@@ -330,7 +330,7 @@ fn after_unreadable(
 
     let MessageQueue { topic, broker_name, queue_id } = pull.queue;
     tracing::error!(%topic, broker = %broker_name, queue = %queue_id, %offset, %error,
-        "a message cannot be read and is skipped");
+        "a message cannot be read");
     (offset.plus(1), 1)
 }
 

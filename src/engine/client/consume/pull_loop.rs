@@ -38,7 +38,7 @@ pub struct PullLoops {
     /// Delivers the messages if the consumer is orderly.
     pub orderly: Option<Arc<OrderlyDelivery>>,
     pub rates: Arc<Rates>,
-    /// Number of messages that were skipped because they cannot be decoded.
+    /// Number of messages that cannot be decoded.
     pub unreadable: watch::Sender<u64>,
     pub refusals: Refusals,
 }
@@ -125,7 +125,11 @@ impl PullLoop {
                 }
 
                 let is_idle = result.status != PullStatus::Found && result.next_offset == from;
+                let unreadable = result.unreadable;
                 self.accept(result);
+                if unreadable > 0 {
+                    self.report_unreadable(unreadable).await;
+                }
                 if is_idle && started.elapsed() < PAUSE_WITHOUT_PROGRESS {
                     tokio::time::sleep(PAUSE_WITHOUT_PROGRESS).await;
                 }
@@ -223,16 +227,21 @@ impl PullLoop {
             }
         }
 
-        if result.unreadable > 0 {
-            if self.common.config.keeps_unreadable {
-                // Nobody acknowledges this offset.
-                self.process.put(result.next_offset.plus(-1), 0);
-            }
-            self.common.unreadable.send_modify(|count| *count += result.unreadable);
-        }
-
         // Lets the committed offset pass the messages that did not match the filter.
-        self.process.advance(result.next_offset);
+        let kept = if self.common.config.stops_at_unreadable { result.unreadable } else { 0 };
+        self.process.advance(result.next_offset.plus(-kept.cast_signed()));
+    }
+
+    /// Counts messages that cannot be decoded. A consumer that stops at them first consumes the earlier
+    /// ones, so that its offset names the message, and then waits for the release of the queue.
+    async fn report_unreadable(&self, more: u64) {
+        let count = || self.common.unreadable.send_modify(|count| *count += more);
+        if !self.common.config.stops_at_unreadable {
+            return count();
+        }
+        self.process.until_empty().await;
+        count();
+        self.process.until_dropped().await;
     }
 
     /// Handles an offset that is outside the queue: discards the pulled messages and continues at

@@ -30,9 +30,9 @@ pub struct PushConfig {
     pub model: MessageModel,
     /// Whether offsets are committed.
     pub commit: bool,
-    /// Whether the committed offset stays before a message that cannot be decoded.
+    /// Whether a queue ends before a message that cannot be decoded. Otherwise, the message is skipped.
     #[doc(hidden)]
-    pub keeps_unreadable: bool,
+    pub stops_at_unreadable: bool,
     /// Limits for messages that are pulled but not consumed yet.
     pub limits: FlowLimits,
     /// Maximum number of messages per pull (`pullBatchSize`).
@@ -75,7 +75,7 @@ impl PushConfig {
             start_at: StartAt::default(),
             model: MessageModel::Clustering,
             commit: true,
-            keeps_unreadable: false,
+            stops_at_unreadable: false,
             limits: FlowLimits::default(),
             pull_batch: 32,
             orderly: false,

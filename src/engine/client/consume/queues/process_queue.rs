@@ -203,15 +203,12 @@ impl ProcessQueue {
 
     /// Waits until pulls may continue or the queue is released.
     pub async fn until_below_limits(&self, limits: &FlowLimits) {
-        loop {
-            let changed = self.changed.notified();
-            tokio::pin!(changed);
-            changed.as_mut().enable();
-            if self.is_dropped() || !self.is_full(limits) {
-                return;
-            }
-            changed.await;
-        }
+        self.until(|| self.is_dropped() || !self.is_full(limits)).await;
+    }
+
+    /// Waits until all pulled messages are consumed.
+    pub async fn until_empty(&self) {
+        self.until(|| self.held.lock().messages.is_empty()).await;
     }
 
     /// Stops the delivery of messages. Those being consumed may still be finished and committed.
@@ -258,11 +255,15 @@ impl ProcessQueue {
 
     /// Waits until the queue is released.
     pub async fn until_dropped(&self) {
+        self.until(|| self.is_dropped()).await;
+    }
+
+    async fn until(&self, is_reached: impl Fn() -> bool) {
         loop {
             let changed = self.changed.notified();
             tokio::pin!(changed);
             changed.as_mut().enable();
-            if self.is_dropped() {
+            if is_reached() {
                 return;
             }
             changed.await;
