@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures_util::future::try_join_all;
 
 use crate::namesrv::ORDER_TOPIC_CONFIG;
+use crate::servers::BrokerAt;
 use crate::servers::outcome::Failure;
 use crate::toolkit::apply::catalog::{DEFAULT_ATTRIBUTES, readable_change};
 use crate::toolkit::transfer::cluster_handle::{ClusterHandle, is_temporary};
@@ -19,8 +20,8 @@ use rmq_protocol::names::{BrokerName, DEAD_LETTER_TOPIC_PREFIX, GroupName, Topic
 use rmq_protocol::request::codes::RequestCode;
 use rmq_util::text::INPUT_LOG;
 
-/// Topics that are created at the same time.
-const TOPICS_AT_ONCE: usize = 8;
+/// Single requests that are sent at the same time.
+const REQUESTS_AT_ONCE: usize = 8;
 
 type Attributes = BTreeMap<String, String>;
 
@@ -56,32 +57,9 @@ impl Creation {
             }
         }
 
-        for (broker, group) in &self.groups {
-            let request = |attributes| {
-                let body = SubscriptionGroupConfig { attributes, ..group.clone() }.encode();
-                Request::of(RequestCode::UpdateAndCreateSubscriptionGroup).with_body(body)
-            };
-            let what = format!("consumer group {} on {broker}", group.group_name);
-            create(target, broker, what, &group.attributes, request).await?;
-        }
-
+        create_all(target, &self.groups).await?;
         self.forbid_topics(target).await?;
-
-        for chunk in self.topics.chunks(TOPICS_AT_ONCE) {
-            try_join_all(chunk.iter().map(|(broker, topic)| {
-                let request = |changes: Attributes| {
-                    let changes: Vec<_> = changes.iter().map(|(k, v)| format!("{k}={v}")).collect();
-                    let attributes = Some(changes.join(",")).filter(|text| !text.is_empty());
-                    let header =
-                        TopicSpec { attributes, ..spec(topic) }.header(topic.topic_filter_type);
-                    Request::with_header(RequestCode::UpdateAndCreateTopic, &header)
-                };
-                let what = format!("topic {} on {broker}", topic.topic_name);
-                create(target, broker, what, &topic.attributes, request)
-            }))
-            .await?;
-        }
-
+        create_all(target, &self.topics).await?;
         self.check(target).await
     }
 
@@ -179,25 +157,95 @@ fn settings(attributes: &Attributes) -> impl Iterator<Item = (&String, &String)>
     attributes.iter().filter(|(k, v)| !is_set_by_broker(k) && !DEFAULT_ATTRIBUTES.contains(&(k, v)))
 }
 
-/// Sends `request` with all attributes. If the broker rejects it, retries with only the attributes
+/// The settings of a topic or group.
+trait Creatable {
+    fn label(&self) -> String;
+    fn attributes(&self) -> &Attributes;
+    /// The request that creates it, with these `changes` of attributes.
+    fn request(&self, changes: Attributes) -> Request;
+
+    /// The changes that give it all its attributes.
+    fn all_changes(&self) -> Attributes {
+        // Copies need a queue in which each message has an entry.
+        let is_wanted = |key: &str| !is_set_by_broker(key) && key != "queue.type";
+        let wanted = self.attributes().iter().filter(|(key, _)| is_wanted(key));
+        wanted.map(|(key, value)| (format!("+{key}"), value.clone())).collect()
+    }
+}
+
+impl Creatable for TopicConfig {
+    fn label(&self) -> String {
+        format!("topic {}", self.topic_name)
+    }
+
+    fn attributes(&self) -> &Attributes {
+        &self.attributes
+    }
+
+    fn request(&self, changes: Attributes) -> Request {
+        let changes: Vec<_> = changes.iter().map(|(k, v)| format!("{k}={v}")).collect();
+        let attributes = Some(changes.join(",")).filter(|text| !text.is_empty());
+        let header = TopicSpec { attributes, ..spec(self) }.header(self.topic_filter_type);
+        Request::with_header(RequestCode::UpdateAndCreateTopic, &header)
+    }
+}
+
+impl Creatable for SubscriptionGroupConfig {
+    fn label(&self) -> String {
+        format!("consumer group {}", self.group_name)
+    }
+
+    fn attributes(&self) -> &Attributes {
+        &self.attributes
+    }
+
+    fn request(&self, attributes: Attributes) -> Request {
+        let body = Self { attributes, ..self.clone() }.encode();
+        Request::of(RequestCode::UpdateAndCreateSubscriptionGroup).with_body(body)
+    }
+}
+
+/// A broker writes its whole table for each request, so rmq's brokers get `objects` in lists. What fails there
+/// is sent again by itself.
+async fn create_all(
+    target: &ClusterHandle,
+    objects: &[(BrokerName, impl Creatable)],
+) -> Result<()> {
+    let mut by_broker = BTreeMap::<_, Vec<_>>::new();
+    for (broker, object) in objects {
+        by_broker.entry(broker).or_default().push(object);
+    }
+
+    for (broker, mut left) in by_broker {
+        if target.abilities(broker).await?.is_rmq() {
+            let server =
+                BrokerAt { name: broker.clone(), ..BrokerAt::at(&target.address(broker)?) };
+            let changes = left.iter().map(|object| vec![object.request(object.all_changes())]);
+            let mut failures =
+                target.admin.send_changes(&server, changes.collect()).await.into_iter();
+            left.retain(|_| failures.next().flatten().is_some());
+        }
+        for chunk in left.chunks(REQUESTS_AT_ONCE) {
+            try_join_all(chunk.iter().map(|object| create(target, broker, *object))).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Creates `object` with all attributes. If the broker rejects it, retries with only the attributes
 /// that rmq supports, and then with none.
 async fn create(
     target: &ClusterHandle,
     broker: &BrokerName,
-    what: String,
-    attributes: &Attributes,
-    request: impl Fn(Attributes) -> Request,
+    object: &impl Creatable,
 ) -> Result<()> {
-    // Copies need a queue in which each message has an entry.
-    let wanted =
-        attributes.iter().filter(|(key, _)| !is_set_by_broker(key) && *key != "queue.type");
-    let mut changes: Attributes = wanted.map(|(k, v)| (format!("+{k}"), v.clone())).collect();
-
-    while let Err(error) = target.ask(broker, &request(changes.clone())).await {
+    let mut changes = object.all_changes();
+    while let Err(error) = target.ask(broker, &object.request(changes.clone())).await {
         if is_temporary(&error) {
             return Err(error.into());
         }
         if changes.is_empty() {
+            let what = format!("{} on {broker}", object.label());
             return Err(CopyError::NotCreated { what, failure: (&error).into() });
         }
         let is_common = |key: &String| [MESSAGE_TYPE, PRIORITY_FACTOR].contains(&&key[1..]);
