@@ -48,9 +48,9 @@ def java(jars, home=WORK, classes=WORK, installation=WORK):
             "-Drocketmq.client.logLevel=ERROR", f"-Drmq.logback.configurationFile={installation}/conf/logback.xml", "-cp", f"{classes}:{WORK}/conf:{jars}/*"]
 
 
-def compiled(jars, *sources):
+def compiled(jars, *sources, options=()):
     classes = tempfile.mkdtemp(dir=WORK)
-    subprocess.run(["javac", "-nowarn", "-proc:none", "-d", classes, "-cp", f"{jars}/*", *sources], check=True)
+    subprocess.run(["javac", "-nowarn", "-proc:none", *options, "-d", classes, "-cp", f"{jars}/*", *sources], check=True)
     return java(jars, classes=classes)
 
 

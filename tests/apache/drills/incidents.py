@@ -43,11 +43,11 @@ def expire(site):
     site.rmq("broker clean expired-log")
 
 
-def small_disk(site):
+def small_disk(site, **settings):
     disk = site.folder / "disk"
     disk.mkdir()
     subprocess.run(["mount", "-t", "tmpfs", "-o", "size=400m", "tmpfs", disk], check=True)
-    site.up({"storePathRootDir": disk / "store"})
+    site.up({"storePathRootDir": disk / "store"} | settings)
     return disk / "filler"
 
 
@@ -225,7 +225,7 @@ def messages_expire_before_a_failover(site):
 
 @incident
 def full_disk_deletes_unread_messages(site):
-    filler = small_disk(site)
+    filler = small_disk(site, cleanFileForciblyEnable="true")
     consume_and_leave(site)
     site.rmq("produce Orders --size 2000 --count 3000")
     filler.write_bytes(bytes(370 << 20))
@@ -233,6 +233,18 @@ def full_disk_deletes_unread_messages(site):
     filler.unlink()
     check_loss(site, 3000)
     site.fix(finding)
+
+
+@incident
+def unread_messages_fill_the_disk(site):
+    filler = small_disk(site)
+    consume_and_leave(site)
+    site.rmq("produce Orders --size 2000 --count 3000")
+    filler.write_bytes(bytes(370 << 20))
+    finding = yield "disk", "broker-a"
+    assert "billing" in finding["fix"] and not site.rows("group losses"), finding
+    site.fix(finding)
+    filler.unlink()
 
 
 @incident

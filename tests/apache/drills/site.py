@@ -50,7 +50,8 @@ def application(version=nodes.FIVE):
 
 @functools.cache
 def spring():
-    return [*nodes.compiled(nodes.CACHE / "spring-2.3.4", nodes.HERE / "drills/SpringApp.java"), "-Xmx128m", ONE_CPU]
+    # The Spring 5 of this starter cannot read newer class files.
+    return [*nodes.compiled(nodes.CACHE / "spring-2.3.4", nodes.HERE / "drills/SpringApp.java", options=["--release=17"]), "-Xmx128m", ONE_CPU]
 
 
 class Site:
