@@ -12,6 +12,7 @@ use crate::operations::lifecycle::move_group;
 use crate::operations::progress::lag::Lag;
 use crate::state::catalog::fences::fence::Stage;
 use crate::state::catalog::offsets::key_of;
+use rmq_protocol::bodies::health::in_any_namespace;
 use rmq_protocol::frame::Response;
 use rmq_protocol::names::{QueueId, RETRY_TOPIC_PREFIX, retry_topic};
 use rmq_protocol::request::namespace::Namespace;
@@ -21,7 +22,7 @@ use rmq_util::text::escaping::quoted;
 /// Maximum number of held groups that are remembered for the doctor.
 const MAX_HELD: usize = 64;
 
-/// Maximum number of missing topics that are remembered.
+/// Maximum number of missing topics that are remembered with their namespace, which clients choose freely.
 const MAX_MISSING: usize = 1024;
 
 /// What the broker has seen of clients with a namespace since its start.
@@ -39,8 +40,9 @@ pub fn uses_own_topic(broker: &Broker, full_topic: &str, plain: &str) -> bool {
     let has_own = has_topic(broker, full_topic);
     if !has_own && broker.topics.get(plain).is_some() {
         let mut missing = broker.namespaces.missing.lock();
-        if missing.len() < MAX_MISSING && !missing.contains(full_topic) {
-            missing.insert(full_topic.to_owned());
+        if !missing.contains(full_topic) {
+            let has_room = missing.len() < MAX_MISSING;
+            missing.insert(if has_room { full_topic.to_owned() } else { in_any_namespace(plain) });
         }
     }
     has_own

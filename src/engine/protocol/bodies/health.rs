@@ -88,6 +88,7 @@ pub struct HealthReport {
     /// `TOPIC@GROUP` for the groups that cannot move into a namespace, because they have unread messages.
     pub held_in_namespaces: Vec<String>,
     /// `NAMESPACE%TOPIC` for the plain topics that clients have used, because their namespace lacks them.
+    /// A broker that has met too many of them names the further ones with [`in_any_namespace`].
     pub missing_in_namespaces: Vec<String>,
     /// The faults of `rmq fault add` that can still strike, as text for users.
     pub active_faults: Vec<String>,
@@ -305,6 +306,11 @@ fn number<T: FromStr>(key: &str, text: &str) -> Result<T, BodyError> {
     let invalid =
         |_| BodyError::new::<HealthReport>(format!("{key} is `{text}`, expected a number"));
     text.parse().map_err(invalid)
+}
+
+/// Stands for the `plain` topic in all namespaces. No topic has this name.
+pub fn in_any_namespace(plain: &str) -> String {
+    format!("*%{plain}")
 }
 
 #[cfg(test)]

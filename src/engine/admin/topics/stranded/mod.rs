@@ -27,7 +27,7 @@ pub struct Stranding {
     pub left_behind: Vec<String>,
     pub risks: Vec<String>,
     /// The topics that the namespaces of its clients lack on each master, by its address.
-    missing_in_namespaces: BTreeMap<String, Vec<String>>,
+    missing_in_namespaces: BTreeMap<String, Result<BTreeSet<String>>>,
     /// The offsets of each master, by its address. They are read once for all topics.
     committed: BTreeMap<String, Committed>,
     /// The number of delayed messages for each queue of each master, likewise.

@@ -1,15 +1,15 @@
 //! Finds the messages that clients leave in a plain topic when their namespace gets a topic of that name.
 
+use std::collections::BTreeSet;
 use std::collections::btree_map::Entry;
 
 use super::Stranding;
 use crate::Admin;
 use crate::servers::BrokerAt;
-use crate::toolkit::transfer::cluster_handle::ClusterHandle;
-use rmq_client::error::{ClientError, Result};
-use rmq_protocol::bodies::health::HealthReport;
+use rmq_client::error::Result;
+use rmq_client::session::abilities::ServerKind;
+use rmq_protocol::bodies::health::in_any_namespace;
 use rmq_protocol::names::{TopicName, is_group_topic, retry_topic};
-use rmq_protocol::request::codes::RequestCode;
 
 impl Stranding {
     /// Examines the creation of `topic` on `master`.
@@ -23,11 +23,11 @@ impl Stranding {
         else {
             return;
         };
-        if !self.is_missing(admin, master, topic).await {
+        let plain = TopicName::from(plain);
+        if !self.is_missing(admin, master, topic, &plain).await {
             return;
         }
 
-        let plain = TopicName::from(plain);
         let leaving = |what: &str| {
             format!(
                 "clients of namespace {namespace} leave {what} of topic {plain} on {} behind",
@@ -55,20 +55,29 @@ impl Stranding {
         }
     }
 
-    /// Whether clients have used a plain topic on `master` in place of `topic`.
-    async fn is_missing(&mut self, admin: &Admin, master: &BrokerAt, topic: &str) -> bool {
+    /// Whether clients have used the `plain` topic on `master` in place of `topic`. Records a risk if the
+    /// plain topic exists and `master` does not tell.
+    async fn is_missing(
+        &mut self,
+        admin: &Admin,
+        master: &BrokerAt,
+        topic: &str,
+        plain: &TopicName,
+    ) -> bool {
         let missing = match self.missing_in_namespaces.entry(master.address.clone()) {
             Entry::Occupied(known) => known.into_mut(),
-            Entry::Vacant(new) => {
-                let missing = missing_on(admin, master).await.unwrap_or_else(|error| {
-                    let risk = "clients with a namespace may leave messages in a plain topic";
-                    self.risks.push(format!("{risk} on {}: {error}", master.name));
-                    Vec::new()
-                });
-                new.insert(missing)
-            }
+            Entry::Vacant(new) => new.insert(missing_on(admin, master).await),
         };
-        missing.iter().any(|name| name == topic)
+        match missing {
+            Ok(missing) => missing.contains(topic) || missing.contains(&in_any_namespace(plain)),
+            Err(error) => {
+                if !admin.routed_masters(plain).await.is_ok_and(|masters| masters.is_empty()) {
+                    let risk = format!("clients may leave messages in topic {plain} behind");
+                    self.risks.push(format!("{risk} on {}: {error}", master.name));
+                }
+                false
+            }
+        }
     }
 
     async fn unconsumed_in_all(
@@ -100,14 +109,11 @@ impl Stranding {
     }
 }
 
-/// See [`HealthReport::missing_in_namespaces`]. Only rmq's brokers give a client the plain topic instead.
-async fn missing_on(admin: &Admin, master: &BrokerAt) -> Result<Vec<String>> {
-    if !admin.abilities(&master.address).await?.is_rmq() {
-        return Ok(Vec::new());
+/// The topics that clients with a namespace lack on `master`. Apache's brokers give no plain topic instead.
+async fn missing_on(admin: &Admin, master: &BrokerAt) -> Result<BTreeSet<String>> {
+    let kind = admin.abilities(&master.address).await?.kind;
+    if !matches!(kind, ServerKind::Rmq | ServerKind::Undisclosed) {
+        return Ok(BTreeSet::new());
     }
-    let cluster = ClusterHandle::of_broker(admin.clone(), master);
-    let health = HealthReport::from_runtime_info(&cluster.runtime_statistics(&master.name).await?);
-    let code = RequestCode::GetBrokerRuntimeInfo;
-    let health = health.map_err(|error| ClientError::bad_response(code, &master.address, error))?;
-    Ok(health.missing_in_namespaces)
+    Ok(admin.health_report(&master.address).await?.missing_in_namespaces.into_iter().collect())
 }

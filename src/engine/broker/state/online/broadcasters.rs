@@ -14,7 +14,7 @@ use rmq_protocol::names::{GroupName, QueueId, TopicName};
 pub struct KnownQueues {
     /// The number of queues when the member subscribed.
     pub at_start: i32,
-    /// The queues that were added since, and from which the member has pulled.
+    /// The queues from which the member has pulled, among those that were added after its subscription.
     pub begun: BTreeSet<QueueId>,
     /// What the member brings to each further queue.
     pub position: Position,
