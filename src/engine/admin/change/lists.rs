@@ -14,19 +14,10 @@ use rmq_protocol::request::codes::RequestCode;
 
 /// Fewer changes are sent one by one.
 pub(super) const SHORTEST_LIST: usize = 32;
-/// A broker has to apply a list within [`LIST_TIMEOUT`].
-pub(crate) const LONGEST_LIST: usize = 1000;
-/// Settings cost a broker little besides the write of its table, so their lists are as long as it accepts them.
-const LONGEST_LIST_OF_SETTINGS: usize = 10_000;
-/// The least timeout of a list. Before a broker responds, it saves and replicates its whole table,
-/// and removes the files of deleted topics.
+/// The longest list that rmq's brokers accept.
+pub(super) const LONGEST_LIST: usize = 10_000;
+/// The least timeout of a list. Before a broker responds, it saves and replicates its whole table.
 pub(crate) const LIST_TIMEOUT: Duration = Duration::from_secs(30);
-
-/// Splits `changes` into parts that fit into one list each.
-pub(super) fn parts(changes: &[Vec<Request>]) -> impl Iterator<Item = &[Vec<Request>]> {
-    let deletes = changes.iter().flatten().any(|it| it.code == RequestCode::DeleteTopicInBroker);
-    changes.chunks(if deletes { LONGEST_LIST } else { LONGEST_LIST_OF_SETTINGS })
-}
 
 /// One list request with the effect of all `changes`. Returns `None` unless each change is a single
 /// request, all are of the same kind, and that kind has a list form.

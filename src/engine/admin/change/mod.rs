@@ -183,7 +183,7 @@ impl Admin {
         changes: &[Vec<Request>],
     ) -> Vec<Result<Vec<Effect>, Failure>> {
         let mut sent = Vec::new();
-        for part in lists::parts(changes) {
+        for part in changes.chunks(lists::LONGEST_LIST) {
             sent.extend(self.send_all(server, part).await);
         }
         sent

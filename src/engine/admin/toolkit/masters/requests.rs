@@ -11,7 +11,7 @@ use super::plan::{ObjectChange, Part, Plan};
 use crate::Admin;
 use crate::access::users::UserChange;
 use crate::access::{account_change, account_deletion, white_list_change};
-use crate::change::lists::{LIST_TIMEOUT, LONGEST_LIST};
+use crate::change::lists::LIST_TIMEOUT;
 use crate::namesrv::ORDER_TOPIC_CONFIG;
 use crate::servers::BrokerAt;
 use crate::servers::outcome::Failure;
@@ -30,6 +30,9 @@ use rmq_protocol::frame::Request;
 use rmq_protocol::headers::groups::GroupTopicHeader;
 use rmq_protocol::names::{MessageQueue, QueueOffset, TopicName};
 use rmq_protocol::request::codes::RequestCode;
+
+/// Apache's brokers get these lists too, and have to apply each within [`LIST_TIMEOUT`].
+const LONGEST_LIST: usize = 1000;
 
 impl Plan {
     /// Returns an entry for each of [`Plan::differences`]: its failure, or `None` if it was
