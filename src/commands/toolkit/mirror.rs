@@ -32,9 +32,6 @@ use rmq_protocol::names::GroupName;
 use rmq_util::clock::TimestampMs;
 use rmq_util::file_lock::FileLock;
 
-/// Interval at which offsets are translated and the state is shown.
-const STEP: Duration = Duration::from_secs(1);
-
 /// Copy a cluster continuously, to move without downtime
 ///
 /// Creates the topics and consumer groups in the target, copies the messages in the order of each
@@ -232,7 +229,7 @@ impl Mirror {
         Ok(lock)
     }
 
-    /// Runs the mirror, and shows its state at each [`STEP`]. Without `--finish`, returns only
+    /// Runs the mirror, and shows its state after each step. Without `--finish`, returns only
     /// after an error. With `--finish`, ends the mirror when the source is quiet and everything is
     /// copied, or fails after `--patience`.
     async fn copy(
@@ -262,7 +259,7 @@ impl Mirror {
                     return Err(CommandError::failed(format!("gave up waiting for {what}"))
                         .hint("the same command continues the mirror; --patience sets the time"));
                 }
-                _ => tokio::time::sleep(STEP).await,
+                _ => tokio::time::sleep(mirror.pause()).await,
             }
         }
     }

@@ -1,6 +1,6 @@
 //! Copies a cluster into another one continuously, with the offsets of its groups (`docs/backup.md`).
 //!
-//! A task follows each queue. The owner of the [`Mirror`] calls [`Mirror::step`] regularly, which finds
+//! A task follows each queue. After each [`Mirror::pause`], the owner calls [`Mirror::step`], which finds
 //! new topics, restarts failed tasks and translates offsets. A step does not wait for the target,
 //! so that the lag stays current while a broker of the target is down.
 
@@ -37,8 +37,10 @@ use rmq_util::clock::TimestampMs;
 use rmq_util::tasks::spawn;
 use rmq_util::text::INPUT_LOG;
 
-/// Interval at which topics and groups are compared.
-const DISCOVER_EVERY: Duration = Duration::from_secs(5);
+/// The pause between two steps grows by a second with each such number of queues, because a step visits them all.
+const QUEUES_PER_SECOND: usize = 10_000;
+/// Topics and groups are compared after this number of pauses.
+const PAUSES_PER_DISCOVERY: u32 = 5;
 /// A follower that fails this often at the same offset ends the mirror.
 const MAX_FAILURES: u32 = 3;
 /// Longest wait for the sends in flight when the mirror stops.
@@ -304,9 +306,18 @@ impl Mirror {
         self.discovered = Instant::now();
     }
 
+    /// The time to wait between two steps.
+    pub fn pause(&self) -> Duration {
+        Duration::from_secs(self.workers.len().div_ceil(QUEUES_PER_SECOND).max(1) as u64)
+    }
+
+    fn is_due(&self, last_time: Instant) -> bool {
+        last_time.elapsed() >= self.pause() * PAUSES_PER_DISCOVERY
+    }
+
     /// Does the periodic work, and returns the lag.
     pub async fn step(&mut self) -> Result<Lag> {
-        if self.ends_read_at.elapsed() >= DISCOVER_EVERY {
+        if self.is_due(self.ends_read_at) {
             self.update_ends().await?;
         }
 
@@ -332,10 +343,7 @@ impl Mirror {
         let has_new_queue =
             self.workers.values().any(|worker| worker.follower.sequencer.needs_discovery());
         self.record_activity(has_new_queue);
-        if has_new_queue
-            || self.workers.values().any(is_stopped)
-            || self.discovered.elapsed() >= DISCOVER_EVERY
-        {
+        if has_new_queue || self.workers.values().any(is_stopped) || self.is_due(self.discovered) {
             // A follower also fails when its topic was deleted. Discovery then removes its worker.
             self.discover(target).await?;
             self.collect_failures().await?;
