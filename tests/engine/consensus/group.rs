@@ -152,6 +152,17 @@ pub struct Group {
     pub moved: BTreeSet<u64>,
 }
 
+/// The network and its members refer to each other, and a real store has threads. Either would keep the
+/// files of each history open until the process runs out of descriptors.
+impl Drop for Group {
+    fn drop(&mut self) {
+        self.net.lock().members.clear();
+        if !std::thread::panicking() {
+            self.nodes.values().for_each(|node| close_store(&node.log));
+        }
+    }
+}
+
 /// Runs `history` with a group whose members are not started yet.
 pub fn simulate<T>(seed: u64, size: u64, history: impl AsyncFnOnce(Group) -> T) -> T {
     if std::env::var_os("RMQ_HISTORY_SEED").is_some() {
