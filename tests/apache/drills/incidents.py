@@ -241,8 +241,10 @@ def unread_messages_fill_the_disk(site):
     consume_and_leave(site)
     site.rmq("produce Orders --size 2000 --count 3000")
     filler.write_bytes(bytes(370 << 20))
+    # The broker learns who holds its oldest file in its next round of cleaning.
+    assert until(30, lambda: any(own["code"] == "disk" and "billing" in own["fix"] for own in site.rows("doctor")), 1)
     finding = yield "disk", "broker-a"
-    assert "billing" in finding["fix"] and not site.rows("group losses"), finding
+    assert not site.rows("group losses")
     site.fix(finding)
     filler.unlink()
 
