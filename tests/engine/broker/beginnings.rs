@@ -155,6 +155,8 @@ async fn a_master_that_has_missed_the_creation_of_a_group_asks_the_others() {
     let (first, late) = (start(&clock, named("a")).await, start(&clock, named("b")).await);
     age_topics(&late, &clock).await;
     send_to_all(&late, &clock, 1..2).await;
+    // The late master dates the creation earlier by the time that its question takes, so that it skips nothing.
+    clock.shift(10_000);
     all_succeed(&first, [create_group("g")]).await;
     send_to_all(&late, &clock, 2..5).await;
 
