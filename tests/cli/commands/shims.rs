@@ -47,7 +47,8 @@ fn run(world: &World, command: &str) -> Output {
 /// Starts a node and waits for the line `banner`.
 fn start(mut command: Command, banner: &str) -> Child {
     let mut node = command.spawn().expect("a shell");
-    let mut stdout = BufReader::new(node.stdout.take().expect("a pipe"));
+    // A larger buffer would take a part of the following lines from the caller.
+    let mut stdout = BufReader::with_capacity(1, node.stdout.take().expect("a pipe"));
     let mut seen = String::new();
     while !seen.contains(banner) {
         let read = stdout.read_line(&mut seen).expect("a banner");
