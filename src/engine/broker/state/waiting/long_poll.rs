@@ -8,8 +8,8 @@
 //! stops.
 
 use std::collections::HashMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Instant;
 
 use bytes::Bytes;
@@ -17,9 +17,10 @@ use parking_lot::Mutex;
 use tokio::sync::mpsc::error::SendError;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
+use super::by_queue::{ByQueue, HasDeadline};
 use crate::filter::message_filter::MessageFilter;
 use rmq_protocol::frame::{Frame, Response};
-use rmq_protocol::names::{QueueId, QueueOffset, TopicName};
+use rmq_protocol::names::{QueueId, QueueOffset};
 use rmq_protocol::request::responses::ResponseCode;
 use rmq_remoting::connection::Connection;
 use rmq_remoting::limits;
@@ -37,6 +38,12 @@ pub struct HeldPull {
     pub room: Taken,
 }
 
+impl HasDeadline for HeldPull {
+    fn deadline(&self) -> Instant {
+        self.deadline
+    }
+}
+
 /// The held pulls of every queue.
 pub struct LongPolls {
     room: MemoryBudget,
@@ -49,7 +56,9 @@ pub struct LongPolls {
 
 #[derive(Default)]
 struct Queues {
-    topics: HashMap<TopicName, HashMap<QueueId, Vec<HeldPull>>>,
+    pulls: ByQueue<HeldPull>,
+    /// The connections that have had a held pull, by their id.
+    connections: HashMap<u64, Weak<Connection>>,
 }
 
 impl Default for LongPolls {
@@ -75,11 +84,9 @@ impl LongPolls {
         let mut queues = self.queues.lock();
         self.check_open()?;
         self.held.fetch_add(1, Ordering::SeqCst);
-        if let Some(by_queue) = queues.topics.get_mut(topic) {
-            by_queue.entry(queue).or_default().push(pull);
-        } else {
-            queues.topics.insert(TopicName::from(topic), HashMap::from([(queue, vec![pull])]));
-        }
+        let connection = &pull.connection;
+        queues.connections.entry(connection.id()).or_insert_with(|| Arc::downgrade(connection));
+        queues.pulls.insert(topic, queue, pull);
         Ok(())
     }
 
@@ -88,7 +95,7 @@ impl LongPolls {
         let queues = self.queues.lock();
         self.is_closed.store(true, Ordering::Relaxed);
         drop(queues);
-        refuse_all(self.extract(|_| true));
+        refuse_all(self.remove(|pulls| pulls.take(|_| true)));
     }
 
     /// Refuses a pull if the broker is stopping.
@@ -98,7 +105,7 @@ impl LongPolls {
 
     /// Removes and returns the pulls of one connection.
     pub fn take_of(&self, connection: u64) -> Vec<HeldPull> {
-        self.extract(|pull| pull.connection.id() == connection)
+        self.remove(|pulls| pulls.take(|pull| pull.connection.id() == connection))
     }
 
     /// Removes and returns the pulls that select one of `arrivals`. If a record that a filter needs
@@ -108,32 +115,21 @@ impl LongPolls {
         arrivals: &[Arrivals],
         records: &dyn Fn(&Arrival) -> Option<Bytes>,
     ) -> Vec<HeldPull> {
-        if self.held.load(Ordering::SeqCst) == 0 {
-            return Vec::new();
-        }
-
-        let mut woken = Vec::new();
-        let mut queues = self.queues.lock();
-        for arrivals in arrivals {
-            let queue = arrivals.queue();
-            let held = queues.topics.get_mut(&**queue.topic());
-            let held = held.and_then(|by_queue| by_queue.get_mut(&queue.id()));
-            let Some(held) = held else { continue };
-
-            let is_news = |pull: &HeldPull, arrival: &Arrival| {
-                arrival.next_offset > pull.offset
-                    && pull.filter.wants_code(arrival.tags_code)
-                    && (!pull.filter.needs_record()
-                        || records(arrival).is_none_or(|record| pull.filter.wants_record(&record)))
-            };
-            woken.extend(
-                held.extract_if(.., |pull| {
+        let is_news = |pull: &HeldPull, arrival: &Arrival| {
+            arrival.next_offset > pull.offset
+                && pull.filter.wants_code(arrival.tags_code)
+                && (!pull.filter.needs_record()
+                    || records(arrival).is_none_or(|record| pull.filter.wants_record(&record)))
+        };
+        self.remove(|pulls| {
+            let woken = arrivals.iter().flat_map(|arrivals| {
+                let queue = arrivals.queue();
+                pulls.take_from(queue.topic(), queue.id(), |pull| {
                     arrivals.messages().any(|arrival| is_news(pull, &arrival))
-                }),
-            );
-        }
-        self.held.fetch_sub(woken.len(), Ordering::SeqCst);
-        woken
+                })
+            });
+            woken.collect()
+        })
     }
 
     /// Removes and returns some pulls of one queue.
@@ -143,35 +139,25 @@ impl LongPolls {
         is_selected: impl Fn(&HeldPull) -> bool,
     ) -> Vec<HeldPull> {
         let (topic, queue) = place;
-        let mut queues = self.queues.lock();
-        let held = queues.topics.get_mut(topic).and_then(|by_queue| by_queue.get_mut(&queue));
-        let Some(held) = held else { return Vec::new() };
-        let taken: Vec<_> = held.extract_if(.., |pull| is_selected(pull)).collect();
-        self.held.fetch_sub(taken.len(), Ordering::SeqCst);
-        taken
+        self.remove(|pulls| pulls.take_from(topic, queue, is_selected))
     }
 
     /// Removes and returns the pulls whose deadline has passed. Also drops pulls whose connection
     /// is closed.
     pub fn expired(&self, now: Instant) -> Vec<HeldPull> {
-        let mut gone = self.extract(|pull| pull.deadline <= now || pull.connection.is_closed());
-        gone.retain(|pull| !pull.connection.is_closed());
-        gone
+        let has_ended = |known: &Weak<Connection>| known.upgrade().is_none_or(|it| it.is_closed());
+        if self.queues.lock().connections.extract_if(|_, known| has_ended(known)).count() > 0 {
+            drop(self.remove(|pulls| pulls.take(|pull| pull.connection.is_closed())));
+        }
+        self.remove(|pulls| pulls.take_expired(now))
     }
 
-    fn extract(&self, is_selected: impl Fn(&HeldPull) -> bool) -> Vec<HeldPull> {
+    fn remove(&self, take: impl FnOnce(&mut ByQueue<HeldPull>) -> Vec<HeldPull>) -> Vec<HeldPull> {
         if self.held.load(Ordering::SeqCst) == 0 {
             return Vec::new();
         }
-        let mut taken = Vec::new();
         let mut queues = self.queues.lock();
-        queues.topics.retain(|_, by_queue| {
-            by_queue.retain(|_, held| {
-                taken.extend(held.extract_if(.., |pull| is_selected(pull)));
-                !held.is_empty()
-            });
-            !by_queue.is_empty()
-        });
+        let taken = take(&mut queues.pulls);
         self.held.fetch_sub(taken.len(), Ordering::SeqCst);
         taken
     }
