@@ -93,12 +93,22 @@ impl Omissions {
     }
 
     pub(super) fn unsettled(&mut self, unsettled: &Unsettled) {
-        self.count(
-            "open transactions that are left out",
-            unsettled.transactions.unsigned_abs(),
-            "their producers have not decided them yet",
-            "run the command again when they are decided; `rmq transaction list` shows them",
-        );
+        if unsettled.hides_transactions {
+            self.count(
+                "recent transactions that are left out if they are still open",
+                unsettled.transactions.unsigned_abs(),
+                "only an administrator can read their decisions, and not from Apache before 4.7",
+                "stop their producers, and run the command again after the broker has checked them, \
+                 usually within a minute",
+            );
+        } else {
+            self.count(
+                "open transactions that are left out",
+                unsettled.transactions.unsigned_abs(),
+                "their producers have not decided them yet",
+                "run the command again when they are decided; `rmq transaction list` shows them",
+            );
+        }
         self.count(
             "unacknowledged messages that count as consumed",
             unsettled.unacknowledged.unsigned_abs(),

@@ -8,7 +8,7 @@ from nodes import RMQ, WORK
 LEFT_OUT = {
     "takes no cluster": [
         "completions", "explain", "help", "man", "shims", "version", "backup show", "console changes", "doctor config",
-        "context add", "context list", "context remove", "context show", "context use",
+        "context add", "context forget", "context list", "context remember", "context remove", "context show", "context use",
         "store convert", "store dump", "store hand-over", "store rebuild", "store repair", "store verify",
         "mqadmin exportMetadataInRocksDB", "mqadmin dumpCompactionLog",
     ],

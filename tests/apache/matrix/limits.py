@@ -35,6 +35,7 @@ FORGETS_BROKERS = Limit("Apache's name servers remember no absent broker", lambd
 RESETS_ALL_QUEUES = Limit("the broker lacks useServerSideResetOffset, or has it off", lambda column: column.setup.is_before("5.2"), NAMES_RELEASE)
 CLOSED_QUEUES = Limit("no request reads dead letters or delayed messages until an operator opens their topics",
                       lambda column: column.setup.is_before("4.7"), "only after `rmq topic")
+HIDDEN_DECISIONS = Limit("no request reads the decisions about transactions", lambda column: column.setup.is_before("4.7"), NAMES_RELEASE)
 PROXY = Limit("the proxy forwards only the requests of clients", lambda column: column.is_proxy, "proxy")
 
 ADMIN = for_team("only an administrator may do this", ACCOUNTS, USERS)

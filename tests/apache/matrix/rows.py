@@ -25,6 +25,7 @@ from matrix.limits import (
     DELAY_LEVEL,
     FOREIGN,
     FORGETS_BROKERS,
+    HIDDEN_DECISIONS,
     LISTS_ACCOUNTS,
     NEEDS_ACCESS_CONTROL,
     NEEDS_ACCOUNTS,
@@ -44,6 +45,7 @@ MIRROR = "mirror --from $namesrv --to $target --topic $topic --finish --idle 100
 MIRROR_SECONDS = 9
 RESEND = "dlq resend $group --all"
 BACKUP = "backup create own.rmq --topic $topic"
+OPEN_TRANSACTION = {"after": "produce $empty a --key key-open --transaction unknown", "topic_type": "TRANSACTION"}
 CLIENT_ID = "127.0.0.1@application"
 # In the mixed cluster, broker-a has the first two of four queues.
 LAG_ON_BROKER_A = len(ORDERS[::4]) + len(ORDERS[1::4]) - CONSUMED
@@ -100,6 +102,7 @@ SEND = [
     # The proxy passes a commit on only after the broker has asked about the transaction, which it does every 30 seconds.
     changes("produce $empty b --transaction commit", check.stores("b"), topic_type="TRANSACTION", waits=70, proxy=True, only=with_proxy),
     changes("message resend $first_id --topic $topic", check.stores_orders("$topic", [0, *OWN_ORDERS])),
+    changes("replay Orders --to $empty --from 1h --speed max", check.stores_orders("$empty", ORDERS), TOOLS_GROUP, proxy=True),
     changes("bench produce $empty --count 2 --warm-up 0s --connections 1 --window 1", check.stores_count(2), proxy=True),
     changes("mqadmin sendMessage -t $empty -p a -c T -k k", check.stores("a", TAGS="T", KEYS="k"), proxy=True),
     changes("mqadmin checkMsgSendRT -t $empty -a 2", check.stores_count(2), proxy=True),
@@ -171,6 +174,8 @@ SHOW_TOPICS = [
     reads("topic route Orders -o json", total("readQueueNums", 2, brokerName="broker-a"), proxy=True),
     reads("topic status Orders -o json", total("maxOffset", len(ORDERS)), proxy=True),
     reads("topic describe Orders -o json", total("messages", len(ORDERS), inside="brokers"), prints("billing")),
+    reads("topic sizes", prints(r"Orders .* 30\b"), since("4.7"), ADMIN),
+    reads("topic analyze Orders --from first -o json", total("messages", len(ORDERS)), TOOLS_GROUP, proxy=True),
     reads("topic clusters Orders", prints("DefaultCluster")),
     reads("stats -o json", total("behind", LAG, topic="Orders", group="billing"), CLUSTER_RIGHT),
     reads("stats Orders -o json", total("behind", LAG, group="billing"), CLUSTER_RIGHT),
@@ -272,7 +277,7 @@ COPY = [
           CLOSED_QUEUES, TOOLS_GROUP),
     reads("backup create orders.rmq --topic Orders --allow-partial -o json", total("messages", len(ORDERS)), prints('"fromProxy": true'),
           proxy=True, only=with_proxy),
-    disrupts("backup create after.rmq --topic $topic -o json", total("messages", len(OWN_ORDERS)), TOOLS_GROUP,
+    disrupts("backup create after.rmq --topic $topic -o json", total("messages", len(OWN_ORDERS)), HIDDEN_DECISIONS, TOOLS_GROUP,
              after="produce $topic a --transaction rollback", only=without_proxy),
     changes(f"{BACKUP} -o json", total("messages", len(DEAD), inside="topics", topic="%RETRY%$group"), TOOLS_GROUP,
             after=RESEND, has_backlog=True, only=without_proxy),
@@ -410,11 +415,19 @@ ROCKETMQ_5 = [
     changes("mqadmin triggerLiteDispatch -p Chats -g chat", prints("broker-a +dispatched"), since("5.5"), FOREIGN),
 ]
 
+# An open transaction would delay the mirrors of other rows. Apache 5 records a decision after three seconds.
+TRANSACTIONS = [
+    disrupts("transaction list --topic $empty", prints("key-open"), HIDDEN_DECISIONS, ADMIN, **OPEN_TRANSACTION),
+    disrupts("transaction commit key-open --topic $empty", check.stores("a"), HIDDEN_DECISIONS, ADMIN, waits=4, **OPEN_TRANSACTION),
+    disrupts("transaction rollback key-open --topic $empty", prints("(?i)rolled back"), check.stores(), HIDDEN_DECISIONS, ADMIN,
+             waits=4, **OPEN_TRANSACTION),
+    reads("transaction recheck --all --dry-run", prints("(?i)no .*transaction"), HIDDEN_DECISIONS, ADMIN),
+]
+
 EXTENSIONS = [
     changes("topic create $new --retention 6h", impossible, ONLY_RMQ, ADMIN),
     changes("topic retention $empty 6h", impossible, ONLY_RMQ, ADMIN),
     changes("topic purge $topic", impossible, ONLY_RMQ, ADMIN),
-    reads("topic sizes", prints(r"Orders .* 30\b"), since("4.3"), ADMIN),
     changes("limit set topic $empty --send-messages 500", impossible, ONLY_RMQ, ADMIN),
     changes("limit set group $group --receive-messages 500", impossible, ONLY_RMQ, ADMIN),
     reads("limit list", prints("(?i)no limits"), ONLY_RMQ, ADMIN),
@@ -425,6 +438,11 @@ EXTENSIONS = [
     changes("message recall $delayed_id", impossible, DELAY_LEVEL, ONLY_RMQ, ADMIN, has_backlog=True),
     changes("broker scrub", impossible, ONLY_RMQ, ADMIN),
     changes("broker skip-damaged", impossible, ONLY_RMQ, ADMIN),
+    reads("events", prints("Apache"), ONLY_RMQ, ADMIN),
+    changes("fast-forward 1m", impossible, ONLY_RMQ, ADMIN),
+    changes("fault add send --topic $empty --error SYSTEM_BUSY", impossible, ONLY_RMQ, ADMIN),
+    reads("fault list", impossible, ONLY_RMQ, ADMIN),
+    changes("fault clear", impossible, ONLY_RMQ, ADMIN),
     changes("broker forget broker-z", impossible, FORGETS_BROKERS),
 ]
 
@@ -450,6 +468,7 @@ JOBS = EVERYDAY_JOBS | {
     "Change servers": CHANGE_SERVERS,
     "Accounts and users": ACCESS,
     "Features of RocketMQ 5": ROCKETMQ_5,
+    "List and decide open transactions": TRANSACTIONS,
     "Features of rmq's servers": EXTENSIONS,
 }
 ROWS = [row for rows in JOBS.values() for row in rows]
