@@ -30,6 +30,8 @@ def needs_access_control(reason, *kinds):
 
 
 ONLY_RMQ = Limit("Apache's servers lack this feature", lambda column: True, NAMES_RELEASE)
+NO_EVENTS = Limit("Apache's brokers record no events", lambda column: True, "records no events")
+NO_FAULTS = Limit("Apache's brokers accept no faults", lambda column: True, "only the servers of `rmq up`")
 DELAY_LEVEL = Limit("no broker recalls a message with a delay level", lambda column: True, "delay level")
 FORGETS_BROKERS = Limit("Apache's name servers remember no absent broker", lambda column: True, f"not vanished|{NAMES_RELEASE}")
 RESETS_ALL_QUEUES = Limit("the broker lacks useServerSideResetOffset, or has it off", lambda column: column.setup.is_before("5.2"), NAMES_RELEASE)

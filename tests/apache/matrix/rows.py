@@ -30,6 +30,8 @@ from matrix.limits import (
     NEEDS_ACCESS_CONTROL,
     NEEDS_ACCOUNTS,
     NEEDS_USERS,
+    NO_EVENTS,
+    NO_FAULTS,
     ONLY_RMQ,
     RESETS_ALL_QUEUES,
     TOOLS_GROUP,
@@ -45,7 +47,6 @@ MIRROR = "mirror --from $namesrv --to $target --topic $topic --finish --idle 100
 MIRROR_SECONDS = 9
 RESEND = "dlq resend $group --all"
 BACKUP = "backup create own.rmq --topic $topic"
-OPEN_TRANSACTION = {"after": "produce $empty a --key key-open --transaction unknown", "topic_type": "TRANSACTION"}
 CLIENT_ID = "127.0.0.1@application"
 # In the mixed cluster, broker-a has the first two of four queues.
 LAG_ON_BROKER_A = len(ORDERS[::4]) + len(ORDERS[1::4]) - CONSUMED
@@ -71,6 +72,10 @@ def may_list_groups(column):
 def has_open_console(column):
     """With access control, the console demands a sign-in. Through a proxy, it has no lists."""
     return not (column.setup.access or column.is_proxy)
+
+
+def with_transactions(column):
+    return not column.setup.is_before("4.3")
 
 
 def with_accounts(column):
@@ -174,7 +179,7 @@ SHOW_TOPICS = [
     reads("topic route Orders -o json", total("readQueueNums", 2, brokerName="broker-a"), proxy=True),
     reads("topic status Orders -o json", total("maxOffset", len(ORDERS)), proxy=True),
     reads("topic describe Orders -o json", total("messages", len(ORDERS), inside="brokers"), prints("billing")),
-    reads("topic sizes", prints(r"Orders .* 30\b"), since("4.7"), ADMIN),
+    reads("topic sizes -o json", total("messages", len(ORDERS), topic="Orders"), since("4.7"), ADMIN),
     reads("topic analyze Orders --from first -o json", total("messages", len(ORDERS)), TOOLS_GROUP, proxy=True),
     reads("topic clusters Orders", prints("DefaultCluster")),
     reads("stats -o json", total("behind", LAG, topic="Orders", group="billing"), CLUSTER_RIGHT),
@@ -416,12 +421,14 @@ ROCKETMQ_5 = [
 ]
 
 # An open transaction would delay the mirrors of other rows. Apache 5 records a decision after three seconds.
+OPEN_TRANSACTION = {"after": "produce $empty a --key key-open --group $new --transaction unknown", "topic_type": "TRANSACTION",
+                    "only": with_transactions}
 TRANSACTIONS = [
     disrupts("transaction list --topic $empty", prints("key-open"), HIDDEN_DECISIONS, ADMIN, **OPEN_TRANSACTION),
     disrupts("transaction commit key-open --topic $empty", check.stores("a"), HIDDEN_DECISIONS, ADMIN, waits=4, **OPEN_TRANSACTION),
     disrupts("transaction rollback key-open --topic $empty", prints("(?i)rolled back"), check.stores(), HIDDEN_DECISIONS, ADMIN,
              waits=4, **OPEN_TRANSACTION),
-    reads("transaction recheck --all --dry-run", prints("(?i)no .*transaction"), HIDDEN_DECISIONS, ADMIN),
+    reads("transaction recheck --all --dry-run", prints("(?i)no .*transaction"), HIDDEN_DECISIONS, ADMIN, only=with_transactions),
 ]
 
 EXTENSIONS = [
@@ -438,11 +445,11 @@ EXTENSIONS = [
     changes("message recall $delayed_id", impossible, DELAY_LEVEL, ONLY_RMQ, ADMIN, has_backlog=True),
     changes("broker scrub", impossible, ONLY_RMQ, ADMIN),
     changes("broker skip-damaged", impossible, ONLY_RMQ, ADMIN),
-    reads("events", prints("Apache"), ONLY_RMQ, ADMIN),
-    changes("fast-forward 1m", impossible, ONLY_RMQ, ADMIN),
-    changes("fault add send --topic $empty --error SYSTEM_BUSY", impossible, ONLY_RMQ, ADMIN),
-    reads("fault list", impossible, ONLY_RMQ, ADMIN),
-    changes("fault clear", impossible, ONLY_RMQ, ADMIN),
+    reads("events", impossible, NO_EVENTS),
+    changes("fast-forward 1m", impossible, NO_FAULTS),
+    changes("fault add send --topic $empty --error SYSTEM_BUSY", impossible, NO_FAULTS),
+    reads("fault list", prints("No faults")),
+    changes("fault clear", prints("No faults")),
     changes("broker forget broker-z", impossible, FORGETS_BROKERS),
 ]
 
