@@ -205,11 +205,12 @@ impl Master {
         let mut late = Member::join(&self.running, "late", "a || b || c").await;
         assert_eq!(late.receive().await, [rounds, &["new"]].concat().join(" "));
         if paid.split_whitespace().count() < rounds.len() {
-            // The cursor is loaded, so the messages of the last minute are still invisible.
+            // The cursor is loaded, so the messages of the last minute are still invisible. The older ones
+            // have just had their only retry.
             self.clock.skip(61_000);
-            paid = first.receive().await;
+            paid = format!("{paid} {}", first.receive().await);
         }
-        assert_eq!(paid.replace("paid-", ""), rounds.join(" "));
+        assert_eq!(paid.trim().replace("paid-", ""), rounds.join(" "));
 
         let lite = LiteClient::connect(&self.running, "lite").await;
         lite.subscribe(&ROUNDS).await;

@@ -11,9 +11,9 @@ pub(super) trait HasDeadline {
 }
 
 pub(super) struct ByQueue<T> {
-    /// Has no empty topic and no empty queue.
+    /// A queue is removed with its last request, and a topic with its last queue.
     topics: HashMap<TopicName, HashMap<QueueId, Queue<T>>>,
-    /// Has each queue once, with the time at which it is due.
+    /// The same queues, in the order of their first deadlines.
     agenda: BTreeSet<(Instant, TopicName, QueueId)>,
 }
 
@@ -121,8 +121,9 @@ mod tests {
 
     #[test]
     fn a_search_for_expired_requests_visits_only_their_queues() {
-        let (start, visits) = (Instant::now(), Cell::new(0));
-        let mut table = ByQueue::<Request<'_>>::default();
+        let start = Instant::now();
+        let visits = Cell::new(0);
+        let mut table = ByQueue::default();
         for number in 0..10_000 {
             let deadline = start + Duration::from_secs(number as u64);
             let request = Request { number, deadline, visits: &visits };
@@ -139,11 +140,13 @@ mod tests {
         fn the_table_agrees_with_a_list_and_keeps_nothing_in_the_end(
             steps in vec((0..6, prop::sample::select(&["A", "B"][..]), 0..3, 0..20_u64), 0..200),
         ) {
-            let (start, visits) = (Instant::now(), Cell::new(0));
+            let start = Instant::now();
+            let visits = Cell::new(0);
             let mut table = ByQueue::<Request<'_>>::default();
             let mut list = Vec::new();
             for (number, (action, topic, id, secs)) in steps.into_iter().enumerate() {
-                let (id, time) = (QueueId(id), start + Duration::from_secs(secs));
+                let id = QueueId(id);
+                let time = start + Duration::from_secs(secs);
                 let taken = match action {
                     0 => table.take_expired(time),
                     1 => table.take(|request| request.deadline == time),

@@ -55,6 +55,10 @@ pub struct Clients {
     pub pause: RwLock<()>,
 }
 
+/// The group of those who read anywhere, and commit nothing. If a broker takes a group back, it sends the
+/// next pull of that group to the committed offset.
+pub const READERS: &str = "Readers";
+
 pub fn connect(account: &str) -> Arc<Client> {
     Client::signing(Arc::new(NoRequests), Some(Credentials::new(account, SECRET)))
 }
@@ -152,15 +156,16 @@ impl Clients {
         &self,
         client: &Client,
         node: usize,
-        queue: Queue,
+        (group, queue): (&str, Queue),
         at: &mut i64,
     ) -> Result<Vec<ReceivedMessage>, Finding> {
-        let answer = self.ask(client, node, &requests::pull("Pulls", queue, *at)).await;
-        let Some((next, messages)) = answer.as_ref().and_then(requests::pulled) else {
-            return Ok(Vec::new());
-        };
+        let pull = requests::pull(group, queue, *at);
+        let Some(answer) = self.ask(client, node, &pull).await else { return Ok(Vec::new()) };
+        let Some((next, messages)) = requests::pulled(&answer) else { return Ok(Vec::new()) };
         let checked = self.ledger.lock().pulled(queue, (*at, next), &messages);
-        checked.map_err(|finding| format!("n{node}, pull of {at}..{next}: {finding}"))?;
+        checked.map_err(|finding| {
+            format!("n{node}, pull of {at}..{next} with code {}: {finding}", answer.code)
+        })?;
         *at = next;
         Ok(messages)
     }
@@ -173,7 +178,7 @@ impl Clients {
             for (queue, at) in QUEUES.into_iter().zip(&mut offsets) {
                 sleep(PACE).await;
                 let node = self.master().map_or(1, |master| master.node);
-                let messages = self.pull(&client, node, queue, at).await?;
+                let messages = self.pull(&client, node, ("Pulls", queue), at).await?;
                 let Some(newest) = messages.last().and_then(number_of) else { continue };
                 self.ask(&client, node, &requests::commit("Pulls", queue, *at)).await;
                 let mut ledger = self.ledger.lock();
@@ -191,8 +196,8 @@ impl Clients {
             sleep(PACE).await;
             let queue = QUEUES[random.random_range(0..QUEUES.len())];
             let mut at = random.random_range(0..=self.ledger.lock().end(queue));
-            self.pull(&client, random.random_range(0..self.addresses.len()), queue, &mut at)
-                .await?;
+            let node = random.random_range(0..self.addresses.len());
+            self.pull(&client, node, (READERS, queue), &mut at).await?;
         }
     }
 
@@ -275,7 +280,7 @@ impl Clients {
         loop {
             sleep(PACE * 4).await;
             let Some(master) = self.master() else { continue };
-            let pull = requests::pull("Pulls", DEAD_LETTERS, at);
+            let pull = requests::pull(READERS, DEAD_LETTERS, at);
             let answer = self.ask(&client, master.node, &pull).await;
             let Some((next, letters)) = answer.as_ref().and_then(requests::pulled) else {
                 continue;

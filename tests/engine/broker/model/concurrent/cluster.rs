@@ -16,7 +16,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
-use super::clients::{ADMIN, Clients, PACE, SECRET, connect};
+use super::clients::{ADMIN, Clients, PACE, READERS, SECRET, connect};
 use super::ledger::QUEUES;
 use super::operator::Operator;
 use super::plan::{Access, Settings, Shape};
@@ -116,7 +116,7 @@ impl<'a> Cluster<'a> {
 
     /// Creates what the clients need.
     pub async fn prepare(&mut self) -> Result<(), Finding> {
-        let groups = ["Pulls", "Pops", "Visitor"].map(requests::create_group);
+        let groups = ["Pulls", READERS, "Pops", "Visitor"].map(requests::create_group);
         let topics = ["Busy", "Quiet", "%DLQ%Pops"].map(requests::create_topic);
         let starts = [("Pops", 0), ("Pops", 1), ("Visitor", 2)]
             .map(|(group, queue)| requests::commit(group, QUEUES[queue], 0));
@@ -264,7 +264,8 @@ impl<'a> Cluster<'a> {
             soon(async || {
                 while at < end {
                     let before = at;
-                    if let Err(wrong) = self.clients.pull(&self.client, node, queue, &mut at).await
+                    if let Err(wrong) =
+                        self.clients.pull(&self.client, node, (READERS, queue), &mut at).await
                     {
                         return Ok(Err(wrong));
                     }
