@@ -134,7 +134,10 @@ impl Message {
             if is_held && self.is_owed(group) && group != Group::Mixed {
                 self.spared_for.insert(group);
             }
-            if !self.received_by.contains(&group) {
+            if self.received_by.contains(&group) {
+                // The broker keeps a copy for the group, also if an earlier leader had cleaned the message.
+                self.missed.remove(&group);
+            } else {
                 self.miss(group);
             }
         }
