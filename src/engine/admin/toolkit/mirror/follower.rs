@@ -24,8 +24,9 @@ use rmq_util::text::INPUT_LOG;
 
 /// Queues that copy at the same time. This limits the memory.
 pub(super) const QUEUES_AT_ONCE: u32 = 16;
-/// Time for which the source holds a pull while there is no message.
-const SUSPEND: Duration = Duration::from_secs(15);
+/// While there is no message, the source holds a pull for this number of pauses. The pause grows
+/// with the number of queues, so the rate of idle pulls does not.
+const PAUSES_PER_PULL: u32 = 15;
 
 /// What all followers of a mirror share.
 pub(super) struct MirrorContext {
@@ -36,6 +37,8 @@ pub(super) struct MirrorContext {
     pub(super) copied: Meter,
     /// When a producer or a consumer was last seen to work in the source.
     pub(super) last_activity: Mutex<Instant>,
+    /// The time between two steps of the mirror.
+    pub(super) pause: Mutex<Duration>,
 }
 
 /// How far a follower is in its queue of the source.
@@ -90,7 +93,7 @@ impl Follower {
     /// Copies chunk by chunk until the position reaches `end`. With `NO_END`, returns only on an
     /// error. Waits for messages most of the time, so the large futures are boxed.
     async fn copy(&self, state: &mut FollowerState, end: QueueOffset) -> Result<()> {
-        let MirrorContext { source, permits, .. } = &*self.shared;
+        let MirrorContext { source, permits, pause, .. } = &*self.shared;
         // Whether the last chunk had a message group or a lite topic.
         let mut is_ordered = false;
         loop {
@@ -112,7 +115,7 @@ impl Follower {
 
             // A pull that waits for new messages holds no permit. It gets one after the response.
             let permit = if is_behind { Some(permits.acquire().await) } else { None };
-            let wait = if is_behind { Duration::ZERO } else { SUSPEND };
+            let wait = if is_behind { Duration::ZERO } else { *pause.lock() * PAUSES_PER_PULL };
             let mut chunk =
                 source.read(&self.from, position.next..cleared.unwrap_or(end), wait).await?;
             if chunk.next < position.next || (chunk.next == position.next && is_behind) {

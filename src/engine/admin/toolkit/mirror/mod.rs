@@ -147,6 +147,7 @@ impl Mirror {
                 permits,
                 copied: Meter::default(),
                 last_activity,
+                pause: Mutex::default(),
             }),
             name: name.to_owned(),
             patterns: patterns.to_vec(),
@@ -250,6 +251,9 @@ impl Mirror {
                 worker.follower.slowest.fetch_min(group_offset.offset.0, Ordering::Relaxed);
             }
         }
+
+        let secs = self.workers.len().div_ceil(QUEUES_PER_SECOND).max(1);
+        *self.shared.pause.lock() = Duration::from_secs(secs as u64);
         Ok(())
     }
 
@@ -308,7 +312,7 @@ impl Mirror {
 
     /// The time to wait between two steps.
     pub fn pause(&self) -> Duration {
-        Duration::from_secs(self.workers.len().div_ceil(QUEUES_PER_SECOND).max(1) as u64)
+        *self.shared.pause.lock()
     }
 
     fn is_due(&self, last_time: Instant) -> bool {
