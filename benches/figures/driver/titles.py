@@ -1,4 +1,4 @@
-"""The texts of tables and chart, in English and Chinese."""
+"""The texts of the tables, in English and Chinese."""
 
 from .tools import NATS_VERSION, pom_version
 
@@ -30,7 +30,7 @@ CASE_TITLES = {
     "batch32": ("send 128 B in batches of 32", "发送 128 B，每批 32 条"),
     "conns256": ("send 128 B, 256 connections × 1 in flight", "发送 128 B，256 个连接各自逐条发送"),
     "pull": ("pull 128 B, 32 messages per request", "拉取 128 B，每次 32 条"),
-    "syncflush": ("send 1 KiB with `SYNC_FLUSH`, 64 connections", "同步刷盘，发送 1 KiB，64 个连接"),
+    "syncflush": ("send 1 KiB, 64 connections; Apache flushes too", "发送 1 KiB，64 个连接；Apache 也同步刷盘"),
     "latency": ("5,000 messages a second to one consumer", "每秒 5,000 条，投递给一个消费者"),
     "groups1000": ("10 messages a second to each of 1,000 groups", "每秒 10 条，投递给 1,000 个消费组"),
     "consumers1000": ("500 messages a second to a group of 1,000 gRPC consumers", "每秒 500 条，投递给同组的 1,000 个 gRPC 消费者"),
@@ -70,6 +70,4 @@ WORDS = {
     "p99_alone_us": ("p99 without the reader, µs", "不读取时的 p99（微秒）"),
     "p99_against_alone": ("p99 against that without the reader", "p99 与不读取时之比"),
     "other threads": ("other threads", "其他线程"),
-    "chart explained": ("µs: CPU time of the broker for each message", "µs：Broker 处理每条消息的 CPU 时间"),
-    "not steady": ("† the JVM was not yet steady", "† JVM 尚未稳定"),
 }
