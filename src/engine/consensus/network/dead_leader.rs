@@ -120,12 +120,17 @@ pub(crate) async fn end_lease(raft: &Raft<Types, Machine>, vote: Vote) {
 pub async fn until_refused(address: &str) {
     let mut was_open = false;
     let mut was_brief = false;
+    let mut lifetime = LIFETIME;
     loop {
         match timeout(CONNECT_TIMEOUT, connect(address, CONNECT_TIMEOUT)).await {
             Ok(Ok(mut stream)) => {
                 let opened = Instant::now();
-                drop(timeout(LIFETIME, stream.read_u8()).await);
+                let is_closed = timeout(lifetime, stream.read_u8()).await.is_ok();
                 was_open = true;
+
+                // While a listener closes, Linux can complete a connection and then drop it without a
+                // reset. The connection that follows a closed one is therefore renewed soon.
+                lifetime = if is_closed { PAUSE / 10 } else { LIFETIME };
 
                 // A process that ends can accept once more. A server that closes every connection cannot
                 // be watched.
@@ -147,5 +152,25 @@ pub async fn until_refused(address: &str) {
                 sleep(PAUSE).await;
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_last_connection_that_stays_silent_does_not_hide_the_end_of_a_process() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        let end_process = async move {
+            drop(listener.accept().await.unwrap());
+            listener.accept().await.unwrap()
+        };
+        let watch = timeout(LIFETIME / 2, until_refused(&address));
+        let (_silent, noticed) = tokio::join!(end_process, watch);
+        assert!(noticed.is_ok(), "the watcher has waited for the silent connection");
     }
 }
