@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use rmq_broker::operations::progress::begins_at_first;
 use rmq_protocol::bodies::groups::heartbeat::MessageModel;
 use rmq_protocol::message::received::decode_records;
 use rmq_protocol::request::codes::RequestCode;
@@ -14,6 +15,7 @@ use crate::broker::replication::start_namesrv;
 use crate::broker::support::consumer;
 use crate::support::ports::free_ports;
 use crate::support::requests::{commit, create_group, create_topic, pull, pulled, request, send};
+use crate::support::waiting::in_task::until;
 
 const TOPICS: [&str; 3] = ["T", "U", "V"];
 
@@ -153,6 +155,9 @@ async fn a_master_that_has_missed_the_creation_of_a_group_asks_the_others() {
     let (clock, names) = (Clock::new(), start_namesrv().await);
     let named = |name| format!("brokerName={name}\nnamesrvAddr={}\n", names.local_addr());
     let (first, late) = (start(&clock, named("a")).await, start(&clock, named("b")).await);
+    // Until a master has learned who reads its new topic elsewhere, all groups get all messages.
+    let knows_readers = || !begins_at_first(&late.running.broker, "g", "T");
+    until("the late master knows the readers", knows_readers).await;
     age_topics(&late, &clock).await;
     send_to_all(&late, &clock, 1..2).await;
     // The late master dates the creation earlier by the time that its question takes, so that it skips nothing.
